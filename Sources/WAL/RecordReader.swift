@@ -44,6 +44,8 @@ package struct RecordReader {
     private static let chunk: Int64 = 1 << 20
     /// The unit that a disk writes atomically, in bytes.
     private static let sector: Int64 = 512
+    /// The most bytes of a frame before its data.
+    private static let longestHead: Int64 = 32
 
     /// - Parameters:
     ///   - segments: in ascending order.
@@ -63,7 +65,14 @@ package struct RecordReader {
                 guard size - offset >= 8 else { throw unexpectedEnd(needed: 8) }
                 try load(8)
                 let word = word(at: Int(offset - bufferOffset))
-                if word != 0 { return try record(word) }
+                do throws(WALError) { if word != 0 { return try record(word) } } catch {
+                    if error.isRepairable, try isRecordIntact() { throw .wrongLength(file: fileName, offset: offset) }
+                    throw error
+                }
+                // A crash can lose the sector with a length word and keep the next one, but not a part of a sector.
+                if (offset + 8) % RecordReader.sector != 0, try isRecordIntact() {
+                    throw .wrongLength(file: fileName, offset: offset)
+                }
             }
             guard segment + 1 < segments.count else { return nil }
             segment += 1
@@ -107,6 +116,7 @@ package struct RecordReader {
         let record = Record(
             type: Int64(bitPattern: type), crc: UInt32(stored), data: data, segment: segment, offset: offset)
         try check(record, total)
+        guard total % 8 == 0 else { throw .wrongLength(file: fileName, offset: offset) }
         offset += total
         return record
     }
@@ -152,6 +162,27 @@ package struct RecordReader {
             at = next
         }
         return false
+    }
+
+    /// Whether the frame at `offset` is complete and continues the checksum, if its length is taken from the record's
+    /// fields. The checksum does not cover the length word, and a wrong one must not pass for the end of the log.
+    private mutating func isRecordIntact() throws(WALError) -> Bool {
+        let available = min(RecordReader.longestHead, size - offset)
+        try load(available)
+        let start = Int(offset - bufferOffset)
+        var cursor = WireCursor((start + 8)..<(start + Int(available)))
+        // The tags and values of type and checksum, and the tag and length of the data.
+        var head: [UInt64] = []
+        while head.count < 6, let number = try? cursor.varint(in: buffer.span) { head.append(number) }
+        guard head.count == 6, head[0] == 0x08, head[2] == 0x10, head[4] == 0x1A, (1...UInt64(size)).contains(head[5])
+        else { return false }
+        let data = (cursor.offset - start)..<(cursor.offset - start + Int(head[5]))
+        let total = Int64(data.upperBound + 7) / 8 * 8
+        guard total <= size - offset else { return false }
+        try load(total)
+        var computed = crc
+        computed.update(buffer.span.bytes.extracting(droppingFirst: Int(offset - bufferOffset)).extracting(data))
+        return UInt64(computed.value) == head[3]
     }
 
     /// Makes sure that `count` bytes from `offset` on are in the buffer. The caller has compared `count` with the size.

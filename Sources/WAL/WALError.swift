@@ -21,6 +21,10 @@ public enum WALError: Error, Equatable, Sendable {
     /// - Parameter isTail: whether this is the last segment, where a crash during a write explains the error.
     case unexpectedEnd(file: String, offset: Int64, needed: Int64, available: Int64, isTail: Bool)
     case checksumMismatch(file: String, offset: Int64, expected: UInt32, found: UInt32)
+    /// The length word at `offset` is not that of the intact record behind it.
+    case wrongLength(file: String, offset: Int64)
+    /// The data of a record are intact, and are not of its type.
+    case wrongRecordType(file: String, offset: Int64)
     /// The record, or the message in it, cannot be decoded.
     case malformed(file: String, offset: Int64, reason: WireError)
     case unknownRecordType(file: String, offset: Int64, type: Int64)
@@ -63,6 +67,12 @@ extension WALError: CustomStringConvertible {
         case .checksumMismatch(let file, let offset, let expected, let found):
             "walpb: crc mismatch: expected: \(Hexadecimal.padded(expected)) computed: \(Hexadecimal.padded(found)): "
                 + "in file '\(file)' at position: \(offset); the log is damaged: replace the member, or restore a snapshot"
+        case .wrongLength(let file, let offset):
+            "wal: wrong length of the record in file '\(file)' at position: \(offset); "
+                + "the log is damaged: replace the member, or restore a snapshot"
+        case .wrongRecordType(let file, let offset):
+            "wal: wrong type of the record in file '\(file)' at position: \(offset); "
+                + "the log is damaged: replace the member, or restore a snapshot"
         case .malformed(let file, let offset, let reason):
             "walpb: malformed record in file '\(file)' at position: \(offset): \(reason); "
                 + "the log is damaged: replace the member, or restore a snapshot"

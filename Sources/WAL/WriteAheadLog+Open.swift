@@ -214,12 +214,21 @@ private struct Reading {
             }
             metadata = data
         case .state:
-            hardState = try reader.decode(record) { bytes, range throws(WireError) in
+            let state = try reader.decode(record) { bytes, range throws(WireError) in
                 try HardState(decoding: bytes, in: range)
             }
+            // The checksum does not cover a record's type. An entry reads as a hard state of term 0 or 1.
+            guard state.term >= min(hardState.term, Term(2)) else {
+                throw .wrongRecordType(file: reader.fileName, offset: record.offset)
+            }
+            hardState = state
         case .entry:
             let entry = try reader.decode(record) { bytes, range throws(WireError) in
                 try Entry(decoding: bytes, in: range)
+            }
+            // A hard state of term 2 reads as this entry, which no member stores. Later terms are no entry types.
+            if entry.type == .confChangeV2, entry.data.isEmpty {
+                throw .wrongRecordType(file: reader.fileName, offset: record.offset)
             }
             try take(entry, record, reader)
         case .snapshot:

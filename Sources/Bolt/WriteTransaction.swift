@@ -101,7 +101,8 @@ public final class WriteTransaction {
     /// writes nothing and creates no version, unless there are pages to move.
     ///
     /// When it throws, the changes are discarded. After an error in or after the first sync the content of the disk is
-    /// unknown, and no write transaction can begin until the file is opened again.
+    /// unknown, and no write transaction can begin until the file is opened again. A write that finds no space is no
+    /// such error.
     @discardableResult
     public func commit() throws(BoltError) -> CommitStatistics {
         do { try pages.checkOpen() } catch {
@@ -110,7 +111,7 @@ public final class WriteTransaction {
         }
         var statistics = CommitStatistics()
         var isUnknown = false
-        do {
+        do throws(BoltError) {
             try vacuum(&statistics)
             guard let meta = try newMeta() else {
                 statistics.transactionID = pages.base.meta.transactionID
@@ -121,7 +122,11 @@ public final class WriteTransaction {
             try writePages(&statistics, &isUnknown)
             isUnknown = true
             try sync()
-            try write(meta, &statistics)
+            do throws(BoltError) { try write(meta, &statistics) } catch {
+                // A file system that copies on write needs space to overwrite. It refuses the sector as a whole.
+                if case .disk(let cause) = error, cause.reason == .noSpace { isUnknown = false }
+                throw error
+            }
             try sync()
             precondition(unsyncedBytes == 0, "a reader must never see a version that a crash can undo")
             pages.noteCommit(meta.transactionID)

@@ -201,6 +201,29 @@ import Testing
         #expect(try database.check() == [])
     }
 
+    /// On a file system that copies on write, the meta page needs space, too.
+    @Test func everyWriteMayFindNoSpace() throws {
+        var refused = 0
+        for after in 0..<10 {
+            let disk = SimDisk()
+            let database = try Database.open("db", on: disk, options: smallOptions())
+            func commit(_ value: UInt8) throws {
+                let tx = try database.beginWrite()
+                try tx.createBucketIfMissing([1]).put([1], [value])
+                try tx.commit()
+            }
+            try commit(1)
+            let before = try Model(database)
+            disk.inject(Fault(.write, after: after, .fail(.noSpace)))
+            if (try? commit(2)) != nil { break }
+            refused += 1
+            #expect(try Model(Database.open("db", on: disk.crash(.keepUnsynced), options: smallOptions())) == before)
+            try commit(3)
+            #expect(try database.check() == [])
+        }
+        #expect((2..<10).contains(refused), "the pages and the meta page are separate writes")
+    }
+
     @Test(arguments: [0, 1])
     func failedSyncEndsWriting(after: Int) throws {
         let disk = SimDisk()

@@ -226,7 +226,7 @@ extension Message {
 }
 
 extension RaftLog: CustomStringConvertible {
-    var description: String {
+    @usableFromInline var description: String {
         "committed=\(committed), applied=\(applied), applying=\(applying), unstable.offset=\(unstable.offset), unstable.offsetInProgress=\(unstable.offsetInProgress), len(unstable.Entries)=\(unstable.entries.count)"
     }
 }

@@ -36,14 +36,14 @@ public struct ReadState: Sendable, Hashable {
 /// 1. `term` never decreases. Within a term, `vote` is set at most once.
 /// 2. `role == .leader` implies `leader == id`.
 /// 3. Messages that depend on durable state are in `afterAppend`; those in `messages` may be sent at once.
-struct Raft<S: Storage>: Sendable {
+@usableFromInline struct Raft<S: Storage>: Sendable {
     let id: MemberID
     let config: Config
-    var term: Term = .zero
+    @usableFromInline var term: Term = .zero
     var vote: MemberID = .none
-    var role: Role = .follower
+    @usableFromInline var role: Role = .follower
     /// The leader of this term, if known.
-    var leader: MemberID = .none
+    @usableFromInline var leader: MemberID = .none
     /// The target of a leadership transfer, if one is in progress.
     var transferee: MemberID = .none
     /// Configuration changes are refused until this index is applied.
@@ -72,7 +72,7 @@ struct Raft<S: Storage>: Sendable {
     var afterAppend = DeferredMessages()
 
     // Last, so that the offsets of the other fields do not depend on the type of the storage.
-    var log: RaftLog<S>
+    @usableFromInline var log: RaftLog<S>
 
     init(_ config: Config, storage: S) throws(ConfigError) {
         try config.validate()

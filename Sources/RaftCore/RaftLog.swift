@@ -1,4 +1,4 @@
-internal import Base
+public import Base
 
 /// The term and index of an entry. Two logs that both have an entry with this ID are equal up to it.
 struct EntryID: Sendable, Hashable {
@@ -12,12 +12,12 @@ struct EntryID: Sendable, Hashable {
 /// 1. `applied <= applying <= committed <= lastIndex`.
 /// 2. The unstable part starts after the last valid stored entry, and hides stored entries that it replaces.
 /// 3. Unless `isRecentStale`, `recent` equals a range of the log.
-struct RaftLog<S: Storage>: Sendable {
+@usableFromInline struct RaftLog<S: Storage>: Sendable {
     var unstable: UnstableLog
-    private(set) var committed: LogIndex
+    @usableFromInline private(set) var committed: LogIndex
     /// The last entry handed out for applying.
     private(set) var applying: LogIndex
-    private(set) var applied: LogIndex
+    @usableFromInline private(set) var applied: LogIndex
     /// The limit on `applyingSize`, in encoded bytes.
     private let maxApplyingSize: UInt64
     private var applyingSize: UInt64 = 0

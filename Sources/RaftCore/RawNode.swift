@@ -19,7 +19,7 @@ public struct RawNode<S: Storage>: Sendable {
     private var appendsDone: UInt64 = 0
     private var applySequence: UInt64 = 0
     private var appliesDone: UInt64 = 0
-    private var raft: Raft<S>
+    @usableFromInline var raft: Raft<S>
 
     /// Creates a node that continues from the state in `storage`. With an empty storage it waits until a leader adds
     /// it.
@@ -389,24 +389,18 @@ public struct RawNode<S: Storage>: Sendable {
 
     // MARK: Observation
 
+    // Inlinable, because a caller that keeps the node in an object would otherwise copy all of it for each call.
+
     /// Whether this node is the leader of its term. A later term may already have another leader.
-    public var isLeader: Bool { raft.role == .leader }
+    @inlinable public var isLeader: Bool { raft.role == .leader }
     /// The leader of the current term, if known.
-    public var leader: MemberID {
-        @_specialize(where S == MemoryStorage) get { raft.leader }
-    }
+    @inlinable public var leader: MemberID { raft.leader }
     /// The latest term that this node has seen.
-    public var term: Term {
-        @_specialize(where S == MemoryStorage) get { raft.term }
-    }
+    @inlinable public var term: Term { raft.term }
     /// The commit index.
-    public var committed: LogIndex {
-        @_specialize(where S == MemoryStorage) get { raft.log.committed }
-    }
+    @inlinable public var committed: LogIndex { raft.log.committed }
     /// The index up to which the application has reported entries as applied.
-    public var applied: LogIndex {
-        @_specialize(where S == MemoryStorage) get { raft.log.applied }
-    }
+    @inlinable public var applied: LogIndex { raft.log.applied }
     /// The last index of the log, durable or not.
     public var lastIndex: LogIndex { raft.log.lastIndex }
     /// The membership that this node currently uses.

@@ -62,7 +62,7 @@ public final class ClientServer: Sendable {
     }
 
     private let reusesPorts: Bool
-    private let eventLoops: [any EventLoop]
+    private let group: any EventLoopGroup
     private let limit: ConnectionLimit
     private let clientEndpoints: HTTPEndpoints
     private let metricsEndpoints: HTTPEndpoints
@@ -74,19 +74,17 @@ public final class ClientServer: Sendable {
 
     /// - Parameters:
     ///   - group: the event loops that serve; not shut down by the server.
-    ///   - first: the event loop that accepts a connection when no other has fewer; nil: the group's first. Should be
-    ///     the one of the peer transport.
     ///   - limit: counts the connections of all listeners; nil: as many as the system allows.
     ///   - authentication: how clients log in, once authentication is switched on.
     ///   - processStatistics: reads the metrics of the process for `/metrics`.
     public init(
         configuration: Configuration, member: any MemberHandle, group: any EventLoopGroup,
-        first: (any EventLoop)? = nil, limit: ConnectionLimit? = nil, authentication: Authentication,
+        limit: ConnectionLimit? = nil, authentication: Authentication,
         processStatistics: @escaping @Sendable () -> ProcessStatistics, logger: Logger
     ) {
         let limit = limit ?? ConnectionLimit(maximum: .max)
         self.limit = limit
-        eventLoops = Array(group.makeIterator())
+        self.group = group
         reusesPorts = configuration.reusesPorts
         let record = HealthRecord()
         let access = AccessControl(hosts: configuration.allowedHosts, origins: configuration.corsOrigins)
@@ -108,7 +106,7 @@ public final class ClientServer: Sendable {
             logger: logger)
         self.services = services
         grpc = GRPCServer(
-            group: group, first: first, configuration: configuration.http2(memory), limit: limit,
+            group: group, configuration: configuration.http2(memory), limit: limit,
             http1: { channel in
                 try HTTP1Handler.install(on: channel, services.routes(of: channel.eventLoop, clientEndpoints))
             },
@@ -183,9 +181,9 @@ public final class ClientServer: Sendable {
     private func serve(
         _ endpoints: HTTPEndpoints, at address: ListenAddress, _ tls: ServerTLS?
     ) async throws(ListenError) -> SocketAddress? {
-        let listener = LeastConnectionsListener(loops: eventLoops, limit: limit)
+        let listener = Listener(group: group, limit: limit)
         do {
-            let channels = try await listener.bind(
+            let channel = try await listener.bind(
                 reusesPort: reusesPorts,
                 accepted: { [services] channel in
                     try tls?.install(on: channel)
@@ -197,8 +195,8 @@ public final class ClientServer: Sendable {
                 case .unix(let path): bootstrap.bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true)
                 }
             }.get()
-            plainListeners.withLock { $0 += channels }
-            return channels[0].localAddress
+            plainListeners.withLock { $0.append(channel) }
+            return channel.localAddress
         } catch {
             throw ListenError(address, error)
         }

@@ -14,7 +14,7 @@ internal import Synchronization
 /// ```
 public final class GRPCServer: Sendable {
     /// The event loops that serve connections; the first one accepts a connection when no other has fewer.
-    private let eventLoops: [any EventLoop]
+    private let group: any EventLoopGroup
     private let configuration: HTTP2ServerConfiguration
     private let limit: ConnectionLimit
     private let makeService: @Sendable (any EventLoop) -> any GRPCService
@@ -25,24 +25,22 @@ public final class GRPCServer: Sendable {
 
     /// - Parameters:
     ///   - group: the event loops that serve connections; it is not shut down by the server.
-    ///   - first: the event loop that accepts a connection when no other has fewer; nil: the group's first.
     ///   - limit: limits the number of accepted connections; nil: as many as the system allows.
     ///   - http1: completes the pipeline of a connection that does not start with HTTP/2's preface; called on its event
     ///     loop. Nil: such connections are closed.
     ///   - makeService: makes the service of one event loop; called on that loop, before its first connection.
     public init(
-        group: any EventLoopGroup, first: (any EventLoop)? = nil,
-        configuration: HTTP2ServerConfiguration = HTTP2ServerConfiguration(), limit: ConnectionLimit? = nil,
+        group: any EventLoopGroup, configuration: HTTP2ServerConfiguration = HTTP2ServerConfiguration(),
+        limit: ConnectionLimit? = nil,
         http1: (@Sendable (any Channel) throws -> Void)? = nil,
         makeService: @escaping @Sendable (any EventLoop) -> any GRPCService
     ) {
-        let all = Array(group.makeIterator())
-        eventLoops = all.filter { $0 === first } + all.filter { $0 !== first }
+        self.group = group
         self.configuration = configuration
         self.limit = limit ?? ConnectionLimit(maximum: .max)
         self.makeService = makeService
         installHTTP1 = http1
-        loops = eventLoops.map { NIOLoopBoundBox.makeEmptyBox(eventLoop: $0) }
+        loops = group.makeIterator().map { NIOLoopBoundBox.makeEmptyBox(eventLoop: $0) }
     }
 
     /// Whether connections to an address use TLS. The closures add its handlers to an accepted channel, before all
@@ -132,7 +130,7 @@ public final class GRPCServer: Sendable {
     private func bind(
         _ security: Security, _ servesHTTP: Bool, _ bind: (ServerBootstrap) -> EventLoopFuture<any Channel>
     ) -> EventLoopFuture<any Channel> {
-        let listener = LeastConnectionsListener(loops: eventLoops, limit: limit)
+        let listener = Listener(group: group, limit: limit)
         let listening = listener.bind(
             reusesPort: configuration.reusesPort,
             options: {
@@ -152,9 +150,9 @@ public final class GRPCServer: Sendable {
                 }
                 try self.serve(channel, takesHTTP: servesHTTP, http1: http1)
             }, bind)
-        return listening.map { channels in
-            self.listeners.withLock { $0 += channels }
-            return channels[0]
+        return listening.map { channel in
+            self.listeners.withLock { $0.append(channel) }
+            return channel
         }
     }
 

@@ -156,7 +156,7 @@ package final class RaftTransport: PeerNetwork {
         case .tcp, .unix: tls = nil
         }
         let servesDatabase = settings.servesDatabaseInsecurely || tls?.verifiesClients == true
-        let listener = LeastConnectionsListener(loops: [eventLoop], limit: settings.connectionLimit)
+        let listener = Listener(group: eventLoop, limit: settings.connectionLimit)
         return try await listener.bind(
             options: {
                 $0.childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
@@ -183,7 +183,7 @@ package final class RaftTransport: PeerNetwork {
                 bootstrap.bind(host: host == "localhost" ? "127.0.0.1" : host, port: port)
             case .unix(let path): bootstrap.bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true)
             }
-        }.get()[0]
+        }.get()
     }
 
     private static func installHTTP1(

@@ -66,8 +66,7 @@ struct ServerProcess {
             clientServer.tracer = tracer
             let server = ClientServer(
                 configuration: clientServer, member: process, group: group,
-                first: peerLoop, limit: ConnectionLimit(maximum: budget.clients, logger: logger),
-                authentication: authentication,
+                limit: ConnectionLimit(maximum: budget.clients, logger: logger), authentication: authentication,
                 processStatistics: { ProcessStatistics.current() }, logger: logger)
             let services = Services(server: server, process: process, tracer: tracer, group: group)
             do {

@@ -57,8 +57,8 @@ import Testing
         ])
     func answers(requests: String, expected: [String]) async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-        let listener = LeastConnectionsListener(loops: [group.next()], limit: ConnectionLimit(maximum: 10))
-        let channels = try await listener.bind(accepted: { channel in
+        let listener = Listener(group: group, limit: ConnectionLimit(maximum: 10))
+        let listening = try await listener.bind(accepted: { channel in
             try channel.pipeline.syncOperations.addHTTP1Requests(limitsRate: true)
             try channel.pipeline.syncOperations.addHandler(Slow())
         }) { $0.bind(host: "127.0.0.1", port: 0) }.get()
@@ -69,7 +69,7 @@ import Testing
                     try channel.pipeline.syncOperations.addHandler(Collector(text))
                 }
             }
-            .connect(host: "127.0.0.1", port: try #require(channels[0].localAddress?.port)).get()
+            .connect(host: "127.0.0.1", port: try #require(listening.localAddress?.port)).get()
         if !requests.isEmpty { try await client.writeAndFlush(ByteBuffer(string: requests)) }
         try await client.close(mode: .output)
         let late = client.eventLoop.scheduleTask(in: .seconds(5)) { client.close(promise: nil) }
@@ -78,7 +78,7 @@ import Testing
         late.cancel()
         #expect(ContinuousClock.now - start < .seconds(4))
         #expect(answers.map { String($0.prefix(2)) }.filter { $0.hasPrefix("/") } == expected)
-        for channel in channels { try await channel.close() }
+        try await listening.close()
         try await group.shutdownGracefully()
     }
 }

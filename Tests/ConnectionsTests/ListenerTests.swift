@@ -9,41 +9,6 @@ import Synchronization
 import Testing
 
 @Suite struct ListenerTests {
-    @Test("The loop with the fewest connections accepts the next one, of equals the first")
-    func fewestFirst() {
-        var counts = ConnectionCounts(loops: 3)
-        var loops: [Int] = []
-        for _ in 0..<5 {
-            loops.append(counts.next)
-            counts.opened(on: counts.next)
-        }
-        #expect(loops == [0, 1, 2, 0, 1])
-        counts.closed(on: 1)
-        counts.closed(on: 1)
-        #expect(counts.next == 1)
-        // One that came in before its loop was told.
-        counts.opened(on: 0)
-        counts.opened(on: 1)
-        #expect(counts.next == 1)
-        counts.opened(on: 1)
-        #expect(counts.next == 2)
-    }
-
-    @Test("With many connections the loop changes seldom, and all have about as many")
-    func manyConnections() {
-        var counts = ConnectionCounts(loops: 2)
-        var taken = [0, 0]
-        var changes = 0
-        for _ in 0..<3000 {
-            let loop = counts.next
-            taken[loop] += 1
-            counts.opened(on: loop)
-            if counts.next != loop { changes += 1 }
-        }
-        #expect(changes < 150)
-        #expect(taken.allSatisfy { (1300...1700).contains($0) })
-    }
-
     private struct Listening {
         var port: Int
         var channel: any Channel
@@ -67,13 +32,13 @@ import Testing
     ) async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
         let accepted = Accepted()
-        let listener = LeastConnectionsListener(loops: Array(group.makeIterator()), limit: limit)
-        let channels = try await listener.bind(accepted: { accepted.note($0) }) {
+        let listener = Listener(group: group, limit: limit)
+        let channel = try await listener.bind(accepted: { accepted.note($0) }) {
             $0.bind(host: "127.0.0.1", port: 0)
         }.get()
-        let port = try #require(channels[0].localAddress?.port)
-        try await body(Listening(port: port, channel: channels[0], accepted: accepted, limit: limit))
-        for channel in channels { try await channel.close() }
+        let port = try #require(channel.localAddress?.port)
+        try await body(Listening(port: port, channel: channel, accepted: accepted, limit: limit))
+        try await channel.close()
         try await group.shutdownGracefully()
     }
 
@@ -109,13 +74,11 @@ import Testing
             for _ in 0..<20 { clients.append(try await connect(listening.port)) }
             try await listening.accepted.wait(for: 5)
             try await Task.sleep(for: .milliseconds(300))
-            // One may come in before its loop was told to stop.
-            let full = listening.accepted.all.count
-            #expect((5...6).contains(full))
+            #expect(listening.accepted.all.count == 5)
             for count in 1...3 {
                 try await listening.accepted.all[count].close()
                 try await Task.sleep(for: .milliseconds(300))
-                #expect((5...6).contains(limit.count))
+                #expect(limit.count == 5)
             }
             #expect(listening.accepted.all.count >= 8)
             for client in clients { try? await client.close() }
@@ -132,18 +95,17 @@ import Testing
         let result = await #expect(
             processExitsWith: .success, observing: [\.standardOutputContent, \.standardErrorContent]
         ) {
-            let groups = (0..<2).map { _ in MultiThreadedEventLoopGroup(numberOfThreads: 1) }
-            let listener = LeastConnectionsListener(
-                loops: groups.map { $0.next() }, limit: ConnectionLimit(maximum: 10))
-            let channels = try await listener.bind(accepted: { _ in }) { $0.bind(host: "127.0.0.1", port: 0) }.get()
-            let port = try #require(channels[0].localAddress?.port)
-            // One connection for each loop; when the second loop ends, it has the fewest.
+            let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
+            let listener = Listener(group: group, limit: ConnectionLimit(maximum: 2))
+            let channel = try await listener.bind(accepted: { _ in }) { $0.bind(host: "127.0.0.1", port: 0) }.get()
+            let port = try #require(channel.localAddress?.port)
+            // One connection for each loop; the listener is paused when they end.
             for _ in 0..<2 {
                 _ = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
                     .connect(host: "127.0.0.1", port: port).get()
                 try await Task.sleep(for: .milliseconds(100))
             }
-            try await groups[1].shutdownGracefully()
+            try await group.shutdownGracefully()
             try await Task.sleep(for: .milliseconds(100))
             print("ended")
         }

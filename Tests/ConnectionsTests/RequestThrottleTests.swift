@@ -148,12 +148,12 @@ import Testing
     func othersHaveTheirTurn(limitsRate: Bool) async throws {
         let answered = Counter()
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-        let listener = LeastConnectionsListener(loops: [group.next()], limit: ConnectionLimit(maximum: 10))
-        let channels = try await listener.bind(accepted: { channel in
+        let listener = Listener(group: group, limit: ConnectionLimit(maximum: 10))
+        let listening = try await listener.bind(accepted: { channel in
             try channel.pipeline.syncOperations.addHTTP1Requests(limitsRate: limitsRate)
             try channel.pipeline.syncOperations.addHandler(Tasks(answered))
         }) { $0.bind(host: "127.0.0.1", port: 0) }.get()
-        let address = try #require(channels[0].localAddress)
+        let address = try #require(listening.localAddress)
         let clients = MultiThreadedEventLoopGroup.singleton
         var greedy: [any Channel] = []
         for _ in 0..<4 {
@@ -181,7 +181,7 @@ import Testing
         #expect(answered.value < 80_000)
         #expect(took < .seconds(2))
         for client in greedy { try await client.close() }
-        for channel in channels { try await channel.close() }
+        try await listening.close()
         try await group.shutdownGracefully()
     }
 
@@ -197,13 +197,13 @@ import Testing
     func clientThatDoesNotRead(throttled: Bool) async throws {
         let answered = Counter()
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-        let listener = LeastConnectionsListener(loops: [group.next()], limit: ConnectionLimit(maximum: 10))
-        let channels = try await listener.bind(
+        let listener = Listener(group: group, limit: ConnectionLimit(maximum: 10))
+        let listening = try await listener.bind(
             accepted: { try Self.install(Responder(answered, bodyBytes: 64 << 10), on: $0, throttled: throttled) }
         ) { $0.bind(host: "127.0.0.1", port: 0) }.get()
         let client = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .channelOption(.autoRead, value: false)
-            .connect(host: "127.0.0.1", port: try #require(channels[0].localAddress?.port)).get()
+            .connect(host: "127.0.0.1", port: try #require(listening.localAddress?.port)).get()
         client.writeAndFlush(Self.requests(4000), promise: nil)
         for _ in 0..<500 where answered.value < 4000 {
             let before = answered.value
@@ -217,7 +217,7 @@ import Testing
         for _ in 0..<1000 where answered.value < 4000 { try await Task.sleep(for: .milliseconds(10)) }
         #expect(answered.value == 4000)
         try await client.close()
-        for channel in channels { try await channel.close() }
+        try await listening.close()
         try await group.shutdownGracefully()
     }
 }

@@ -12,12 +12,12 @@ import Testing
     }
 
     private func withServer(
-        loops: Int, first: Int, _ body: (GRPCServer, [any EventLoop], Int, Accepted) async throws -> Void
+        loops: Int, _ body: (GRPCServer, [any EventLoop], Int, Accepted) async throws -> Void
     ) async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: loops)
         let eventLoops = Array(group.makeIterator())
         let accepted = Accepted()
-        let server = GRPCServer(group: group, first: eventLoops[first]) { TestService(eventLoop: $0) }
+        let server = GRPCServer(group: group) { TestService(eventLoop: $0) }
         let channel = try await server.bind(host: "127.0.0.1", port: 0, security: .tls { accepted.note($0) }).get()
         let port = try #require(channel.localAddress?.port)
         try await body(server, eventLoops, port, accepted)
@@ -25,25 +25,9 @@ import Testing
         try await group.shutdownGracefully()
     }
 
-    @Test("A client that comes alone is served by the first loop, again and again")
-    func aloneOnTheFirst() async throws {
-        try await withServer(loops: 3, first: 1) { _, loops, port, accepted in
-            for _ in 0..<6 {
-                let client = try await GRPCClientConnection.connect(
-                    host: "127.0.0.1", port: port, group: MultiThreadedEventLoopGroup.singleton
-                ).get()
-                #expect(try await client.call(.echo, [1, 2]).get() == [1, 2])
-                try await client.close().get()
-                // The server has heard of the end when its loop has.
-                try await Task.sleep(for: .milliseconds(50))
-            }
-            #expect(accepted.loops.withLock { $0 } == Array(repeating: ObjectIdentifier(loops[1]), count: 6))
-        }
-    }
-
     @Test("Connections that stay are spread evenly, and all of them are served, however they come")
     func spread() async throws {
-        try await withServer(loops: 3, first: 2) { server, loops, port, accepted in
+        try await withServer(loops: 3) { server, loops, port, accepted in
             var clients: [GRPCClientConnection] = []
             let connections = (0..<60).map { _ in
                 GRPCClientConnection.connect(
@@ -57,18 +41,15 @@ import Testing
             let seen = accepted.loops.withLock { $0 }
             #expect(seen.count == 60)
             for loop in loops {
-                // A loop may have taken some before it was told to stop.
-                #expect((12...28).contains(seen.count { $0 == ObjectIdentifier(loop) }))
+                #expect(seen.count { $0 == ObjectIdentifier(loop) } == 20)
             }
             for client in clients { try await client.close().get() }
         }
     }
 
-    /// Two loops that read at the same time both hear of one connection, and one finds none: NIO's debug builds end the
-    /// process then.
-    @Test("Connections that come and go in numbers are taken by one loop at a time")
+    @Test("Connections that come and go in numbers are all accepted")
     func comingAndGoing() async throws {
-        try await withServer(loops: 4, first: 0) { _, _, port, accepted in
+        try await withServer(loops: 4) { _, loops, port, accepted in
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for _ in 0..<16 {
                     group.addTask {
@@ -87,13 +68,14 @@ import Testing
             #expect(try await client.call(.echo, [3]).get() == [3])
             try await client.close().get()
             // All of them have been taken: the last one waited behind the others.
+            for loop in loops { try await loop.submit {}.get() }
             #expect(accepted.loops.withLock { $0.count } == 16 * 150 + 1)
         }
     }
 
     @Test("When the server has been shut down nobody listens any more")
     func closes() async throws {
-        try await withServer(loops: 2, first: 0) { server, _, port, _ in
+        try await withServer(loops: 2) { server, _, port, _ in
             await server.shutdown(drain: .zero)
             await #expect(throws: (any Error).self) {
                 try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)

@@ -21,7 +21,7 @@ enum CodeRules {
     ]
 
     /// What may have one file of its own choice with unsafe pointers.
-    static let modulesWithOneUnsafeFile: Set<String> = ["WAL", "Bolt", "Connections"]
+    static let modulesWithOneUnsafeFile: Set<String> = ["WAL", "Bolt"]
 
     static let unsafeNames = [
         "UnsafePointer", "UnsafeMutablePointer", "UnsafeRawPointer", "UnsafeMutableRawPointer", "UnsafeBufferPointer",

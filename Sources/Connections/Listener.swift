@@ -1,0 +1,95 @@
+internal import Glibc
+public import NIOCore
+public import NIOPosix
+
+/// A listening socket whose connections go to the event loops of a group, round-robin. They wait in the kernel's queue
+/// while the ``ConnectionLimit`` is reached, or the system has no file descriptors left.
+public struct Listener: Sendable {
+    /// Connections that may wait to be accepted. The kernel lowers this to `net.core.somaxconn`; old kernels store 16
+    /// bits.
+    private static let backlog: Int32 = 65_535
+
+    private let group: any EventLoopGroup
+    private let limit: ConnectionLimit
+
+    /// - Parameter limit: counts the connections, together with those of other listeners that share it.
+    public init(group: any EventLoopGroup, limit: ConnectionLimit) {
+        self.group = group
+        self.limit = limit
+    }
+
+    /// Binds and starts to accept connections.
+    /// - Parameters:
+    ///   - reusesPort: whether other processes may listen on the same port (SO_REUSEPORT).
+    ///   - options: sets the options of accepted channels.
+    ///   - accepted: completes the pipeline of an accepted channel, on its loop; a connection is closed when it throws.
+    ///   - bind: binds to the address.
+    /// - Returns: the listening channel; fails with the system's error.
+    public func bind(
+        reusesPort: Bool = false, options: (ServerBootstrap) -> ServerBootstrap = { $0 },
+        accepted: @escaping @Sendable (any Channel) throws -> Void,
+        _ bind: (ServerBootstrap) -> EventLoopFuture<any Channel>
+    ) -> EventLoopFuture<any Channel> {
+        let bootstrap = options(ServerBootstrap(group: group))
+            .serverChannelOption(.backlog, value: Self.backlog)
+            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .serverChannelOption(.socketOption(.reusePort), value: reusesPort ? 1 : 0)
+            // One at a time, so that the limit is checked before the next.
+            .serverChannelOption(.maxMessagesPerRead, value: 1)
+            .serverChannelInitializer { [limit] channel in
+                channel.eventLoop.makeCompletedFuture {
+                    try channel.pipeline.syncOperations.addHandler(AcceptLimiter(limit))
+                }
+            }
+            .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { try accepted(channel) } }
+        return bind(bootstrap)
+    }
+}
+
+/// Counts the connections of a listener, and pauses it while there is no room for another one.
+private final class AcceptLimiter: ChannelInboundHandler {
+    typealias InboundIn = any Channel
+
+    /// Delay before a listener that has reached a limit tries to accept again.
+    private static let retryDelay = TimeAmount.milliseconds(100)
+
+    private let limit: ConnectionLimit
+    /// Set while the listener is paused.
+    private var retry: Scheduled<Void>?
+
+    init(_ limit: ConnectionLimit) { self.limit = limit }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        limit.opened()
+        unwrapInboundIn(data).closeFuture.whenComplete { [limit] _ in limit.closed() }
+        if limit.isReached { pause(context.channel, because: .limit) }
+        context.fireChannelRead(data)
+    }
+
+    /// NIO would retry at once and without end, because the connection stays in the queue.
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if let error = error as? IOError, [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(error.errnoCode) {
+            pause(context.channel, because: .system("\(error)"))
+        }
+        context.fireErrorCaught(error)
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) { retry?.cancel() }
+
+    private func pause(_ channel: any Channel, because reason: ConnectionLimit.Reason) {
+        guard retry == nil else { return }
+        limit.report(reason)
+        // A closed channel refuses options, and has nothing to accept.
+        try? channel.syncOptions?.setOption(.autoRead, value: false)
+        retry = channel.eventLoop.assumeIsolated().scheduleTask(in: Self.retryDelay) { [self] in
+            retry = nil
+            if limit.isReached { return pause(channel, because: .limit) }
+            try? channel.syncOptions?.setOption(.autoRead, value: true)
+        }
+    }
+}
+
+extension NIOBSDSocket.Option {
+    /// SO_REUSEPORT of Linux (asm-generic/socket.h), which NIO has no name for.
+    fileprivate static let reusePort = NIOBSDSocket.Option(rawValue: 15)
+}

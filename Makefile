@@ -5,10 +5,13 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 SWIFT ?= swift
+# Further flags for the builds of `make build` and `make test`.
+RELEASE_FLAGS ?=
+DEBUG_FLAGS ?=
 # Where `make run` keeps its data, as etcd does without --data-dir.
 DATA ?= default.etcd
 # What is shipped is built without the runtime's checks of exclusive access; the tests run with them.
-SHIPPED := -c release -Xswiftc -enforce-exclusivity=unchecked
+SHIPPED := -c release -Xswiftc -enforce-exclusivity=unchecked $(RELEASE_FLAGS)
 # Where the soak's release build with the checks goes.
 CHECKED := --scratch-path .build/checked
 # The simulator: optimised, with all assertions and with the bugs that it must find.
@@ -56,7 +59,7 @@ LIVE := ^(Conformance|ConnectionsTests|HTTP2Tests|PeerTransportTests|ClientAPITe
 
 .PHONY: test
 test: deps peers fixtures ## All tests, end-to-end tests against real etcd included
-	$(SWIFT) build --build-tests
+	$(SWIFT) build --build-tests $(DEBUG_FLAGS)
 	$(SWIFT) test --skip-build --skip '$(LIVE)'
 	$(SWIFT) test --skip-build --no-parallel --filter '$(LIVE)'
 
@@ -82,11 +85,11 @@ bench: build peers ## Compare throughput, latency and memory with etcd; see docs
 
 .PHONY: format
 format: ## Rewrite the sources in the project's format
-	$(SWIFT) format -i -r --configuration .swift-format $(FORMATTED)
+	$(SWIFT) format --parallel -i -r --configuration .swift-format $(FORMATTED)
 
 .PHONY: lint
 lint: ## Check the format, as CI does
-	$(SWIFT) format lint --strict -r --configuration .swift-format $(FORMATTED)
+	$(SWIFT) format lint --parallel --strict -r --configuration .swift-format $(FORMATTED)
 	Benchmarks/page | diff docs/benchmarks.md -
 
 .PHONY: transcripts

@@ -120,8 +120,11 @@ public final class BufferedBackend {
     public var pendingBytes: Int { pending.byteCount }
     /// Whether a commit would write anything: changes, or a step of shrinking the file.
     public var hasChanges: Bool {
-        !pending.isEmpty || consistentIndex != frozenIndex || stored.statistics.hasReclaimWork
+        !pending.isEmpty || consistentIndex != frozenIndex || isReclaiming
     }
+
+    /// Whether the next commits move pages towards the beginning of the file, or cut off its end.
+    public var isReclaiming: Bool { stored.statistics.hasReclaimWork }
     /// The number of the commit that will contain all changes so far, counted like `commits`. Once an entry has been
     /// applied there is such a commit even without changes, because the consistent index has moved.
     public var nextCommit: Int { commits + (isCommitting ? 2 : 1) }

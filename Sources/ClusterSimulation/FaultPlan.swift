@@ -3,9 +3,23 @@ internal import Platform
 
 /// A kind of fault. The names are those of the scenario files; ``about`` explains them.
 package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
-    case kill, powerLoss, powerLossAtSync, blackout, shortReign, restart, pause, isolate, deaf, mute, cutLink,
-        slowNetwork,
-        lossyNetwork, slowDisk, stalledDisk, failedSync, fullDisk, bitRot, clockDrift, clockJump
+    case kill, powerLoss, powerLossAtSync, blackout, shortReign, restart, pause
+    case isolate, deaf, mute, cutLink, split, slowNetwork, lossyNetwork
+    case slowDisk, stalledDisk, failedSync, fullDisk, bitRot, clockDrift, clockJump
+    case crashInSnapshot, crashInRestore, crashInLogCut, crashInMembershipChange, crashInReclaim, crashInStart
+
+    /// The operation in which it ends a process.
+    var interruptedOperation: DiskOperation? {
+        switch self {
+        case .crashInSnapshot: .snapshot
+        case .crashInRestore: .restore
+        case .crashInLogCut: .logCut
+        case .crashInMembershipChange: .membershipChange
+        case .crashInReclaim: .reclaim
+        case .crashInStart: .start
+        default: nil
+        }
+    }
 
     /// What happens, in a sentence or two.
     package var about: String {
@@ -21,6 +35,7 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
         case .deaf: "Messages leave a member, and none reaches it."
         case .mute: "Messages reach a member, and none leaves it."
         case .cutLink: "Two members do not reach each other; all others reach both."
+        case .split: "Two members reach each other, and no other member."
         case .slowNetwork: "Messages take up to half a second."
         case .lossyNetwork: "Messages are lost, duplicated and reordered."
         case .slowDisk: "A disk needs a hundred times longer."
@@ -28,10 +43,16 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
         case .failedSync: "A sync fails, and the data that it was to write are lost. The process ends."
         case .fullDisk: "A disk has no space left."
         case .bitRot:
-            "A bit of the log flips while the process does not run. The member must not start with it, unless it makes no "
-                + "difference; then its disk is repaired."
+            "A bit of the log or the backend flips while the process does not run. The member must not start with it, "
+                + "unless it makes no difference; then its disk is repaired."
         case .clockDrift: "A machine's clock runs up to 5 % faster or slower."
         case .clockJump: "A machine's wall clock is set up to an hour forward or back."
+        case .crashInSnapshot: "A process is killed, or loses power, between two steps of saving a snapshot."
+        case .crashInRestore: "The same while it receives and installs the database of another member."
+        case .crashInLogCut: "The same while it ends a segment of the log and begins the next one."
+        case .crashInMembershipChange: "The same while it logs and stores a change of the membership."
+        case .crashInReclaim: "The same while it moves pages of the backend and shortens the file."
+        case .crashInStart: "The same while it starts: it creates, repairs or recovers its data directory."
         }
     }
 }

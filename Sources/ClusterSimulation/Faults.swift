@@ -10,7 +10,7 @@ package final class Faults {
     private struct Active {
         var fault: PlannedFault
         var target: Int
-        /// The other end of a cut link.
+        /// The other end of a cut link, or the other member on the same side of a split.
         var other: Int
     }
 
@@ -24,6 +24,7 @@ package final class Faults {
     package init(_ world: World) {
         self.world = world
         world.onElection = { [unowned self] in endShortReign(of: $0) }
+        world.onInterruption = { [unowned self] i, fault in activate(fault, target: i, other: i) }
     }
 
     /// Schedules the faults, from now on.
@@ -38,6 +39,7 @@ package final class Faults {
     /// Ends all faults, and starts the members that are down.
     package func heal() throws {
         isOver = true
+        world.cancelInterruptions()
         while let next = active.first { try end(next.fault) }
         for i in world.members {
             // A sync has failed, and the process is about to end.
@@ -57,13 +59,13 @@ package final class Faults {
         let target = leader ?? members[random.next(below: members.count)]
         let others = members.filter { $0 != target }
         let other = others.isEmpty ? target : others[random.next(below: others.count)]
-        active.append(Active(fault: fault, target: target, other: other))
-        counts[fault.kind.rawValue, default: 0] += 1
-        let milliseconds = fault.length.inNanoseconds / 1_000_000
-        world.log.note("fault \(fault.number): \(fault.kind) of m\(target), \(milliseconds) ms")
-        world.log.add(
-            .fault(
-                fault.kind.rawValue, members: fault.kind == .blackout ? members : [target], number: fault.number))
+        if let operation = fault.kind.interruptedOperation {
+            return world.add(
+                Interruption(
+                    fault: fault, member: target, operation: operation, steps: random.next(below: operation.steps),
+                    policy: random.chance(1, in: 2) ? policy(&random) : nil))
+        }
+        activate(fault, target: target, other: other)
         switch fault.kind {
         case .kill, .bitRot: world.kill(target)
         case .powerLoss: if world.cluster.members[target] != nil { world.crash(target, policy(&random)) }
@@ -78,11 +80,23 @@ package final class Faults {
             let error = Int64(random.next(below: 7_200_000)) - 3_600_000
             world.cluster.memberClocks[target].setWallError(milliseconds: error)
         case .clockDrift: world.cluster.memberClocks[target].setDrift(perMille: random.next(below: 101) - 50)
-        case .isolate, .deaf, .mute, .cutLink, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk,
-            .shortReign:
+        case .isolate, .deaf, .mute, .cutLink, .split, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk,
+            .shortReign, .crashInSnapshot, .crashInRestore, .crashInLogCut, .crashInMembershipChange, .crashInReclaim,
+            .crashInStart:
             break
         }
         applyToNetworkAndDisks()
+    }
+
+    /// Records that a fault lasts from now on, and schedules its end.
+    private func activate(_ fault: PlannedFault, target: Int, other: Int) {
+        active.append(Active(fault: fault, target: target, other: other))
+        counts[fault.kind.rawValue, default: 0] += 1
+        let milliseconds = fault.length.inNanoseconds / 1_000_000
+        world.log.note("fault \(fault.number): \(fault.kind) of m\(target), \(milliseconds) ms")
+        world.log.add(
+            .fault(
+                fault.kind.rawValue, members: fault.kind == .blackout ? world.members : [target], number: fault.number))
         world.scheduler.schedule(after: fault.length) { [unowned self] in try end(fault) }
     }
 
@@ -93,7 +107,9 @@ package final class Faults {
         world.log.note("fault \(fault.number) ends")
         world.log.add(.faultEnded(number: fault.number))
         switch fault.kind {
-        case .kill, .powerLoss, .restart, .failedSync: try startUnlessDown(target)
+        case .kill, .powerLoss, .restart, .failedSync, .crashInSnapshot, .crashInRestore, .crashInLogCut,
+            .crashInMembershipChange, .crashInReclaim, .crashInStart:
+            try startUnlessDown(target)
         case .bitRot:
             if !isKeptDown(target) { try world.startWithFlippedBit(target, fault.choice) }
         case .powerLossAtSync:
@@ -105,7 +121,7 @@ package final class Faults {
         case .fullDisk: _ = world.cluster.healDisk(target)
         case .clockJump: world.cluster.memberClocks[target].setWallError(milliseconds: 0)
         case .clockDrift: world.cluster.memberClocks[target].setDrift(perMille: 0)
-        case .isolate, .deaf, .mute, .cutLink, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk: break
+        case .isolate, .deaf, .mute, .cutLink, .split, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk: break
         }
         applyToNetworkAndDisks()
     }
@@ -130,7 +146,7 @@ package final class Faults {
             switch other.fault.kind {
             case .kill, .powerLoss, .restart, .bitRot: other.target == i
             case .blackout: true
-            default: false
+            default: other.fault.kind.interruptedOperation != nil && other.target == i
             }
         }
     }
@@ -162,6 +178,10 @@ package final class Faults {
             case .cutLink:
                 cut(i, item.other)
                 cut(item.other, i)
+            case .split:
+                for j in 0..<count where j != i && j != item.other {
+                    for inside in [i, item.other] { cut(inside, j); cut(j, inside) }
+                }
             case .slowNetwork:
                 for j in 0..<count {
                     world.network[from: i, to: j].latency = .milliseconds(20)...(.milliseconds(500))
@@ -206,15 +226,17 @@ extension World {
     /// before.
     func startWithFlippedBit(_ i: Int, _ choice: UInt64) throws {
         guard cluster.members[i] == nil, !machines[i].isRetired else { return }
-        var random = SeededGenerator(seed: ~choice)
         _ = cluster.healDisk(i)
+        // The first start of a new member has been interrupted.
+        guard try cluster.disks[i].exists("data/member/wal") else { return try start(i) }
+        var random = SeededGenerator(seed: ~choice)
         let (bit, copy) = try cluster.flipBit(i) { random.next(below: $0) }
         do throws(MemberError) {
             try cluster.restart(i)
             log.note("m\(i) starts although bit \(bit) is wrong")
             begin(i)
         } catch {
-            guard error.kind == .corruption || error.kind == .dataDirectory else {
+            guard error.kind == .removed || error.kind == .corruption || error.kind == .dataDirectory else {
                 throw Violation("damage is recognised", "member \(i), bit \(bit): \(error)")
             }
             log.note("m\(i) does not start, because bit \(bit) is wrong")

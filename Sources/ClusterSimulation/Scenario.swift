@@ -6,7 +6,8 @@ internal import Yams
 
 /// A kind of clients. The names are those of the scenario files; ``about`` explains them.
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
-    case registers, bank, lists, watches, locks, permissions, leaderMoves, compactions, downgrades, replacements
+    case registers, bank, lists, watches, locks, permissions
+    case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -19,7 +20,11 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .permissions: "A permission is granted and revoked: members accept and refuse changes accordingly."
         case .leaderMoves: "The leadership is moved; the number of clients has no meaning."
         case .compactions: "The history is compacted up to recent revisions; the number has no meaning."
-        case .downgrades: "The cluster's version is lowered and raised; the number has no meaning."
+        case .bulk: "Large values are written, deleted, and read while they are compacted; the number has no meaning."
+        case .recoveries: "All members but one are lost, which forces a new cluster; the number has no meaning."
+        case .corruptions: "One member gets a wrong value, and the cluster repairs it; the number has no meaning."
+        case .versionChanges:
+            "The cluster's version is lowered, and raised by rolling restarts; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
         }
     }
@@ -39,29 +44,45 @@ package struct Scenario: Codable, Sendable {
     package var faults: [FaultKind: Double] = [:]
     /// The shortest and the longest time that a fault lasts, in seconds.
     package var faultLength = [0.02, 4]
-    /// Whether snapshots are as frequent, and segments of the log as small, as they can be.
-    package var isDense = false
+    package var settings = Settings.varied
 
-    private enum CodingKeys: String, CodingKey {
-        case name, about, members, seconds, workloads, faults, faultLength
-        case isDense = "dense"
+    /// How the members are configured.
+    package enum Settings: String, Codable, Sendable {
+        /// The seed chooses short timers and small limits, so that much happens in a short time.
+        case varied
+        /// The same with the most frequent snapshots and the smallest segments of the log.
+        case dense
+        /// The timers and limits of a server without flags.
+        case defaults
+    }
+
+    private enum CodingKeys: String, CodingKey, CaseIterable {
+        case name, about, members, seconds, workloads, faults, faultLength, settings
     }
 
     package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
         name = try values.decode(String.self, forKey: .name)
         about = try values.decode(String.self, forKey: .about)
+        try Self.checkKeys(of: decoder, against: CodingKeys.self)
+        if values.contains(.workloads) {
+            try Self.checkKeys(of: values.superDecoder(forKey: .workloads), against: WorkloadKind.self)
+        }
+        if values.contains(.faults) {
+            try Self.checkKeys(of: values.superDecoder(forKey: .faults), against: FaultKind.self)
+        }
         workloads = try values.decode([WorkloadKind: Int].self, forKey: .workloads)
         members = try values.decodeIfPresent(Int.self, forKey: .members) ?? members
         seconds = try values.decodeIfPresent(Double.self, forKey: .seconds) ?? seconds
         faults = try values.decodeIfPresent([FaultKind: Double].self, forKey: .faults) ?? faults
         faultLength = try values.decodeIfPresent([Double].self, forKey: .faultLength) ?? faultLength
-        isDense = try values.decodeIfPresent(Bool.self, forKey: .isDense) ?? isDense
+        settings = try values.decodeIfPresent(Settings.self, forKey: .settings) ?? settings
         func check(_ holds: Bool, _ key: CodingKeys, _ text: String) throws {
             if holds { return }
             throw DecodingError.dataCorruptedError(forKey: key, in: values, debugDescription: "\(name): \(text)")
         }
         try check((1...7).contains(members), .members, "there can be 1 to 7 members")
+        try check(workloads[.corruptions] == nil || members > 2, .members, "only a majority can repair corruptions")
         try check(seconds > 0 && seconds <= 3_600, .seconds, "a run takes more than 0 and at most 3600 s")
         try check(workloads.values.allSatisfy { (1...100).contains($0) }, .workloads, "1 to 100 clients of a kind")
         try check(
@@ -72,11 +93,29 @@ package struct Scenario: Codable, Sendable {
             .faultLength, "two lengths of at most 3600 s, the shorter one first")
     }
 
+    /// A misspelt key must not result in a run that passes because it has no faults.
+    private static func checkKeys<Key: RawRepresentable<String> & CaseIterable>(
+        of decoder: any Decoder, against _: Key.Type
+    ) throws {
+        for key in try [String: IgnoredValue](from: decoder).keys.sorted() where Key(rawValue: key) == nil {
+            let known = Key.allCases.map(\.rawValue).joined(separator: ", ")
+            throw DecodingError.dataCorrupted(
+                .init(codingPath: decoder.codingPath, debugDescription: "unknown key `\(key)`; there are \(known)"))
+        }
+    }
+
+    private struct IgnoredValue: Decodable { init(from decoder: any Decoder) {} }
+
     // MARK: Files
 
     /// Reads a scenario file: a list of scenarios in YAML.
     package static func read(_ text: String) throws -> [Scenario] {
-        try YAMLDecoder().decode([Scenario].self, from: text)
+        let scenarios = try YAMLDecoder().decode([Scenario].self, from: text)
+        guard !scenarios.isEmpty, Set(scenarios.map(\.name)).count == scenarios.count else {
+            throw DecodingError.dataCorrupted(
+                .init(codingPath: [], debugDescription: "a file has one or more scenarios, with different names"))
+        }
+        return scenarios
     }
 
     /// The scenarios that come with the program.
@@ -88,8 +127,24 @@ package struct Scenario: Codable, Sendable {
 
     // MARK: Members
 
-    /// The members' settings, which the seed chooses: small, so that much happens in a short time.
     func configure(_ configuration: inout MemberConfiguration, seed: UInt64) {
+        if settings == .defaults {
+            let defaults = MemberConfiguration()
+            configuration.snapshotCount = defaults.snapshotCount
+            configuration.snapshotCatchUpEntries = defaults.snapshotCatchUpEntries
+            configuration.maxSnapshots = defaults.maxSnapshots
+            configuration.maxWALs = defaults.maxWALs
+        } else {
+            vary(&configuration, seed: seed)
+        }
+        if workloads[.corruptions] != nil {
+            configuration.corruptionCheckInterval = .seconds(1)
+            configuration.resyncsCorruptMember = true
+        }
+    }
+
+    private func vary(_ configuration: inout MemberConfiguration, seed: UInt64) {
+        let isDense = settings == .dense
         var random = SeededGenerator(seed: seed)
         func any<T>(_ choices: [T]) -> T { choices[random.next(below: choices.count)] }
         configuration.heartbeatInterval = .milliseconds(50)
@@ -107,6 +162,9 @@ package struct Scenario: Codable, Sendable {
         configuration.compactionSlice = any([5, 1_000])
         configuration.corruptionCheckInterval = any([nil, .seconds(3)])
         configuration.appendMessageBytes = any([1, 1_000, 1 << 20])
+        configuration.readSlice = any([2, configuration.readSlice])
+        configuration.applySlice = any([2, configuration.applySlice])
+        configuration.strictReconfigurationCheck = any([true, false])
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {
@@ -120,13 +178,16 @@ package struct Scenario: Codable, Sendable {
             case .registers: return Registers(group(), clients: clients)
             case .bank: return Bank(group(), clients: clients)
             case .lists: return AppendLists(group(), clients: clients)
-            case .watches: return Watches(group(), world, clients: clients)
+            case .watches: return Watches(group(), clients: clients)
             case .locks: return Locks(group(), clients: clients)
             case .permissions: return Permissions(group(), clients: clients)
-            case .leaderMoves: return LeaderMoves(group(.seconds(2)), world)
-            case .compactions: return Compactions(group(.seconds(1)), world)
-            case .downgrades: return Downgrades(group(.seconds(3)))
-            case .replacements: return Replacements(group(.seconds(2)), world)
+            case .leaderMoves: return LeaderMoves(group(.seconds(2)))
+            case .compactions: return Compactions(group(.seconds(1)))
+            case .bulk: return Bulk(group(.seconds(1)))
+            case .recoveries: return Recoveries(group(.seconds(6)), world)
+            case .corruptions: return Corruptions(group(.seconds(1)), world)
+            case .versionChanges: return VersionChanges(group(.seconds(1)), world)
+            case .replacements: return Replacements(group(.milliseconds(500)), world)
             }
         }
     }

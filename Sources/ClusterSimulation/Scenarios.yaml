@@ -15,6 +15,12 @@
   workloads: {registers: 6, bank: 2, lists: 2, watches: 6, leaderMoves: 1}
   faults: {isolate: 4, deaf: 5, mute: 5, cutLink: 5}
 
+- name: defaults
+  about: The same with the timers and limits of a server without flags.
+  settings: defaults
+  workloads: {registers: 6, bank: 2, lists: 2, watches: 6, leaderMoves: 1}
+  faults: {isolate: 4, deaf: 5, mute: 5, cutLink: 5}
+
 - name: networks
   about: Messages are late, lost, duplicated and reordered, and processes stand still.
   workloads: {registers: 6, bank: 2, lists: 2, watches: 6, leaderMoves: 1}
@@ -25,6 +31,15 @@
   workloads: {registers: 5, bank: 2, lists: 2, watches: 6}
   faults: {slowDisk: 4, stalledDisk: 4, failedSync: 8, fullDisk: 6, powerLoss: 9, bitRot: 9}
 
+- name: space
+  about: Disks are full again and again while the backend file grows and shrinks, and members restart.
+  settings: dense
+  workloads: {bulk: 1, registers: 3, watches: 3}
+  faults:
+    {slowDisk: 3, fullDisk: 1.5, failedSync: 3, restart: 3, isolate: 4, crashInRestore: 3, crashInStart: 2,
+     crashInLogCut: 4, powerLoss: 4, bitRot: 5}
+  faultLength: [0.02, 2]
+
 - name: elections
   about: Leaders end or are separated all the time, while disks are slow.
   workloads: {registers: 6, lists: 3, leaderMoves: 1}
@@ -33,9 +48,21 @@
 
 - name: snapshots
   about: Members are behind so often that they need their leader's snapshots, and end while they put them into use.
-  dense: true
+  settings: dense
   workloads: {registers: 5, bank: 2, lists: 2, watches: 6, compactions: 1}
   faults: {isolate: 3, slowDisk: 4, stalledDisk: 3, powerLossAtSync: 4, kill: 6, lossyNetwork: 9}
+
+- name: interruptions
+  about: Processes end between two steps of the operations that have several.
+  settings: dense
+  workloads: {registers: 4, lists: 2, watches: 3, bulk: 1}
+  faults: {crashInSnapshot: 5, crashInRestore: 2, crashInLogCut: 4, crashInReclaim: 4, crashInStart: 2, powerLoss: 6}
+  faultLength: [0.02, 2]
+
+- name: corruptions
+  about: A member has a wrong value and takes the database of another one, while members end and are separated.
+  workloads: {corruptions: 1, registers: 4, lists: 2, watches: 3}
+  faults: {crashInRestore: 5, kill: 9, powerLoss: 9, isolate: 9, slowDisk: 5}
 
 - name: leases
   about: Locks that are held by leases, while leaders change and clocks disagree.
@@ -52,12 +79,17 @@
   about: Members are added, promoted and removed, while others are down.
   seconds: 30
   workloads: {replacements: 1, registers: 5, lists: 2, watches: 4}
-  faults: {kill: 9, isolate: 9, powerLoss: 12}
+  faults: {kill: 9, isolate: 9, powerLoss: 12, crashInMembershipChange: 4, crashInStart: 6, crashInRestore: 6}
+
+- name: recoveries
+  about: One member survives, forces a new cluster, and gets new peers.
+  workloads: {recoveries: 1, replacements: 1, registers: 4, lists: 2, watches: 3}
+  faults: {crashInStart: 2, crashInMembershipChange: 5, powerLoss: 9, slowDisk: 6}
 
 - name: versions
   about: The cluster's version is lowered and raised, while members end and come back.
   seconds: 40
-  workloads: {downgrades: 1, registers: 5, bank: 2, locks: 2}
+  workloads: {versionChanges: 1, registers: 5, bank: 2, locks: 2}
   faults: {kill: 7, isolate: 7, powerLoss: 9}
 
 - name: everything
@@ -67,4 +99,4 @@
   faults:
     {kill: 8, powerLoss: 8, powerLossAtSync: 8, restart: 15, blackout: 20, pause: 9, isolate: 8, deaf: 9, mute: 9,
      cutLink: 9, slowNetwork: 9, lossyNetwork: 9, slowDisk: 9, stalledDisk: 9, failedSync: 15, fullDisk: 15, bitRot: 20,
-     clockDrift: 9, clockJump: 15}
+     split: 9, clockDrift: 9, clockJump: 15, crashInSnapshot: 15, crashInRestore: 9, crashInLogCut: 15, crashInStart: 9}

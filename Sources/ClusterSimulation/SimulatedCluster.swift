@@ -10,7 +10,6 @@ internal import Platform
 package import PlatformSim
 package import RaftCore
 package import Simulation
-internal import StoreTestSupport
 
 /// Something on its way from one member to another.
 package struct Transmission {
@@ -36,7 +35,7 @@ package struct Transmission {
 package final class SimulatedCluster {
     package let clock = ManualClock()
     package private(set) var members: [SimulatedMember?] = []
-    private var disks: [SimDisk] = []
+    var disks: [SimDisk] = []
     private var configurations: [MemberConfiguration] = []
     private var ids: [MemberID] = []
     /// Members that no message reaches or leaves.
@@ -74,7 +73,7 @@ package final class SimulatedCluster {
     package private(set) var promotionsForwarded: [ForwardedPromotion] = []
     /// Accusations so far, and who waits for an answer to them.
     package private(set) var divergenceReports: UInt64 = 0
-    private var accusers: [UInt64: Int] = [:]
+    private var accusers: [UInt64: (accuser: Int, accused: Int)] = [:]
     package private(set) var databasesFetched = 0
     /// Whether members that start from now on check snapshots on a thread of their own, as real ones do.
     package var installsOnTwoThreads = false
@@ -84,6 +83,9 @@ package final class SimulatedCluster {
     package var seed: UInt64
     /// Decides when what the members send each other arrives; nil for at once.
     package var transport: ((Transmission) throws -> Void)?
+    /// Whether the network loses what two members send each other, in one direction or in both. It decides on the
+    /// requests that are answered without the ``transport``.
+    var areSeparated: (Int, Int) -> Bool = { _, _ in false }
     /// The clocks of the members' machines.
     package private(set) var memberClocks: [MemberClock] = []
 
@@ -121,6 +123,12 @@ package final class SimulatedCluster {
 
     /// Adds a member that joins; the cluster knows it already.
     package func join(_ id: MemberID, url: String, cluster: JoinedCluster) throws {
+        try restart(addMachine(for: id, url: url, cluster: cluster))
+    }
+
+    /// Adds the machine of a member that joins, without starting it.
+    /// - Returns: its place.
+    func addMachine(for id: MemberID, url: String, cluster: JoinedCluster) -> Int {
         var configuration = SimulatedMember.configuration()
         configuration.name = "joiner"
         configuration.peerURLs = [url]
@@ -132,7 +140,8 @@ package final class SimulatedCluster {
         disks.append(SimDisk())
         memberClocks.append(MemberClock(clock))
         ids.append(id)
-        members.append(try make(members.count))
+        members.append(nil)
+        return members.count - 1
     }
 
     /// The machine of a member loses power.
@@ -151,6 +160,11 @@ package final class SimulatedCluster {
             forwardedCalls[callID] = nil
             members[call.sender]?.receive(call.report(nil))
         }
+        for (number, report) in accusers.sorted(by: { $0.key < $1.key })
+        where report.accuser == i || report.accused == i {
+            accusers[number] = nil
+            members[report.accuser]?.receive(.corruption(.divergenceReportAnswered(ids[i], nil)))
+        }
     }
 
     private func forgetEffects(_ i: Int) {
@@ -158,68 +172,10 @@ package final class SimulatedCluster {
         effectsTold = effectsTold.filter { $0.key[0] != i }
     }
 
-    /// The next sync of a file of a member fails, and the disk forgets what it was to write.
-    /// - Parameter path: a part of the file's path.
-    package func failNextSync(of path: String, at i: Int) {
-        disks[i].inject(Fault(.sync, path: path, .loseWrites(.io)))
-    }
-
-    /// Flips a bit in the used part of a member's backend file or of its log, while the member does not run.
-    /// - Parameter choose: chooses a number below another one.
-    /// - Returns: the place of the bit, and the disk as it was before.
-    package func flipBit(_ i: Int, _ choose: (Int) -> Int) throws -> (bit: String, copy: SimDisk) {
-        let copy = disks[i].crash(.keepUnsynced)
-        var path = "data/member/snap/db"
-        if choose(2) == 0 {
-            let directory = "data/member/wal"
-            let segments = try disks[i].list(directory).filter { $0.hasSuffix(".wal") }
-            path = "\(directory)/\(segments[choose(segments.count)])"
-        }
-        let used = (try disks[i].contents(of: path).lastIndex { $0 != 0 } ?? 0) + 1
-        let (offset, bit) = (choose(used), choose(8))
-        try disks[i].flipBit(bit, at: Int64(offset), of: path)
-        return ("\(bit) of byte \(offset) of \(path)", copy)
-    }
-
-    /// A member that does not run gets another disk.
-    package func replaceDisk(_ i: Int, by disk: SimDisk) {
-        precondition(members[i] == nil, "member \(i) uses its disk")
-        disks[i] = disk
-    }
-
-    /// The `n`-th sync of a member from now and all later disk calls fail, as when its machine loses power.
-    package func stopDisk(_ i: Int, afterSyncs n: Int) { disks[i].stop(atSync: disks[i].syncCount + n) }
-
-    /// There is no space for what a member writes to some of its files, until ``healDisk(_:)``.
-    /// - Parameter path: a part of the files' paths.
-    package func fillDisk(at path: String, of i: Int) {
-        disks[i].inject(Fault(.write, path: path, times: .max, .fail(.noSpace)))
-    }
-
-    /// Removes the faults of a member's disk.
-    /// - Returns: false when one has failed already.
-    package func healDisk(_ i: Int) -> Bool {
-        defer {
-            disks[i].clearFaults()
-            disks[i].stop(atSync: nil)
-        }
-        return disks[i].waitingFaults > 0
-    }
-
     /// Stops a member in an orderly way.
     package func stop(_ i: Int) throws {
         try members[i]?.stop()
         kill(i)
-    }
-
-    /// The newest value that a member has in its file, while it does not run, becomes another one.
-    package func alter(_ i: Int) throws {
-        try AlteredStore.changeNewestValue(in: "data/member/snap/db", on: disks[i])
-    }
-
-    /// A row of a bucket that a member has in its file, while it does not run, gets another value.
-    package func alterRow(of bucket: String, at i: Int, to value: (_ old: [UInt8]) -> [UInt8]?) throws {
-        try AlteredStore.changeRow(of: bucket, in: "data/member/snap/db", on: disks[i], to: value)
     }
 
     package func restart(_ i: Int) throws(MemberError) {
@@ -271,7 +227,7 @@ package final class SimulatedCluster {
     /// Every member learns the apply checksums of all others that have changed.
     package func exchangeChecksums() {
         for asking in ids.indices where members[asking] != nil {
-            for asked in ids.indices where asked != asking && reachable(ids[asked], from: asking) != nil {
+            for asked in ids.indices where asked != asking && responder(ids[asked], for: asking) != nil {
                 let account = effects[asked] ?? PeerChecksums()
                 guard account != effectsTold[[asking, asked]] ?? PeerChecksums() else { continue }
                 effectsTold[[asking, asked]] = account
@@ -330,14 +286,15 @@ package final class SimulatedCluster {
         }
         if work.asksVersions {
             let answers = ids.indices.filter { $0 != sender }.map { i in
-                PeerVersions(member: ids[i], server: members[i] == nil ? nil : "3.7.1", cluster: nil)
+                PeerVersions(
+                    member: ids[i], server: members[i] == nil || areSeparated(sender, i) ? nil : "3.7.1", cluster: nil)
             }
             members[sender]?.receive(.versions(answers))
         }
         for promotion in work.promotions { try forward(promotion, from: sender) }
         for request in work.leaseRequests { try forward(request, from: sender) }
         for item in work.corruption { try deliver(item, from: sender) }
-        for case .add(let id, _) in work.changes where reachable(id, from: sender) != nil {
+        for case .add(let id, _) in work.changes where responder(id, for: sender) != nil {
             members[sender]?.receive(.activity(of: id, since: memberClocks[sender].now()))
         }
     }
@@ -457,50 +414,31 @@ package final class SimulatedCluster {
         }
     }
 
-    /// Puts the database of one member where another expects one that it has asked for.
-    package func storeDatabase(of giver: Int, at receiver: Int) throws {
-        let file = try disks[receiver].open(Self.fetchedDatabase, .truncate)
-        let database = try self[giver].database()
-        try file.write(database.span.bytes, at: 0)
-        try file.sync()
-        try file.close()
-    }
-
-    /// Tells a member that a database which it has asked for is there.
-    package func tellFetchedDatabase(_ i: Int) {
-        members[i]?.receive(.corruption(.databaseFetched(.success(Self.fetchedDatabase))))
-    }
-
-    package func hasFetchedDatabase(_ i: Int) throws -> Bool { try disks[i].exists(Self.fetchedDatabase) }
-
-    private static let fetchedDatabase = "data/member/snap/tmp-fetched"
-
     private func deliver(_ work: CorruptionWork, from sender: Int) throws {
         switch work {
         case .fetchDatabase(let ids):
             var giver: Int?
-            for id in ids where giver == nil { giver = reachable(id, from: sender) }
-            guard let giver else {
-                let failure = CorruptionReport.Failure(description: "cut off")
+            for id in ids where giver == nil { giver = responder(id, for: sender) }
+            guard let giver, (try? storeDatabase(of: giver, at: sender)) != nil else {
+                let failure = CorruptionReport.Failure(description: giver == nil ? "cut off" : "a disk has failed")
                 members[sender]?.receive(.corruption(.databaseFetched(.failure(failure))))
                 return
             }
-            try storeDatabase(of: giver, at: sender)
             databasesFetched += 1
             if !holdsFetchedDatabases { tellFetchedDatabase(sender) }
         case .askHashes(let number, let revision):
             members[sender]?.receive(
                 .corruption(.hashes(number: number, hashes(at: revision, except: sender))))
         case .reportDivergence(let id):
-            guard let receiver = reachable(id, from: sender) else {
+            guard let receiver = responder(id, for: sender) else {
                 members[sender]?.receive(.corruption(.divergenceReportAnswered(id, nil)))
                 return
             }
             divergenceReports += 1
-            accusers[divergenceReports] = sender
+            accusers[divergenceReports] = (sender, receiver)
             members[receiver]?.receive(.corruption(.divergenceReported(number: divergenceReports)))
         case .answerDivergenceReport(let number, let finding):
-            guard let accuser = accusers.removeValue(forKey: number) else { return }
+            guard let accuser = accusers.removeValue(forKey: number)?.accuser else { return }
             members[accuser]?.receive(.corruption(.divergenceReportAnswered(ids[sender], finding)))
         }
     }
@@ -509,7 +447,7 @@ package final class SimulatedCluster {
     private func hashes(at revision: Int64, except sender: Int) -> [PeerHash] {
         var answers: [PeerHash] = []
         for i in ids.indices where i != sender {
-            if let receiver = reachable(ids[i], from: sender), let member = members[receiver] {
+            if let receiver = responder(ids[i], for: sender), let member = members[receiver] {
                 answers.append(member.hash(at: revision, isForeign: foreign.contains(i)))
             } else {
                 answers.append(PeerHash(member: ids[i], answer: PeerHash.Answer.none("cut off")))
@@ -518,14 +456,9 @@ package final class SimulatedCluster {
         return answers.sorted { $0.member < $1.member }
     }
 
-    private func store(_ database: [UInt8], _ index: LogIndex, on disk: SimDisk) throws {
-        let digits = String(index.rawValue, radix: 16)
-        let name = String(repeating: "0", count: 16 - digits.count) + digits
-        let file = try disk.open("data/member/snap/\(name).snap.db", .truncate)
-        try file.write(database.span.bytes, at: 0)
-        try file.sync()
-        try file.close()
-        try disk.syncDirectory("data/member/snap")
+    /// The place of a member from which another one gets responses.
+    private func responder(_ id: MemberID, for sender: Int) -> Int? {
+        reachable(id, from: sender).flatMap { areSeparated(sender, $0) ? nil : $0 }
     }
 
     private func reachable(_ id: MemberID, from sender: Int) -> Int? {

@@ -109,13 +109,13 @@ package final class SimulatedMember {
     package func iterate() {
         var effects = core.iterate(&events, now: machineClock.now())
         wakeAt = effects.wakeAt
-        logWork.append(contentsOf: effects.log)
+        for work in effects.log { logWork.append(work) }
         if let batch = effects.commit.take() { backendWork.append(.commit(batch)) }
-        backendWork += effects.copies.map { .copyForClient($0) }
+        for order in effects.copies { backendWork.append(.copyForClient(order)) }
         if effects.copiesDatabase { backendWork.append(.copy) }
         if let snapshot = effects.install { backendWork.append(.install(snapshot)) }
         if let fetched = effects.replace { backendWork.append(.replace(fetched)) }
-        backendWork += effects.unwantedDatabases.map { .remove($0) }
+        for path in effects.unwantedDatabases { backendWork.append(.remove(path)) }
         if !effects.peers.isEmpty { outgoing.append(effects.peers) }
         hasLeft = hasLeft || effects.hasLeft
         isRemoved = isRemoved || effects.isRemoved
@@ -123,8 +123,9 @@ package final class SimulatedMember {
         if let error = effects.failure { failure = failure ?? error }
         for (_, batch) in effects.responses {
             watchMessages += batch.watches
-            let callIDs = Set(batch.responses.map(\.callID))
-            strayStages += batch.stages.filter { !callIDs.contains($0.callID) }
+            for stages in batch.stages where !batch.responses.contains(where: { $0.callID == stages.callID }) {
+                strayStages.append(stages)
+            }
             for response in batch.responses {
                 if let age = response.age { ages[response.callID] = age }
                 cursors[response.callID] = response.next
@@ -134,8 +135,8 @@ package final class SimulatedMember {
                 }
             }
         }
-        lines.append(contentsOf: effects.lines)
-        if let taken = effects.statistics.last { statistics = taken.value }
+        for line in effects.lines { lines.append(line) }
+        for taken in effects.statistics { statistics = taken.value }
     }
 
     /// The log's thread does what waits for it.
@@ -220,6 +221,17 @@ package final class SimulatedMember {
             revision: store.currentRevision, applied: core.statistics().appliedIndex,
             isQuarantined: core.quarantine != nil)
         return PeerHash(member: core.localID, answer: answer, state: isForeign ? nil : state)
+    }
+
+    /// The backend's thread is to allocate the next segment of the log.
+    func prepareSegment() { backendWork.append(.prepareSegment) }
+
+    /// Whether a change of the membership waits for the log's thread.
+    var isLoggingMembershipChange: Bool {
+        logWork.contains { work in
+            guard case .append(_, _, let entries, _) = work else { return false }
+            return entries.contains { $0.type == .confChange }
+        }
     }
 
     package var waitingLogWork: Int { logWork.count }

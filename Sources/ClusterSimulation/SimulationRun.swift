@@ -1,9 +1,13 @@
+internal import Apply
+internal import Auth
 internal import Base
 package import Checkers
 internal import EtcdProto
 internal import Integrity
+internal import MVCC
 internal import MemberCore
 internal import MemberRuntime
+internal import Membership
 package import Platform
 package import Simulation
 internal import Watch
@@ -97,6 +101,7 @@ package final class SimulationRun {
         var counts = run.faults.counts
         for workload in run.workloads { counts.merge(workload.counts, uniquingKeysWith: +) }
         counts["snapshots sent"] = run.world.cluster.snapshotsSent
+        counts["databases fetched"] = run.world.cluster.databasesFetched
         return Outcome(
             hash: run.world.log.hash, violation: violation, tail: run.world.log.tail, counts: counts,
             virtualTime: run.world.now - start, events: run.world.log.events, members: run.world.memberCount,
@@ -150,6 +155,13 @@ extension World {
     fileprivate func compareData() throws {
         let answers = members.map { "\(cluster[$0].hash(at: 0, isForeign: false).answer)" }
         if Set(answers).count > 1 { throw Violation("all members hold the same data", "\(answers)") }
+        let states = members.map { i in
+            let applier = cluster[i].core.applier
+            return "members \(applier.cluster.members), removed \(applier.cluster.removed), "
+                + "version \(applier.cluster.version?.description ?? "none"), "
+                + "leases \(applier.store.leaseRecords.map(\.id)), revision of users \(applier.auth.revision)"
+        }
+        if Set(states).count > 1 { throw Violation("all members hold the same data", states.joined(separator: "\n")) }
         if let quarantine = members.lazy.compactMap({ [cluster] in cluster[$0].core.quarantine }).first {
             throw Violation("all members hold the same data", "a member is in quarantine: \(quarantine)")
         }

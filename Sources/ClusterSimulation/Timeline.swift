@@ -17,6 +17,8 @@ package enum Timeline {
     /// - Returns: an SVG document that needs no other file.
     package static func svg(_ outcome: SimulationRun.Outcome) -> String {
         let origin = outcome.events.first?.time ?? Instant(nanoseconds: 0)
+        // The labels show the times of the trace.
+        let firstSecond = Double(origin.nanoseconds) / 1e9
         let end = max(outcome.virtualTime.inSeconds, 0.001)
         func time(_ instant: Instant) -> Double { (instant - origin).inSeconds }
         func x(_ time: Double) -> Double { left + width * min(max(time, 0), end) / end }
@@ -53,11 +55,11 @@ package enum Timeline {
         let faultsTop = top + Double(outcome.members) * rowHeight + 14
         let lanes = arrange(faults.map(\.span))
         let height = faultsTop + Double(lanes.map { $0.lane + 1 }.max() ?? 0) * faultHeight + 30
-        var out = header(width: left + width + 20, height: height)
+        var out = header(width: left + width + 40, height: height)
         for step in 0...10 {
             let at = end * Double(step) / 10
             out += line(x(at), top - 6, x(at), height - 20, "grid")
-            out += text(x(at) - 10, top - 10, "\(rounded(at)) s", "small")
+            out += text(x(at) - 10, top - 10, "\(rounded(at + firstSecond)) s", "small")
         }
         let greatest = Double(max(1, commits.flatMap { $0 }.map(\.index).max() ?? 1))
         for (i, spans) in rows.enumerated() {

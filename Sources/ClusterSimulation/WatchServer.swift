@@ -1,6 +1,6 @@
 internal import Base
 internal import Checkers
-package import EtcdProto
+internal import EtcdProto
 internal import MVCC
 internal import MemberCore
 internal import MemberRuntime
@@ -8,13 +8,6 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 package import Watch
-
-/// An event of the stream of a client's watch.
-package enum WatchStreamEvent {
-    case response(Etcdserverpb_WatchResponse)
-    /// The stream has ended; the client continues on another.
-    case lost
-}
 
 /// The watches of one member's clients. It does with a ``Watch/WatchHub`` what the server does on an event loop. Each
 /// stream has one watch.
@@ -84,40 +77,33 @@ final class WatchServer {
 }
 
 extension World {
-    /// A watch of a client, which it may end.
-    package struct WatchStreamID: Sendable, Equatable {
-        fileprivate var member: Int
-        fileprivate var process: Int
-        fileprivate var stream: Int
-        fileprivate var serial: Int
+    private struct WatchStreamID {
+        var member: Int
+        var process: Int
+        var stream: Int
+        var serial: Int
     }
 
-    /// Opens a stream with one watch.
-    /// - Parameters:
-    ///   - slowness: how long the client needs for each response.
-    ///   - receive: called for each response in order, and once when the stream is lost.
-    /// - Returns: nil if the member's process does not run; `receive` is then never called.
     package func watch(
-        _ description: WatchDescription, at i: Int, slowness: Duration = .zero,
+        _ description: WatchDescription, at i: Int, slowness: Duration,
         _ receive: @escaping (WatchStreamEvent) throws -> Void
-    ) -> WatchStreamID? {
+    ) -> WatchControls? {
         guard cluster.members[i] != nil, let watches = machines[i].watches else { return nil }
         let (stream, serial) = watches.open(slowness: slowness, receive)
         let id = WatchStreamID(member: i, process: machines[i].process, stream: stream, serial: serial)
         watches.hub.receive(.create(description), on: id.stream)
         forwardWatches(of: i)
-        return id
+        return WatchControls(
+            requestProgress: { [unowned self] in requestProgress(id) }, close: { [unowned self] in close(id) })
     }
 
-    /// Requests a progress notification.
-    package func requestProgress(_ id: WatchStreamID) {
+    private func requestProgress(_ id: WatchStreamID) {
         guard let watches = server(of: id) else { return }
         watches.hub.receive(.progress, on: id.stream)
         forwardWatches(of: id.member)
     }
 
-    /// Closes a client's stream. `receive` is not called again.
-    package func close(_ id: WatchStreamID) {
+    private func close(_ id: WatchStreamID) {
         guard let watches = server(of: id) else { return }
         watches.close(id.stream)
         forwardWatches(of: id.member)

@@ -21,8 +21,11 @@ extension World {
 
     /// Pairs of members between which messages are lost in one direction or in both.
     var separatedMembers: [(Int, Int)] {
-        (0..<memberCount).flatMap { i in (0..<i).map { (i, $0) } }
-            .filter { network[from: $0, to: $1].isCut || network[from: $1, to: $0].isCut }
+        (0..<memberCount).flatMap { i in (0..<i).map { (i, $0) } }.filter(areSeparated)
+    }
+
+    func areSeparated(_ i: Int, _ other: Int) -> Bool {
+        network[from: i, to: other].isCut || network[from: other, to: i].isCut
     }
 
     /// A fault that separated two members has ended; another one may still last.
@@ -45,7 +48,7 @@ extension World {
         let process = machines[peer].process
         scheduler.schedule(after: draw(latency)) { [unowned self] in
             guard machines[peer].process == process, let member = cluster.members[peer],
-                !network[from: i, to: peer].isCut, !network[from: peer, to: i].isCut
+                !areSeparated(i, peer)
             else { return }
             report(member, cluster.memberClocks[peer])
             wake(peer)

@@ -59,12 +59,19 @@ package final class World {
     private var entries = SentEntries()
     /// Called when a member has become the leader.
     var onElection: ((Int) -> Void)?
+    /// Crashes that wait for a member to reach their operation.
+    var interruptions: [Interruption] = []
+    /// Called when one of them has ended a member's process.
+    var onInterruption: ((Int, PlannedFault) -> Void)?
+    /// The greatest commit index that a member has known.
+    private var committed = LogIndex.zero
     /// The newest revision up to which a client has requested a compaction.
     package var compactedRevision: Int64 = 0
     /// What clients identify themselves with; members ignore it while authentication is off.
     let credentials = ClientCredentials.certificate(commonName: "root")
     /// The limits of the members' watches.
     private let watchLimits: WatchLimits
+    private let configure: (inout MemberConfiguration) -> Void
 
     /// - Parameter trace: receives a line for everything that happens.
     package init(
@@ -72,6 +79,7 @@ package final class World {
         trace: ((String) -> Void)? = nil, configure: @escaping (inout MemberConfiguration) -> Void
     ) throws {
         self.watchLimits = watchLimits
+        self.configure = configure
         cluster = try SimulatedCluster(members, seed: seed, configure: configure)
         scheduler = Scheduler(clock: cluster.clock)
         log = RunLog(clock: cluster.clock, recordsEvents: recordsEvents, trace: trace)
@@ -79,6 +87,7 @@ package final class World {
         random = SeededGenerator(seed: seed &+ 2)
         machines = Array(repeating: Machine(), count: members)
         cluster.transport = { [unowned self] in try transmit($0) }
+        cluster.areSeparated = { [unowned self] in areSeparated($0, $1) }
         for i in 0..<members { begin(i) }
         scheduler.schedule(after: SimulatedCluster.probeInterval) { [unowned self] in exchangeChecksums() }
     }
@@ -132,6 +141,7 @@ package final class World {
 
     private func iterate(_ i: Int) throws {
         guard let member = cluster.members[i], !machines[i].isPaused else { return }
+        if endIfInterrupted(i) { return }
         member.iterate()
         log.record(
             UInt64(i), member.core.term.rawValue, member.core.committedIndex.rawValue,
@@ -147,6 +157,7 @@ package final class World {
         try cluster.returnForwardedResponses()
         deliverResponses(of: i, member)
         serveWatches(of: i, member)
+        if !interruptions.isEmpty { placeCrashPoints(at: i) }
         startThreads(i, member)
         if let wakeAt = member.wakeAt { plan(i, at: cluster.memberClocks[i].worldTime(of: wakeAt)) }
     }
@@ -158,7 +169,9 @@ package final class World {
             machines[i].logIsBusy = true
             finishLater(i, machines[i].logLatency) { [unowned self] in
                 machines[i].logIsBusy = false
+                let cuts = member.cuts
                 member.writeLog()
+                if member.cuts > cuts { member.prepareSegment() }
                 retryWhenFull(i, member)
             }
         }
@@ -255,7 +268,7 @@ package final class World {
         for i in members where cluster.members[i] != nil {
             // Who connects to a member that knows of its removal is told so.
             let isRemoved = members.contains { other in
-                !network[from: i, to: other].isCut && !network[from: other, to: i].isCut
+                !areSeparated(i, other)
                     && cluster.members[other]?.core.applier.cluster.isRemoved(cluster.id(i)) ?? false
             }
             if isRemoved { reportRemoval(of: i) }
@@ -276,6 +289,8 @@ package final class World {
         log.note("m\(i) starts")
         log.add(.started(i))
         machines[i].watches = WatchServer(cluster[i].core, limits: watchLimits)
+        cluster.configure(i) { $0.forcesNewCluster = false }
+        cluster[i].prepareSegment()
         connectionsBegin(with: i)
         wake(i)
     }
@@ -286,7 +301,9 @@ package final class World {
         machines[i].expectsDiskError = false
         _ = cluster.healDisk(i)
         cluster.seed = random.next()
+        placeCrashPoints(at: i)
         do throws(MemberError) { try cluster.restart(i) } catch {
+            if endIfInterrupted(i) { return }
             guard error.kind == .removed else { throw Violation("every start succeeds", "member \(i): \(error)") }
             log.note("m\(i) does not start: \(error)")
             machines[i].isRetired = true
@@ -297,6 +314,7 @@ package final class World {
 
     private func endProcess(_ i: Int) {
         loseWatches(of: i)
+        removeCrashPoints(at: i)
         let former = machines[i]
         machines[i] = Machine()
         machines[i].process = former.process + 1
@@ -327,12 +345,18 @@ package final class World {
 
     /// The process stops in an orderly way.
     package func stop(_ i: Int) throws {
-        guard let member = cluster.members[i] else { return }
-        if machines[i].expectsDiskError || member.waitsForSpace { return kill(i) }
+        guard canStopCleanly(i) else { return kill(i) }
+        removeCrashPoints(at: i)
         log.note("m\(i) stops")
         do { try cluster.stop(i) } catch { throw Violation("a member stops without an error", "member \(i): \(error)") }
         endProcess(i)
         connectionsEnded(with: i)
+    }
+
+    /// Whether a member runs, and its disk takes what it has to write before it stops.
+    func canStopCleanly(_ i: Int) -> Bool {
+        cluster.members[i]?.waitsForSpace == false && !machines[i].expectsDiskError
+            && cluster.disks[i].waitingFaults == 0 && cluster.disks[i].reachedCrashPoint == nil
     }
 
     /// Continues a process that was paused.
@@ -358,20 +382,33 @@ package final class World {
     }
 
     /// Adds the machine of a new member, which the cluster knows already.
-    package func join(_ id: MemberID, url: String, _ joined: JoinedCluster) throws -> Int {
-        do { try cluster.join(id, url: url, cluster: joined) } catch {
-            throw Violation("every start succeeds", "the new member \(id): \(error)")
-        }
+    package func join(_ id: MemberID, url: String, _ joined: JoinedCluster) throws {
+        let i = cluster.addMachine(for: id, url: url, cluster: joined)
+        cluster.configure(i, configure)
         _ = network.addNode()
         machines.append(Machine())
-        begin(machines.count - 1)
-        return machines.count - 1
+        try start(i)
+    }
+
+    /// All members but the leader are lost for good, and the leader is started with `--force-new-cluster`.
+    /// - Returns: false, and nothing has happened, if that would lose committed entries.
+    func forceNewCluster() throws -> Bool {
+        guard let i = leader, cluster[i].core.committedIndex == committed, canStopCleanly(i) else { return false }
+        try stop(i)
+        for other in members where other != i { retire(other) }
+        // The forced changes replace uncommitted entries of the same term.
+        entries = SentEntries()
+        cluster.configure(i) { $0.forcesNewCluster = true }
+        log.note("m\(i) forces a new cluster")
+        try start(i)
+        return true
     }
 
     // MARK: Invariants
 
     private func watchLeader(_ i: Int, _ member: SimulatedMember) throws {
         let (term, commit) = (member.core.term, member.core.committedIndex.rawValue)
+        committed = max(committed, member.core.committedIndex)
         if commit >= machines[i].reportedCommit + 20 {
             machines[i].reportedCommit = commit
             log.add(.committed(i, index: commit))

@@ -42,7 +42,9 @@ struct Compaction {
         nextSlice = context.now + context.configuration.compactionPause
         let begun = waiting.begun ?? context.now
         waiting.begun = begun
-        if let revision = store.compactingRevision, isNeeded(revision) { return }
+        if let revision = store.compactingRevision, isNeeded(revision), !context.configuration.has(.compactPastReader) {
+            return
+        }
         do throws(StoreError) {
             guard case .finished(let revision) = try store.compactStep(limit: context.configuration.compactionSlice)
             else { return }

@@ -30,6 +30,7 @@ struct Leases {
             lessor.promote(
                 context.applier.store.leaseRecords, at: isForgetful ? context.now + .seconds(-2) : context.now)
         } else {
+            if context.configuration.has(.revokeAsFormerLeader) { return }
             lessor.demote()
             for waiter in renewalsOfExpired.removeAll() { forward(waiter, context) }
         }
@@ -187,7 +188,8 @@ struct Leases {
     /// - Returns: requests that this member answers itself, because it leads now.
     mutating func retry(_ context: MemberContext) -> [LeaseWaiter] {
         assert(
-            lessor.isPrimary == context.node.isLeader || context.failure != nil,
+            lessor.isPrimary == context.node.isLeader || context.failure != nil
+                || context.configuration.has(.revokeAsFormerLeader),
             "the leases' time does not follow leadership")
         for waiter in renewalsOfExpired.removeExpired(at: context.now) + forwarded.removeExpired(at: context.now) {
             context.responses.refuse(waiter.address, .timeout)

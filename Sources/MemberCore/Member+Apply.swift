@@ -11,7 +11,7 @@ internal import RaftCore
 extension Member {
     /// Handles what raft has ready until there is nothing left in this iteration.
     func runRaft(_ output: inout MemberOutput) {
-        entries.budget = ReadBudget(units: MemberLimits.readsPerIteration)
+        entries.budget = ReadBudget(units: context.configuration.applySlice)
         applyCommitted()
         while context.failure == nil, let ready = context.node.next() {
             if let softState = ready.softState { leadershipChanged(softState) }

@@ -42,7 +42,7 @@ package final class Member {
     package init(_ restored: RestoredMember, configuration: MemberConfiguration, now: Instant, unixMilliseconds: Int64)
     {
         context = MemberContext(restored, configuration, now: now, unixMilliseconds: unixMilliseconds)
-        ranges = RangeReads(now: now)
+        ranges = RangeReads(configuration, now: now)
         leases = Leases(configuration)
         versions = VersionAgreement(assumed: restored.assumedVersion, now: now)
         snapshots = SnapshotCoordinator(configuration, index: restored.snapshotIndex)

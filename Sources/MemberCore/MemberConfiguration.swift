@@ -52,6 +52,10 @@ public struct MemberConfiguration: Sendable {
     package var snapshotLogBytes = 128 << 20
     /// Bytes of entries in a message to a follower, if there is more than one entry. Tests make it smaller.
     package var appendMessageBytes: UInt64 = 1 << 20
+    /// What a read, or the reads of an entry, may do before other work has its turn, in units of `ReadBudget`. Tests
+    /// make them smaller.
+    package var readSlice = KeyValueStore.readSlice
+    package var applySlice = MemberLimits.readsPerIteration
     /// `--max-wals`, `--max-snapshots`: files kept; 0 for all.
     public var maxWALs = 5
     public var maxSnapshots = 5

@@ -20,6 +20,12 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case readBeforeApplied
     /// A new leader counts leases from their last grant, although a former leader has renewed them since.
     case forgetRenewals
+    /// A former leader goes on revoking the leases that expire by its own clock.
+    case revokeAsFormerLeader
+    /// Removes compacted history that an unfinished read needs.
+    case compactPastReader
+    /// Starts with the former database after a crash between the record of a leader's snapshot and its installation.
+    case installHalfSnapshot
 
     /// The corresponding fault of the applier, if it is one.
     package var inApplier: ApplyFault? {

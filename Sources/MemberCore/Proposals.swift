@@ -86,7 +86,7 @@ extension MemberContext {
     @discardableResult
     func proposeAsLeader(_ messages: [(kind: ProposalKind, message: [UInt8])]) -> [UInt64]? {
         assert(!messages.isEmpty, "the leader has nothing to propose")
-        guard node.isLeader else { return nil }
+        guard node.isLeader || configuration.has(.revokeAsFormerLeader) else { return nil }
         let auth = applier.auth
         // A lease may hold keys of any user.
         let identity =

@@ -9,13 +9,18 @@ struct RangeReads {
     /// The pause between two slices, in which other requests are served.
     private static let pause: Duration = .microseconds(50)
 
+    private let sliceUnits: Int
     private var queue = ReadQueue()
     private var pinnedRevisions = RevisionPins()
     /// What may still be read in this iteration.
     private var budget = ReadBudget(units: 0)
     private var nextSlice: Instant
 
-    init(now: Instant) { nextSlice = now }
+    init(_ configuration: MemberConfiguration, now: Instant) {
+        precondition(configuration.readSlice > 0, "no read would make progress")
+        sliceUnits = configuration.readSlice
+        nextSlice = now
+    }
 
     /// When the next slice is due; nil while nothing waits.
     var due: Instant? { queue.isEmpty ? nil : nextSlice }
@@ -91,7 +96,7 @@ struct RangeReads {
         _ append: (inout ReadBudget, inout [UInt8]) throws(StoreError) -> RangeCursor?
     ) {
         if budget.isSpent { return self.append(read, context) }
-        var slice = ReadBudget(units: KeyValueStore.readSlice)
+        var slice = ReadBudget(units: sliceUnits)
         var next: RangeCursor?
         context.responses.answer(read.address) { out throws(EtcdError) in
             do throws(StoreError) { next = try append(&slice, &out) } catch { throw context.clientError(error) }
@@ -107,7 +112,7 @@ struct RangeReads {
         _ first: (KeyValueStore, ResponseHeader, inout ReadBudget, inout [UInt8]) throws(StoreError) -> ReadRun?
     ) {
         assert(!budget.isSpent, "a read begins beyond the budget of the iteration")
-        var slice = ReadBudget(units: KeyValueStore.readSlice)
+        var slice = ReadBudget(units: sliceUnits)
         var run: ReadRun?
         context.responses.offer(read.address) { out throws(EtcdError) in
             do throws(StoreError) { run = try first(context.applier.store, context.header, &slice, &out) } catch {
@@ -154,7 +159,7 @@ struct RangeReads {
     mutating func readSlice(_ context: MemberContext) {
         guard context.now >= nextSlice, !queue.isEmpty else { return }
         nextSlice = context.now + Self.pause
-        budget = ReadBudget(units: KeyValueStore.readSlice)
+        budget = ReadBudget(units: sliceUnits)
         while !budget.isSpent, var read = queue.takeNext(holding: MemberLimits.heldResponseBytes) {
             step(&read, context)
             queue.refill()

@@ -30,6 +30,7 @@ extension Bootstrapper {
         _ backend: ExistingBackend, _ valid: [WALSnapshot]
     ) throws(MemberError) -> ExistingBackend {
         guard let newest = valid.last, newest.index.rawValue > backend.schema.consistentIndex else { return backend }
+        if configuration.has(.installHalfSnapshot) { return backend }
         let received = snapshotter.databasePath(newest.index)
         guard try attempt("look for a received database", { try disk.exists(received) }) else { return backend }
         do {

@@ -42,11 +42,41 @@ package struct Fault: Sendable {
     func matches(_ operation: Operation, _ path: String) -> Bool {
         guard operation == self.operation else { return false }
         guard let part = self.path else { return true }
-        return path.utf8.count >= part.utf8.count && containsBytes(Array(path.utf8), Array(part.utf8))
+        return path.containsBytes(of: part)
     }
 }
 
-private func containsBytes(_ text: [UInt8], _ part: [UInt8]) -> Bool {
-    guard text.count >= part.count else { return false }
-    return (0...(text.count - part.count)).contains { text[$0..<($0 + part.count)].elementsEqual(part) }
+/// A point within a series of calls at which a disk stops, as if the process had ended there.
+package struct CrashPoint: Sendable {
+    /// Chosen by the caller.
+    package var id: Int
+    /// The call with which the series begins, and a part of its path; nil once it has begun.
+    private var beginning: (operation: Fault.Operation, path: String)?
+    private var changesLeft: Int
+
+    /// - Parameters:
+    ///   - changes: how many calls that change or sync something still succeed.
+    ///   - beginning: the first call that counts; nil for the next one.
+    package init(id: Int, afterChanges changes: Int, from beginning: (operation: Fault.Operation, path: String)? = nil)
+    {
+        precondition(changes >= 0, "a crash point before the first call")
+        self.id = id
+        self.beginning = beginning
+        changesLeft = changes
+    }
+
+    /// Counts a call that changes or syncs something.
+    /// - Returns: whether the disk stops before it.
+    mutating func isReached(by operation: Fault.Operation, _ path: String) -> Bool {
+        if let beginning, operation != beginning.operation || !path.containsBytes(of: beginning.path) { return false }
+        beginning = nil
+        changesLeft -= 1
+        return changesLeft < 0
+    }
+}
+
+extension String {
+    fileprivate func containsBytes(of part: String) -> Bool {
+        utf8.indices.contains { utf8[$0...].starts(with: part.utf8) }
+    }
 }

@@ -15,6 +15,8 @@ struct FileSystem: Sendable {
     var stopAtSync: Int?
     var stopped = false
     var faults: [Fault] = []
+    var crashPoints: [CrashPoint] = []
+    var reachedCrashPoint: Int?
     var recording: [String]?
     var nextDescription = 1
 

@@ -46,6 +46,20 @@ package final class SimDisk: Disk {
     /// Makes all further calls fail with `.stopped`.
     package func stop() { state.withLock { $0.stopped = true } }
 
+    /// From the first crash point that is reached on, all calls fail with `.stopped` and do nothing.
+    package func add(_ point: CrashPoint) { state.withLock { $0.crashPoints.append(point) } }
+
+    /// The ID of the crash point at which the disk has stopped.
+    package var reachedCrashPoint: Int? { state.withLock { $0.reachedCrashPoint } }
+
+    /// Removes all crash points. A disk that has stopped at one works again.
+    package func clearCrashPoints() {
+        state.withLock {
+            $0.crashPoints = []
+            $0.reachedCrashPoint = nil
+        }
+    }
+
     /// Releases all locks, as the kernel does when a process ends, though the simulation may still hold its open files.
     package func releaseLocks() {
         state.withLock { state in
@@ -120,6 +134,7 @@ package final class SimDisk: Disk {
     }
 
     /// Runs one call under the lock: checks for a stop and for faults, then runs `body`.
+    /// - Parameter note: describes a call that changes or syncs something; nil for others.
     func perform<R>(
         _ operation: Fault.Operation, _ name: String, _ path: String, note: String? = nil,
         _ body: (inout FileSystem, Disturbance) throws(DiskError) -> R
@@ -127,7 +142,14 @@ package final class SimDisk: Disk {
         var stall: Duration?
         defer { if let stall { onStall(stall) } }
         return try state.withLock { state throws(DiskError) in
-            if state.stopped { throw DiskError(.stopped, operation: name, path: path) }
+            for i in state.crashPoints.indices where note != nil && state.reachedCrashPoint == nil {
+                if state.crashPoints[i].isReached(by: operation, path) {
+                    state.reachedCrashPoint = state.crashPoints[i].id
+                }
+            }
+            if state.stopped || state.reachedCrashPoint != nil {
+                throw DiskError(.stopped, operation: name, path: path)
+            }
             if operation == .sync || operation == .syncDirectory {
                 state.syncCount += 1
                 if let stopAt = state.stopAtSync, state.syncCount >= stopAt {

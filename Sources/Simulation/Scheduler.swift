@@ -91,7 +91,7 @@ public final class Scheduler {
         var parent = start
         while true {
             var least = parent
-            for child in [2 * parent + 1, 2 * parent + 2]
+            for child in (2 * parent + 1)...(2 * parent + 2)
             where child < events.count && events[child].precedes(events[least]) { least = child }
             if least == parent { return }
             events.swapAt(parent, least)

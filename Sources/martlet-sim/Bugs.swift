@@ -68,21 +68,11 @@ struct Bugs: AsyncParsableCommand {
                 let result = await run.run()
                 search.withLock { search in
                     search.done += 1
-                    if result.hasFailed, search.found == nil { search.found = (run, violatedRule(result)) }
+                    if result.hasFailed, search.found == nil { search.found = (run, result.violatedRule) }
+                    if search.done % 100 == 0 { FileHandle.standardError.print("\(bug): \(search.done) runs so far") }
                 }
             }
         }
         return search.withLock { $0 }
     }
-}
-
-/// What a failed run has violated: a rule, or an assertion that has ended the process.
-private func violatedRule(_ result: PlannedRun.Result) -> String {
-    for line in result.output.split(separator: "\n") {
-        if line.hasPrefix("VIOLATION ") { return String(line.dropFirst(10).prefix { $0 != ":" }) }
-        for mark in ["Assertion failed: ", "Precondition failed: ", "Fatal error: "] {
-            if let range = line.range(of: mark) { return "assertion: " + line[range.upperBound...].prefix(70) }
-        }
-    }
-    return result.end
 }

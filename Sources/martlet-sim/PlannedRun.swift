@@ -1,7 +1,7 @@
 import Foundation
 import TestSupport
 
-/// A scenario with a seed or several, and perhaps a bug. `soak` and `bugs` run it in a process of its own, so a failed
+/// A scenario with a seed or several, and perhaps a bug. Searches run it in a process of its own, so a failed
 /// assertion ends only that one.
 struct PlannedRun: Sendable {
     var scenario: String
@@ -10,6 +10,8 @@ struct PlannedRun: Sendable {
     var runs = 1
     var bug: String?
     var file: String?
+    var seconds: Double?
+    var faults: [Int]?
 
     struct Result: Sendable {
         var hasFailed: Bool
@@ -18,8 +20,26 @@ struct PlannedRun: Sendable {
         /// Of standard output and standard error.
         var output: String
 
+        /// What a failed run has violated: a rule, or an assertion that has ended the process.
+        var violatedRule: String {
+            for line in output.split(separator: "\n") {
+                if line.hasPrefix("VIOLATION ") { return String(line.dropFirst(10).prefix { $0 != ":" }) }
+                for mark in ["Assertion failed", "Precondition failed", "Fatal error"] {
+                    // The message may contain numbers that differ from run to run.
+                    if let range = line.range(of: ": \(mark)") {
+                        return "the assertion at \(line[..<range.lowerBound])"
+                    }
+                }
+            }
+            return end
+        }
+
         /// The last lines of the runs that have come to their end.
         private var summaries: [Substring] { output.split(separator: "\n").filter { $0.hasPrefix("scenario=") } }
+        /// The output without that of the seeds that have passed.
+        var failureOutput: String {
+            output.split(separator: "\n").filter { !$0.contains(" result=ok ") }.joined(separator: "\n")
+        }
         /// How many seeds have passed before one failed.
         var passed: Int { summaries.count { $0.contains(" result=ok ") } }
         /// How long all runs took together, in virtual seconds.
@@ -32,15 +52,30 @@ struct PlannedRun: Sendable {
     }
 
     var arguments: [String] {
-        ["run", "--scenario", scenario, "--seed", "\(seed)"] + (runs > 1 ? ["--runs", "\(runs)"] : [])
-            + (bug.map { ["--bug", $0] } ?? []) + (file.map { ["--file", $0] } ?? [])
+        var arguments = ["run", "--scenario", scenario, "--seed", "\(seed)"]
+        if runs > 1 { arguments += ["--runs", "\(runs)"] }
+        if let file { arguments += ["--file", file] }
+        if let seconds { arguments += ["--seconds", "\(seconds)"] }
+        if let faults {
+            arguments += ["--faults", faults.isEmpty ? "none" : faults.map { "\($0)" }.joined(separator: ",")]
+        }
+        if let bug { arguments += ["--bug", bug] }
+        return arguments
+    }
+
+    /// The seed, the commit that is checked out in the current directory, and the command that repeats the run.
+    func replayLine() async -> String {
+        let git = try? await Subprocess.run("/usr/bin/env", ["git", "describe", "--always", "--dirty"])
+        let commit = git?.text.split(separator: "\n").first.map { ", commit \($0)" } ?? ""
+        return "seed \(seed)\(commit); to repeat it: martlet-sim \(arguments.joined(separator: " "))"
     }
 
     /// Runs it with this program.
     func run() async -> Result {
         let program = Bundle.main.executablePath ?? CommandLine.arguments[0]
         do {
-            let result = try await Subprocess.run(program, arguments, timeout: .seconds(600))
+            let result = try await Subprocess.run(
+                program, arguments + ["--quiet"], environment: ["SWIFT_BACKTRACE": "enable=no"], timeout: .seconds(600))
             return Result(
                 hasFailed: result.status != 0, end: "\(result.signalled ? "signal" : "status") \(result.status)",
                 output: result.text + result.errorText)

@@ -3,7 +3,6 @@ import Checkers
 import ClusterSimulation
 import Foundation
 import Simulation
-import TestSupport
 
 /// Which scenarios a command runs.
 struct ScenarioOptions: ParsableArguments {
@@ -65,6 +64,7 @@ struct Run: AsyncParsableCommand {
     @Option(help: "Draw roles, terms, faults and commits of all members into an SVG file.") var timeline: String?
     @Option(help: "Write the operations on single keys to a file, for `martlet-sim check`.") var history: String?
     @Flag(help: "After a failure, search for a shorter run that fails in the same way.") var shrink = false
+    @Flag(help: "Print neither the counts nor the command that repeats a run.") var quiet = false
 
     func validate() throws {
         if let seconds, !(seconds > 0 && seconds <= 3_600) {
@@ -79,17 +79,25 @@ struct Run: AsyncParsableCommand {
     func run() async throws {
         let scenario = try scenarios.named(scenario)
         let first = seed ?? UInt64.random(in: 1...999_999)
-        for number in 0..<UInt64(runs) { try await run(scenario, seed: first &+ number) }
+        for number in 0..<UInt64(runs) {
+            let planned = PlannedRun(
+                scenario: scenario.name, seed: first &+ number, bug: try bug.map(findBug)?.name, file: scenarios.file,
+                seconds: seconds, faults: faults?.sorted())
+            try await run(shrink ? await shortest(planned, of: scenario) : planned, of: scenario)
+        }
     }
 
-    private func run(_ scenario: Scenario, seed: UInt64) async throws {
+    private func run(_ planned: PlannedRun, of scenario: Scenario) async throws {
+        // Printed first, because a failed assertion ends the process.
+        let replay = quiet ? nil : await planned.replayLine()
+        if let replay { show(replay) }
+        let seed = planned.seed
         var options = SimulationRun.Options()
-        options.seconds = seconds
-        options.faults = faults
+        options.seconds = planned.seconds
+        options.faults = planned.faults.map(Set.init)
         options.bug = try bug.map(findBug)
         options.recordsEvents = timeline != nil
-        let output = try trace.map(TraceFile.init)
-        options.trace = output.map { file in { file.write($0) } }
+        options.trace = try trace.map(openTrace).map { file in { file.print($0) } }
         let start = Date()
         var nextReport = start + 5
         options.progress = { seconds in
@@ -98,33 +106,44 @@ struct Run: AsyncParsableCommand {
             FileHandle.standardError.print("\(scenario.name): \(seconds) virtual s")
         }
         let outcome = SimulationRun.run(scenario, seed: seed, options)
-        output?.close()
         if let timeline { try write(Timeline.svg(outcome), to: timeline) }
         if let history { try write(HistoryFile.write(outcome.history), to: history) }
         if let violation = outcome.violation {
-            await report(violation, outcome, scenario, seed, options, scenarios.file)
-            if shrink { try await shrinkRun(scenario, seed, options, violation) }
+            print("VIOLATION \(violation)")
+            for line in outcome.tail { print("  \(line)") }
+            if let replay { print(replay) }
         }
         let virtual = outcome.virtualTime / .seconds(1)
         let wall = Date().timeIntervalSince(start)
-        for (name, count) in outcome.counts.sorted(by: { $0.key < $1.key }) { print("  \(name): \(count)") }
+        for (name, count) in outcome.counts.sorted(by: { $0.key < $1.key }) where count > 0 && !quiet {
+            print("  \(name): \(count)")
+        }
         show(
             "scenario=\(scenario.name) seed=\(seed) result=\(outcome.violation == nil ? "ok" : "failed") "
                 + "virtual=\(Int(virtual))s wall=\(String(format: "%.2f", wall))s hash=\(outcome.hash)")
         if outcome.violation != nil { throw ExitCode.failure }
     }
 
-    private func shrinkRun(
-        _ scenario: Scenario, _ seed: UInt64, _ options: SimulationRun.Options, _ violation: Violation
-    ) async throws {
-        let shrunk = Shrinker.shrink(scenario, seed: seed, options, violation) { FileHandle.standardError.print($0) }
-        print("\nthe shortest run found, with \(shrunk.options.faults?.count ?? 0) faults:")
-        await report(shrunk.violation, shrunk.outcome, scenario, seed, shrunk.options, scenarios.file)
-        if let timeline {
-            var options = shrunk.options
-            options.recordsEvents = true
-            try write(Timeline.svg(SimulationRun.run(scenario, seed: seed, options)), to: timeline)
+    /// The shortest run found that fails in the same way; the run itself if it passes.
+    private func shortest(_ planned: PlannedRun, of scenario: Scenario) async -> PlannedRun {
+        let original = await planned.run()
+        guard original.hasFailed else { return planned }
+        let plan = SimulationRun.plan(scenario, seed: planned.seed, seconds: seconds).filter {
+            faults?.contains($0.number) ?? true
         }
+        func limited(to extent: Shrinker.Extent) -> PlannedRun {
+            var run = planned
+            (run.seconds, run.faults) = (extent.seconds, extent.faults)
+            return run
+        }
+        let best = await Shrinker.shrink(plan, seconds: seconds ?? scenario.seconds) { extent in
+            let result = await limited(to: extent).run()
+            guard result.hasFailed, result.violatedRule == original.violatedRule else { return false }
+            FileHandle.standardError.print("it fails with \(extent.faults.count) faults in \(extent.seconds) s")
+            return true
+        }
+        show("the shortest run found has \(best.faults.count) of \(plan.count) faults:")
+        return limited(to: best)
     }
 }
 
@@ -156,55 +175,10 @@ extension FileHandle {
     func print(_ line: String) { write(Data((line + "\n").utf8)) }
 }
 
-/// The file of a trace, written in large pieces.
-final class TraceFile {
-    private let handle: FileHandle
-    private var buffer = Data()
-
-    init(_ path: String) throws {
-        if path == "-" {
-            handle = .standardOutput
-            return
-        }
-        guard FileManager.default.createFile(atPath: path, contents: nil),
-            let handle = FileHandle(forWritingAtPath: path)
-        else { throw ValidationError("cannot write \(path)") }
-        self.handle = handle
-    }
-
-    func write(_ line: String) {
-        buffer.append(contentsOf: line.utf8)
-        buffer.append(UInt8(ascii: "\n"))
-        if buffer.count > 1 << 14 { close() }
-    }
-
-    func close() {
-        handle.write(buffer)
-        buffer.removeAll(keepingCapacity: true)
-    }
-}
-
-/// Prints what was wrong, what happened before, and the command that repeats the run.
-func report(
-    _ violation: Violation, _ outcome: SimulationRun.Outcome, _ scenario: Scenario, _ seed: UInt64,
-    _ options: SimulationRun.Options, _ file: String?
-) async {
-    print("VIOLATION \(violation)")
-    for line in outcome.tail { print("  \(line)") }
-    var command = "martlet-sim run --seed \(seed) --scenario \(scenario.name)"
-    if let file { command += " --file \(file)" }
-    if let seconds = options.seconds { command += " --seconds \(seconds)" }
-    if let faults = options.faults {
-        command += " --faults \(faults.isEmpty ? "none" : faults.sorted().map(String.init).joined(separator: ","))"
-    }
-    if let bug = options.bug { command += " --bug \(bug)" }
-    let commit = await currentCommit().map { ", commit \($0)" } ?? ""
-    print("seed \(seed)\(commit); to repeat it: \(command)")
-}
-
-/// The commit that is checked out in the current directory; nil if there is none.
-private func currentCommit() async -> String? {
-    let result = try? await Subprocess.run("/usr/bin/env", ["git", "rev-parse", "--short", "HEAD"])
-    guard let result, result.status == 0 else { return nil }
-    return result.text.trimmingCharacters(in: .whitespacesAndNewlines)
+/// Opens the file of a trace. Lines are not buffered: a failed assertion would lose the last ones.
+private func openTrace(_ path: String) throws -> FileHandle {
+    if path == "-" { return .standardOutput }
+    try write("", to: path)
+    guard let handle = FileHandle(forWritingAtPath: path) else { throw ValidationError("cannot write \(path)") }
+    return handle
 }

@@ -67,8 +67,8 @@ struct Soak: AsyncParsableCommand {
         }
         let end = state.withLock { $0 }
         if let (run, result) = end.failure {
-            show(result.output)
-            show("soak: run \(run.arguments.joined(separator: " ")) ended with \(result.end)")
+            show(result.failureOutput)
+            show("soak: a run ended with \(result.end); \(await run.replayLine())")
         }
         show(
             "soak: runs=\(end.done) failed=\(end.failure == nil ? 0 : 1) virtual=\(end.virtualSeconds)s "

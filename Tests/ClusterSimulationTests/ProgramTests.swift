@@ -1,3 +1,4 @@
+import ClusterSimulation
 import Foundation
 import TestSupport
 import Testing
@@ -6,7 +7,8 @@ import Testing
 @Suite struct ProgramTests {
     private func simulate(_ arguments: [String]) async throws -> Subprocess.Result {
         let program = URL(fileURLWithPath: CommandLine.arguments[0]).deletingLastPathComponent().path + "/martlet-sim"
-        return try await Subprocess.run(program, arguments, timeout: .seconds(300))
+        return try await Subprocess.run(
+            program, arguments, environment: ["SWIFT_BACKTRACE": "enable=no"], timeout: .seconds(300))
     }
 
     private func hash(_ result: Subprocess.Result) throws -> Substring {
@@ -26,9 +28,23 @@ import Testing
     }
 
     @Test func countsRuns() async throws {
-        let result = try await simulate(["soak", "--scenario", "calm", "--runs", "7", "--seed", "3", "--jobs", "2"])
+        let directory = try PackageFiles.temporaryDirectory("scenarios")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let path = directory + "/short.yaml"
+        try "- {name: a, about: b, seconds: 1, workloads: {lists: 1}}".write(
+            toFile: path, atomically: false, encoding: .utf8)
+        let result = try await simulate(["soak", "--file", path, "--runs", "7", "--seed", "3", "--jobs", "2"])
         #expect(result.status == 0 && result.text.contains("soak: runs=7 failed=0 "), "\(result.text)")
         #expect(result.text.hasSuffix("seeds=3...9\n"), "\(result.text)")
+    }
+
+    /// This bug violates an assertion with the first entries, which ends the process.
+    @Test(.enabled(if: SeededBug.areAvailable, "debug builds only")) func assertionsAreShrunkAndTraced() async throws {
+        let arguments = ["run", "--scenario", "crashes", "--seed", "1"]
+        let result = try await simulate(arguments + ["--bug", "storeIndexLate", "--shrink", "--trace", "-"])
+        #expect(result.signalled && result.errorText.contains("would be applied again"), "\(result.errorText)")
+        #expect(result.text.contains("to repeat it: martlet-sim \(arguments.joined(separator: " ")) --seconds 0."))
+        #expect(result.text.contains("--faults none") && result.text.contains("m0 starts"), "\(result.text)")
     }
 
     @Test func histories() async throws {

@@ -8,10 +8,13 @@ import Testing
 @Suite struct ScenarioTests {
     private static let environment = ProcessInfo.processInfo.environment
 
-    private func expectSuccess(_ scenario: Scenario, seed: UInt64) {
-        let outcome = SimulationRun.run(scenario, seed: seed)
-        guard let violation = outcome.violation else { return }
-        Issue.record("\(scenario.name), seed \(seed): \(violation)\n  \(outcome.tail.joined(separator: "\n  "))")
+    /// - Returns: the counts of the run.
+    @discardableResult private func expectSuccess(_ name: String, seed: UInt64) throws -> [String: Int] {
+        let outcome = SimulationRun.run(try #require(Scenario.standard.first { $0.name == name }), seed: seed)
+        if let violation = outcome.violation {
+            Issue.record("\(name), seed \(seed): \(violation)\n  \(outcome.tail.joined(separator: "\n  "))")
+        }
+        return outcome.counts
     }
 
     private static let names = Scenario.standard.map(\.name)
@@ -19,22 +22,41 @@ import Testing
     private static let newSeed =
         environment["SIMULATION_SEED"].flatMap(UInt64.init) ?? UInt64.random(in: 1_000...999_999)
 
-    @Test(arguments: names) func knownSeed(name: String) throws {
-        expectSuccess(try #require(Scenario.standard.first { $0.name == name }), seed: 1)
+    /// What has to happen in the first runs of a scenario: without it they would pass and show nothing.
+    private static let purposes: [String: Set<String>] = [
+        "partitions": ["leadership transfers", "transfers", "appends", "events"],
+        "snapshots": ["snapshots sent", "compactions"],
+        "interruptions": [
+            "crashInSnapshot", "crashInRestore", "crashInLogCut", "crashInReclaim", "crashInStart", "bulk reads",
+        ],
+        "corruptions": ["wrong values", "databases fetched"],
+        "leases": ["locks taken", "leases renewed"],
+        "permissions": ["permitted puts", "refused puts"],
+        "replacements": ["members added", "learners promoted", "members removed", "crashInMembershipChange"],
+        "recoveries": ["new clusters forced", "members added"],
+        "versions": ["downgrades to 3.5", "upgrades to 3.7"],
+    ]
+
+    @Test(arguments: names) func knownSeeds(name: String) throws {
+        var missing = Self.purposes[name, default: []].union(["register responses"])
+        for seed: UInt64 in 1...5 where !missing.isEmpty {
+            missing.subtract(try expectSuccess(name, seed: seed).filter { $0.value > 0 }.keys)
+        }
+        #expect(missing.isEmpty)
     }
 
     @Test(arguments: names) func newSeed(name: String) throws {
         // Written at once: a process that traps says no more.
         let text = "simulation: scenario \(name) with SIMULATION_SEED=\(Self.newSeed)\n"
         FileHandle.standardError.write(Data(text.utf8))
-        expectSuccess(try #require(Scenario.standard.first { $0.name == name }), seed: Self.newSeed)
+        try expectSuccess(name, seed: Self.newSeed)
     }
 
     /// Runs that have failed once.
-    private static let findings: [(String, UInt64)] = [("permissions", 1), ("permissions", 983_076)]
+    private static let findings: [(String, UInt64)] = [("permissions", 983_076), ("space", 38), ("space", 117)]
 
     @Test(arguments: findings) func earlierFindings(name: String, seed: UInt64) throws {
-        expectSuccess(try #require(Scenario.standard.first { $0.name == name }), seed: seed)
+        try expectSuccess(name, seed: seed)
     }
 
     /// The faults of a plan do not depend on each other, nor on how long the run takes.
@@ -47,14 +69,25 @@ import Testing
         #expect(plan.enumerated().allSatisfy { $0 == $1.number })
     }
 
-    @Test func malformedScenarios() {
+    @Test func shrinkingKeepsWhatTheFailureNeeds() async throws {
+        let plan = SimulationRun.plan(try #require(Scenario.standard.first { $0.name == "everything" }), seed: 5)
+        let best = await Shrinker.shrink(plan, seconds: 20) { $0.faults.contains(2) && $0.faults.contains(11) }
+        #expect(best.faults == [2, 11])
+        #expect((Duration.zero ... .seconds(1)).contains(.seconds(best.seconds) - plan[11].start))
+    }
+
+    @Test func malformedScenarios() throws {
+        #expect(try Scenario.read("- {name: a, about: b, workloads: {}, faults: {kill: 1}}").count == 1)
         for text in [
             "- {name: a, about: b}", "- {name: a, about: b, workloads: {registers: 0}}",
             "- {name: a, about: b, workloads: {nobody: 1}}", "- {name: a, about: b, workloads: {}, members: 9}",
             "- {name: a, about: b, workloads: {}, faults: {kill: 0}}",
             "- {name: a, about: b, workloads: {}, faults: {kill: .inf}}",
             "- {name: a, about: b, workloads: {}, faultLength: [3, 1]}",
-            "- {name: a, about: b, workloads: {}, faultLength: [1, .inf]}", "name: a",
+            "- {name: a, about: b, workloads: {}, faultLength: [1, .inf]}", "name: a", "[]",
+            "- {name: a, about: b, workloads: {}, fault: {kill: 1}}",
+            "- {name: a, about: b, workloads: {}, faults: {kil: 1}}",
+            "[{name: a, about: b, workloads: {}}, {name: a, about: b, workloads: {}}]",
         ] { #expect(throws: (any Error).self, "\(text)") { try Scenario.read(text) } }
     }
 }

@@ -26,6 +26,8 @@ final class ClusterUnderTest {
     let security: TestSecurity?
     private(set) var members: [Member] = []
     private var made = 0
+    /// If it is set, each call logs in first.
+    var rootPassword: String?
 
     init(_ directory: String, security: TestSecurity? = nil) {
         self.directory = directory
@@ -173,8 +175,13 @@ final class ClusterUnderTest {
     ) async throws -> Response {
         guard let server = members[i].server else { throw Failed(description: "\(members[i].options.name) is down") }
         let client = try await UnaryClient.connect(to: server)
+        var metadata: [(name: String, value: String)] = []
+        // Without a token the call reports the error, if authentication is on.
+        if let rootPassword, let token = try? await AuthClient(connection: client).logIn("root", rootPassword) {
+            metadata = [("token", token)]
+        }
         let answer = try await client.call(
-            "/etcdserverpb.\(method)", try request.serializedBytes(), timeout: timeout)
+            "/etcdserverpb.\(method)", try request.serializedBytes(), metadata: metadata, timeout: timeout)
         await client.close()
         switch answer {
         case .message(let bytes): return try Response(serializedBytes: bytes)

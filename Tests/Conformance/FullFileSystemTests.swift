@@ -6,27 +6,14 @@ import Testing
 
 /// A member whose file system is really full: a small one in memory, which needs root.
 struct FullFileSystemTests {
-    private static let bytes = 300 << 20
-
     @Test("Reads go on and puts are refused; puts go on when there is space, and nothing is lost after a kill")
     func readsGoOn() async throws {
         guard let program = Programs.martlet(for: "a full file system") else { return }
-        let directory = try PackageFiles.temporaryDirectory("full")
-        defer { try? FileManager.default.removeItem(atPath: directory) }
-        let options = ["-t", "tmpfs", "-o", "size=\(Self.bytes)", "tmpfs", directory]
-        let mount = try await Subprocess.run("/bin/mount", options)
-        guard mount.status == 0 else { return print("skipped: a full file system (\(mount.errorText))") }
-        do {
-            try await readsGoOn(program, directory)
-        } catch {
-            _ = try await Subprocess.run("/bin/umount", ["--lazy", directory])
-            throw error
-        }
-        #expect(try await Subprocess.run("/bin/umount", ["--lazy", directory]).status == 0)
+        try await SmallFileSystem.with(for: "a full file system") { try await readsGoOn(program, $0) }
     }
 
-    private func readsGoOn(_ program: ServerProgram, _ directory: String) async throws {
-        let options = TestServer.Options(dataDirectory: directory + "/data")
+    private func readsGoOn(_ program: ServerProgram, _ disk: SmallFileSystem) async throws {
+        let options = TestServer.Options(dataDirectory: disk.directory + "/data")
         var server = try await TestServer.start(program, options)
         var client = try await UnaryClient.connect(to: server)
         var acknowledged = 0
@@ -51,8 +38,7 @@ struct FullFileSystemTests {
         }
 
         for _ in 0..<10 { #expect(try await put()) }
-        let filler = directory + "/filler"
-        try Self.fill(filler)
+        try disk.fill()
         // The log's last segment has its space already, so some puts still get through.
         var puts = 0
         while try await put(), puts < 200 { puts += 1 }
@@ -62,7 +48,7 @@ struct FullFileSystemTests {
         #expect(server.isRunning)
         #expect(server.log.contains("the disk is full"))
 
-        try FileManager.default.removeItem(atPath: filler)
+        try disk.free()
         let end = ContinuousClock.now + .seconds(20)
         while try await !put(), ContinuousClock.now < end { try await Task.sleep(for: .milliseconds(100)) }
         #expect(try await put())
@@ -74,16 +60,5 @@ struct FullFileSystemTests {
         #expect(try await count() == total)
         await client.close()
         await server.stop()
-    }
-
-    /// Writes until there is no space.
-    private static func fill(_ path: String) throws {
-        let file = try #require(fopen(path, "w"))
-        defer { fclose(file) }
-        setvbuf(file, nil, _IONBF, 0)
-        for size in [1 << 20, 4096] {
-            let block = [UInt8](repeating: 1, count: size)
-            while fwrite(block, 1, size, file) == size {}
-        }
     }
 }

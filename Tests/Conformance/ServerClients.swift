@@ -3,28 +3,40 @@ import Base
 import ClusterSimulation
 import EtcdProto
 import Foundation
+import HTTP2
+import MVCC
 import MemberCore
 import NIOCore
 import Platform
 import SwiftProtobuf
 import Synchronization
 import TestSupport
+import Watch
 
-/// Lets the clients of the simulation work on real servers.
+/// Lets the clients of the simulation work on real servers. Their users log in with a password, which is their name.
 final class ServerClients: ClientHost, @unchecked Sendable {
     // SAFETY: the workloads run on `queue` alone, and so does everything here but the calls' tasks, which share the
-    // connections under a lock.
+    // connections and tokens under locks.
     private let queue = DispatchQueue(label: "clients")
     private let servers: [TestServer.Options]
+    private let ids: [MemberID]
     private let start = ContinuousClock.now
     private let connections = Mutex<[Int: UnaryClient]>([:])
+    private let tokens = Mutex<[String: String]>([:])
     private var violation: (any Error)?
+    private var isClosed = false
+    var compactedRevision: Int64 = 0
 
-    init(_ servers: [TestServer.Options]) { self.servers = servers }
+    init(_ cluster: ClusterUnderTest) {
+        servers = cluster.members.map(\.options)
+        ids = cluster.members.map { MemberID($0.id) }
+    }
 
     var now: Instant { Instant(nanoseconds: UInt64((ContinuousClock.now - start).inNanoseconds)) }
     var members: [Int] { Array(servers.indices) }
     var servingMembers: [Int] { members }
+
+    func id(of member: Int) -> MemberID { ids[member] }
 
     /// Runs something where the workloads run.
     /// - Throws: the first violation that they have found.
@@ -37,7 +49,7 @@ final class ServerClients: ClientHost, @unchecked Sendable {
     }
 
     private func run(_ action: () throws -> Void) {
-        guard violation == nil else { return }
+        guard violation == nil, !isClosed else { return }
         do { try action() } catch { violation = error }
     }
 
@@ -51,33 +63,85 @@ final class ServerClients: ClientHost, @unchecked Sendable {
         _ done: @escaping (CallResult) throws -> Void
     ) {
         nonisolated(unsafe) let done = done
+        let user = if case .certificate(let name)? = credentials { name } else { "root" }
         Task { [self] in
-            let result = await answer(to: body, at: member, timeout: .nanoseconds(timeout.inNanoseconds))
+            let result = await answer(to: body, of: user, at: member, timeout: .nanoseconds(timeout.inNanoseconds))
             queue.async { [self] in run { try done(result) } }
         }
     }
 
-    private func answer(to body: ClientRequest.Body, at member: Int, timeout: TimeAmount) async -> CallResult {
-        let known = connections.withLock { $0[member] }
-        guard let connection = if let known { known } else { try? await UnaryClient.connect(to: servers[member]) }
-        else { return .failure(.lost) }
-        connections.withLock { $0[member] = connection }
+    /// Watches share the connections of the calls, and receive their responses without delay.
+    func watch(
+        _ description: WatchDescription, at member: Int, slowness: Duration,
+        _ receive: @escaping (WatchStreamEvent) throws -> Void
+    ) -> WatchControls? {
+        guard let connection = connections.withLock({ $0[member] }) else { return nil }
+        nonisolated(unsafe) var receive = Optional(receive)
+        let stream = connection.open("/etcdserverpb.Watch/Watch") { [self] event in
+            queue.async { [self] in
+                run {
+                    guard let deliver = receive else { return }
+                    if case .message(let bytes) = event { return try deliver(.response(.init(serializedBytes: bytes))) }
+                    receive = nil
+                    try deliver(.lost)
+                }
+            }
+        }
+        let range = description.subject.range
+        stream.send(
+            Etcdserverpb_WatchRequest.encoded {
+                $0.createRequest.key = Data(range.start)
+                $0.createRequest.rangeEnd = Data(range.isSingleKey ? [] : range.end ?? [0])
+                $0.createRequest.startRevision = description.startRevision
+                $0.createRequest.prevKv = description.subject.hasPrevious
+                $0.createRequest.fragment = description.subject.allowsFragments
+            })
+        return WatchControls {
+            stream.send(Etcdserverpb_WatchRequest.encoded { $0.progressRequest = .init() })
+        } close: {
+            receive = nil
+            stream.cancel()
+        }
+    }
+
+    private func connection(with member: Int) async -> UnaryClient? {
+        if let known = connections.withLock({ $0[member] }) { return known }
+        guard let new = try? await UnaryClient.connect(to: servers[member]) else { return nil }
+        // Another call may have connected meanwhile.
+        let other = connections.withLock { connections in
+            defer { connections[member] = connections[member] ?? new }
+            return connections[member]
+        }
+        if other != nil { await new.close() }
+        return other ?? new
+    }
+
+    private func answer(
+        to body: ClientRequest.Body, of user: String, at member: Int, timeout: TimeAmount
+    ) async -> CallResult {
+        guard let connection = await connection(with: member) else { return .failure(.lost) }
         if case .lease(let request) = body {
-            let renewal = Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = request.lease.rawValue }
-            guard let message = try? renewal.serializedBytes() as [UInt8],
-                let bytes = await connection.exchange("/etcdserverpb.Lease/LeaseKeepAlive", message, timeout: timeout)
+            let message = Etcdserverpb_LeaseKeepAliveRequest.encoded { $0.id = request.lease.rawValue }
+            guard let bytes = await connection.exchange("/etcdserverpb.Lease/LeaseKeepAlive", message, timeout: timeout)
             else { return await lost(member, connection) }
             return .success(bytes)
         }
         guard let (path, message) = body.call else { preconditionFailure("\(body) is no call of these workloads") }
-        guard let answer = try? await connection.call(path, message, timeout: timeout) else {
+        let metadata = tokens.withLock { $0[user] }.map { [("token", $0)] } ?? []
+        guard let answer = try? await connection.call(path, message, metadata: metadata, timeout: timeout) else {
             return await lost(member, connection)
         }
         switch answer {
         case .message(let bytes): return .success(bytes)
         case .failure(.unavailable, _), .failure(.deadlineExceeded, _), .failure(.cancelled, _):
             return await lost(member, connection)
-        case .failure(let code, let text): return .failure(.refused(EtcdError(code, text)))
+        case .failure(let code, let text):
+            if code == .unauthenticated || text.hasSuffix("user name is empty"),
+                let token = try? await AuthClient(connection: connection).logIn(user, user)
+            {
+                tokens.withLock { $0[user] = token }
+            }
+            return .failure(.refused(EtcdError(code, text)))
         }
     }
 
@@ -88,7 +152,9 @@ final class ServerClients: ClientHost, @unchecked Sendable {
         return .failure(.lost)
     }
 
+    /// The workloads are not called afterwards.
     func close() async {
+        queue.sync { isClosed = true }
         for connection in connections.withLock({ $0.values.map(\.self) }) { await connection.close() }
     }
 }
@@ -103,9 +169,36 @@ extension ClientRequest.Body {
         case .txn(let message, _): ("/etcdserverpb.KV/Txn", message)
         case .leaseGrant(let message): ("/etcdserverpb.Lease/LeaseGrant", message)
         case .leaseRevoke(let id):
-            (try? Etcdserverpb_LeaseRevokeRequest.with { $0.id = id.rawValue }.serializedBytes())
-                .map { ("/etcdserverpb.Lease/LeaseRevoke", $0) }
+            ("/etcdserverpb.Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.encoded { $0.id = id.rawValue })
+        case .compaction(let message): ("/etcdserverpb.KV/Compact", message)
+        case .status: ("/etcdserverpb.Maintenance/Status", [])
+        case .moveLeader(let id):
+            (
+                "/etcdserverpb.Maintenance/MoveLeader",
+                Etcdserverpb_MoveLeaderRequest.encoded { $0.targetID = id.rawValue }
+            )
+        case .auth(.change(.authUserAdd, let message)):
+            (try? Etcdserverpb_AuthUserAddRequest(serializedBytes: message).name).map { name in
+                (
+                    "/etcdserverpb.Auth/UserAdd",
+                    Etcdserverpb_AuthUserAddRequest.encoded { ($0.name, $0.password) = (name, name) }
+                )
+            }
+        case .auth(.change(.authRoleAdd, let message)): ("/etcdserverpb.Auth/RoleAdd", message)
+        case .auth(.change(.authUserGrantRole, let message)): ("/etcdserverpb.Auth/UserGrantRole", message)
+        case .auth(.change(.authRoleGrantPermission, let message)): ("/etcdserverpb.Auth/RoleGrantPermission", message)
+        case .auth(.change(.authRoleRevokePermission, let message)):
+            ("/etcdserverpb.Auth/RoleRevokePermission", message)
+        case .auth(.change(.authEnable, let message)): ("/etcdserverpb.Auth/AuthEnable", message)
         default: nil
+        }
+    }
+}
+
+extension SwiftProtobuf.Message {
+    fileprivate static func encoded(_ fill: (inout Self) -> Void) -> [UInt8] {
+        do { return try with(fill).serializedBytes() } catch {
+            preconditionFailure("cannot encode a request: \(error)")
         }
     }
 }

@@ -1,66 +1,150 @@
 import Checkers
 import ClusterSimulation
 import Foundation
+import NIOCore
 import TestSupport
 import Testing
 
 /// The simulation's clients on real servers, whose processes are killed and stopped, and whose networks and disks fail.
 @Suite(.serialized) struct WorkloadFaultTests {
-    @Test func martlet() async throws {
-        guard let program = Programs.martlet(for: "the simulation's clients") else { return }
-        try await suffer(FaultTests.isSoak ? Fault.allCases : [.leaderKilled, .leaderPaused, .leaderCutOff], program)
-    }
+    enum Server {
+        case martlet
+        /// The control: what the clients expect of Martlet, etcd does, too.
+        case etcd
 
-    /// The control: what the clients expect of Martlet, etcd does, too.
-    @Test(.enabled(if: FaultTests.isSoak, "long form only")) func etcd() async throws {
-        guard let program = Programs.etcd35(for: "the simulation's clients") else { return }
-        try await suffer(Fault.allCases, program)
-    }
-
-    private func suffer(_ faults: [Fault], _ program: ServerProgram) async throws {
-        try await FaultyCluster.with([program, program, program], FaultTests.arguments) { faulty in
-            let host = ServerClients(faulty.cluster.members.map(\.options))
-            // SAFETY: used by `perform` alone.
-            nonisolated(unsafe) let workloads: [any Workload] = [
-                Registers(ClientGroup(host, seed: 1, pause: .milliseconds(20)), clients: 5),
-                Bank(ClientGroup(host, seed: 2, pause: .milliseconds(20)), clients: 3),
-                AppendLists(ClientGroup(host, seed: 3, pause: .milliseconds(20)), clients: 3),
-                Locks(ClientGroup(host, seed: 4, pause: .milliseconds(20)), clients: 4),
-            ]
-            try await host.perform { for workload in workloads { workload.start() } }
-            for fault in faults {
-                try await Task.sleep(for: .seconds(1))
-                guard let heal = try await faulty.inflict(fault) else { continue }
-                try await Task.sleep(for: FaultTests.electionTimeout * 4)
-                try await heal()
-                try await faulty.waitUntilWhole()
-            }
-            let before = try await host.perform { Self.counts(workloads) }
-            try await faulty.cluster.wait("progress of all clients after the faults", atMost: .seconds(60)) {
-                let counts = try await host.perform { Self.counts(workloads) }
-                return Self.progress.allSatisfy { counts[$0, default: 0] > before[$0, default: 0] }
-            }
-            try await host.perform { for workload in workloads { workload.group.stop() } }
-            try await faulty.cluster.wait("the clients' last responses") {
-                try await host.perform { workloads.allSatisfy(\.isIdle) }
-            }
-            try await host.perform { for workload in workloads { workload.readFinalState() } }
-            try await faulty.cluster.wait("the final state at each member", atMost: .seconds(60)) {
-                try await host.perform { workloads.allSatisfy(\.isIdle) }
-            }
-            let counts = try await host.perform {
-                for workload in workloads { try workload.judge() }
-                return Self.counts(workloads)
-            }
-            print("the simulation's clients with \(program): \(counts.sorted { $0.key < $1.key })")
-            await host.close()
+        var program: ServerProgram? {
+            let purpose = "the simulation's clients"
+            return self == .martlet ? Programs.martlet(for: purpose) : Programs.etcd35(for: purpose)
         }
     }
 
-    /// What the clients of each workload do again and again.
-    private static let progress = ["register responses", "transfers", "appends", "locks taken"]
+    private static let servers: [Server] = FaultTests.isSoak ? [.martlet, .etcd] : [.martlet]
+    private static let faults = FaultTests.isSoak ? Fault.allCases : [.leaderKilled, .leaderPaused, .leaderCutOff]
 
-    private static func counts(_ workloads: [any Workload]) -> [String: Int] {
-        workloads.reduce(into: [:]) { $0.merge($1.counts, uniquingKeysWith: +) }
+    @Test(arguments: servers) func processesAndNetworks(server: Server) async throws {
+        guard let program = server.program else { return }
+        try await FaultyCluster.with([program, program, program], FaultTests.arguments) { faulty in
+            try await Clients.ofKeys(faulty.cluster, server).work { try await suffer(faulty) }
+        }
+    }
+
+    @Test(.enabled(if: FaultTests.isSoak, "long form only"), arguments: servers)
+    func permissions(server: Server) async throws {
+        guard let program = server.program else { return }
+        let arguments = FaultTests.arguments + ["--bcrypt-cost", "4"]
+        try await FaultyCluster.with([program, program, program], arguments) { faulty in
+            faulty.cluster.rootPassword = "root"
+            let clients = Clients(faulty.cluster)
+            clients.add("permitted puts", "refused puts") { Permissions($0, clients: 6) }
+            try await clients.work { try await suffer(faulty) }
+        }
+    }
+
+    /// Martlet waits for space; etcd ends, and is started again.
+    @Test(.enabled(if: FaultTests.isSoak, "long form only"), arguments: servers)
+    func fullDisk(server: Server) async throws {
+        guard let program = server.program else { return }
+        try await SmallFileSystem.with(for: "the simulation's clients on a full disk") { disk in
+            try await ClusterUnderTest.with([program, program, program], arguments: FaultTests.arguments) {
+                $0[0].dataDirectory = disk.directory + "/data"
+            } _: { cluster in
+                try await cluster.moveLeadership(to: 0)
+                let victim = try #require(cluster.members[0].server)
+                let clients = Clients.ofKeys(cluster, server)
+                clients.add("leadership transfers", pause: .seconds(2)) { LeaderMoves($0) }
+                try await clients.work {
+                    try await cluster.wait("a write that finds no space") {
+                        try disk.fill()
+                        try? await cluster.put(
+                            "large", String(repeating: "v", count: 500_000), at: 1, timeout: .seconds(1))
+                        return victim.log.lowercased().contains("no space left")
+                    }
+                    try await Task.sleep(for: FaultTests.electionTimeout * 8)
+                    try disk.free()
+                    #expect(victim.isRunning || server == .etcd)
+                    if !victim.isRunning { try await cluster.restart(0) }
+                }
+            }
+        }
+    }
+
+    private func suffer(_ faulty: FaultyCluster) async throws {
+        for fault in Self.faults {
+            try await Task.sleep(for: .seconds(1))
+            guard let heal = try await faulty.inflict(fault) else { continue }
+            try await Task.sleep(for: FaultTests.electionTimeout * 4)
+            try await heal()
+            try await faulty.waitUntilWhole()
+        }
+    }
+}
+
+/// The workloads of one cluster.
+private final class Clients: @unchecked Sendable {
+    // SAFETY: once they work, the workloads are used by `host.perform` alone.
+    private let cluster: ClusterUnderTest
+    private let host: ServerClients
+    private var workloads: [any Workload] = []
+    /// The names of counts that have to increase after the faults.
+    private var progress: [String] = []
+
+    init(_ cluster: ClusterUnderTest) {
+        self.cluster = cluster
+        host = ServerClients(cluster)
+    }
+
+    static func ofKeys(_ cluster: ClusterUnderTest, _ server: WorkloadFaultTests.Server) -> Clients {
+        let clients = Clients(cluster)
+        clients.add("register responses") { Registers($0, clients: 5) }
+        clients.add("transfers") { Bank($0, clients: 3) }
+        clients.add("appends") { AppendLists($0, clients: 3) }
+        clients.add("locks taken") { Locks($0, clients: 4) }
+        // etcd 3.5.1 sends requested progress notifications ahead of events.
+        clients.add("events") { Watches($0, clients: 6, requestsProgress: server == .martlet) }
+        return clients
+    }
+
+    func add(_ counts: String..., pause: Duration = .milliseconds(20), _ make: (ClientGroup) -> any Workload) {
+        workloads.append(make(ClientGroup(host, seed: UInt64(workloads.count + 1), pause: pause)))
+        progress += counts
+    }
+
+    /// Lets the clients work during and after the faults, and judges their responses.
+    func work(during faults: () async throws -> Void) async throws {
+        do {
+            try await forEach { $0.start() }
+            try await faults()
+            let before = try await counts()
+            for name in progress {
+                try await cluster.wait("\(name) after the faults", atMost: .seconds(60)) {
+                    try await counts()[name, default: 0] > before[name, default: 0]
+                }
+            }
+            try await forEach { $0.group.stop() }
+            try await waitUntilIdle("the clients' last responses")
+            try await forEach { $0.readFinalState() }
+            try await waitUntilIdle("the final state at each member")
+            try await forEach { try $0.judge() }
+            let done = try await counts().map { "\($1) \($0)" }.sorted().joined(separator: ", ")
+            print("the simulation's clients with \(cluster.members[0].program): \(done)")
+        } catch {
+            await host.close()
+            throw error
+        }
+        await host.close()
+    }
+
+    private func forEach(_ body: @escaping @Sendable (any Workload) throws -> Void) async throws {
+        try await host.perform { [self] in for workload in workloads { try body(workload) } }
+    }
+
+    private func waitUntilIdle(_ what: String) async throws {
+        try await cluster.wait(what, atMost: .seconds(60)) {
+            try await host.perform { [self] in workloads.allSatisfy(\.isIdle) }
+        }
+    }
+
+    private func counts() async throws -> [String: Int] {
+        try await host.perform { [self] in workloads.reduce(into: [:]) { $0.merge($1.counts, uniquingKeysWith: +) } }
     }
 }

@@ -22,7 +22,7 @@ package struct WatchTrace: Sendable {
     /// Events of an incomplete response.
     private var fragments: [ObservedEvent] = []
     /// The first violation.
-    private(set) var fault: String?
+    package private(set) var fault: String?
 
     /// The revision at which a client continues after losing the stream, computed like in etcd's client; nil if any
     /// revision is valid.

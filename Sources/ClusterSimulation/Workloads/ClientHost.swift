@@ -1,7 +1,29 @@
 package import Auth
+package import Base
+package import EtcdProto
 package import MemberCore
 package import Platform
 internal import Simulation
+package import Watch
+
+/// An event of the stream of a client's watch.
+package enum WatchStreamEvent: Sendable {
+    case response(Etcdserverpb_WatchResponse)
+    /// The stream has ended; the client continues on another.
+    case lost
+}
+
+/// What a client can do with the stream of its watch. Both do nothing once the stream has ended.
+package struct WatchControls {
+    var requestProgress: () -> Void
+    /// The client receives nothing afterwards.
+    var close: () -> Void
+
+    package init(requestProgress: @escaping () -> Void, close: @escaping () -> Void) {
+        self.requestProgress = requestProgress
+        self.close = close
+    }
+}
 
 /// What clients work on: a simulated cluster, or servers on real machines. One thread calls it, and it calls back on
 /// the same one.
@@ -11,8 +33,22 @@ package protocol ClientHost: AnyObject {
     var members: [Int] { get }
     /// The members that answer linearizable reads: learners do not.
     var servingMembers: [Int] { get }
+    /// The newest revision up to which a client has requested a compaction.
+    var compactedRevision: Int64 { get set }
+
+    func id(of member: Int) -> MemberID
 
     func schedule(after delay: Duration, _ action: @escaping () throws -> Void)
+
+    /// Opens a stream with one watch.
+    /// - Parameters:
+    ///   - slowness: how long the client needs for each response.
+    ///   - receive: called later, for each response in order, and once when the stream is lost.
+    /// - Returns: nil if there is no connection with the member; `receive` is then never called.
+    func watch(
+        _ description: WatchDescription, at member: Int, slowness: Duration,
+        _ receive: @escaping (WatchStreamEvent) throws -> Void
+    ) -> WatchControls?
 
     /// Calls a member.
     /// - Parameters:
@@ -25,6 +61,8 @@ package protocol ClientHost: AnyObject {
 }
 
 extension World: ClientHost {
+    package func id(of member: Int) -> MemberID { cluster.id(member) }
+
     package func schedule(after delay: Duration, _ action: @escaping () throws -> Void) {
         scheduler.schedule(after: delay, action)
     }

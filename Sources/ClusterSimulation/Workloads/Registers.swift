@@ -71,7 +71,7 @@ package final class Registers: Workload {
 
     private func read(_ key: Int, at member: Int) {
         let operation = KeyOperation(client: clients + member, key: key, action: .get, call: 0)
-        group.host.schedule(after: .zero) { [unowned self] in
+        group.wait(.milliseconds(10)) { [unowned self] in
             try perform(operation, at: member) { [unowned self] isAnswered in
                 if !isAnswered { read(key, at: member) }
             }

@@ -13,18 +13,19 @@ internal import Watch
 /// once, in order, and in whole revisions.
 package final class Watches: Workload {
     private static let keys = ["watch/a", "watch/b", "watch/c", "watch/d"]
+    private static let rule = "watches receive every event once"
     private static let end = "watch0"
 
     /// A client with one watch after the other.
     private struct Watcher {
         var trace = 0
-        var stream: World.WatchStreamID?
+        var stream: WatchControls?
         /// Counts the streams: what a former one still reports is ignored.
         var attempt = 0
     }
 
     package let group: ClientGroup
-    private let world: World
+    private let requestsProgress: Bool
     private let writers: Int
     private var watchers: [Watcher]
     private var checker = WatchChecker()
@@ -33,10 +34,12 @@ package final class Watches: Workload {
     /// Of a write that all open watches must report in the end.
     private var lastRevision: Int64?
 
-    /// - Parameter clients: a third of them write.
-    package init(_ group: ClientGroup, _ world: World, clients: Int) {
+    /// - Parameters:
+    ///   - clients: a third of them write.
+    ///   - requestsProgress: whether the watchers request progress notifications.
+    package init(_ group: ClientGroup, clients: Int, requestsProgress: Bool = true) {
         self.group = group
-        self.world = world
+        self.requestsProgress = requestsProgress
         writers = max(1, clients / 3)
         watchers = Array(repeating: Watcher(), count: max(1, clients - writers))
     }
@@ -98,9 +101,7 @@ package final class Watches: Workload {
         guard let newest = traces.compactMap({ $0.lastEvent?.revision }).max() else { return done() }
         let revision = newest - Int64(group.random.next(below: 60))
         guard revision > 0 else { return done() }
-        world.compactedRevision = max(world.compactedRevision, revision)
-        let request = Etcdserverpb_CompactionRequest.with { $0.revision = revision }
-        group.call(.compaction(Requests.encoded(request))) { _ in done() }
+        group.compact(revision) { _ in done() }
     }
 
     // MARK: Watchers
@@ -127,52 +128,53 @@ package final class Watches: Workload {
         let attempt = watchers[client].attempt
         let isSlow = group.random.chance(1, in: 3)
         let slowness: Duration = .milliseconds(isSlow ? Int64(20 + group.random.next(below: 300)) : 0)
-        let stream = world.watch(description, at: group.anyMember(), slowness: slowness) { [unowned self] event in
+        let stream = group.host.watch(description, at: group.anyMember(), slowness: slowness) { [unowned self] event in
             guard watchers[client].attempt == attempt else { return }
             switch event {
-            case .response(let response): receive(response, client, number)
-            case .lost: reopen(client)
+            case .response(let response): try receive(response, client, number)
+            case .lost: reopen(client, after: .milliseconds(5))
             }
         }
         watchers[client].stream = stream
-        if stream == nil { return retry(client) }
+        if stream == nil { return open(client, after: .milliseconds(50)) }
         // Clients change the member now and then.
         let stay = Duration.milliseconds(Int64(300 + group.random.next(below: 6_000)))
-        world.scheduler.schedule(after: stay) { [unowned self] in leave(client, number, stream) }
+        group.host.schedule(after: stay) { [unowned self] in leave(client, attempt) }
     }
 
-    private func receive(_ response: Etcdserverpb_WatchResponse, _ client: Int, _ number: Int) {
+    private func receive(_ response: Etcdserverpb_WatchResponse, _ client: Int, _ number: Int) throws {
         traces[number].receive(ObservedResponse(response))
-        if group.random.chance(1, in: 6), let stream = watchers[client].stream { world.requestProgress(stream) }
+        if let fault = traces[number].fault { throw Violation(Self.rule, "\(traces[number].name): \(fault)") }
+        if requestsProgress, group.random.chance(1, in: 6) { watchers[client].stream?.requestProgress() }
         guard traces[number].isOver else { return }
         // Its history has been compacted: the client begins anew behind that.
-        if let stream = watchers[client].stream { world.close(stream) }
+        watchers[client].stream?.close()
         if group.isStopped { return }
         beginTrace(client, from: response.compactRevision > 0 ? response.compactRevision : nil)
         open(client)
     }
 
-    private func leave(_ client: Int, _ number: Int, _ stream: World.WatchStreamID?) {
-        guard !group.isStopped, let stream, watchers[client].trace == number, watchers[client].stream == stream else {
+    private func leave(_ client: Int, _ attempt: Int) {
+        guard !group.isStopped, watchers[client].attempt == attempt, let stream = watchers[client].stream else {
             return
         }
-        if group.random.chance(1, in: 3) { return world.requestProgress(stream) }
-        world.close(stream)
-        reopen(client)
+        if requestsProgress, group.random.chance(1, in: 3) { return stream.requestProgress() }
+        stream.close()
+        reopen(client, after: .zero)
     }
 
     /// The client has lost its stream, and continues elsewhere.
-    private func reopen(_ client: Int) {
+    private func reopen(_ client: Int, after pause: Duration) {
         watchers[client].stream = nil
         let number = watchers[client].trace
         guard !traces[number].isOver else { return }
         traces[number].reopen()
-        open(client)
+        open(client, after: pause)
     }
 
-    private func retry(_ client: Int) {
+    private func open(_ client: Int, after pause: Duration) {
         let attempt = watchers[client].attempt
-        world.scheduler.schedule(after: .milliseconds(50)) { [unowned self] in
+        group.host.schedule(after: pause) { [unowned self] in
             if watchers[client].attempt == attempt { open(client) }
         }
     }
@@ -200,7 +202,7 @@ package final class Watches: Workload {
         group.call(body, timeout: .seconds(2)) { [unowned self] result in
             guard case .success(let bytes) = result else {
                 checker.mayHaveWritten(changes)
-                return putLast(body, changes)
+                return group.wait(.milliseconds(100)) { [unowned self] in putLast(body, changes) }
             }
             let revision = try Requests.decoded(Etcdserverpb_TxnResponse.self, bytes).header.revision
             checker.write(changes, at: revision)
@@ -209,9 +211,9 @@ package final class Watches: Workload {
     }
 
     package func judge() throws {
-        checker.compact(world.compactedRevision)
+        checker.compact(group.host.compactedRevision)
         if let wrong = checker.violation(of: traces, through: lastRevision ?? 0) {
-            throw Violation("watches receive every event once", "\(wrong)")
+            throw Violation(Self.rule, "\(wrong)")
         }
     }
 }

@@ -81,6 +81,16 @@ package final class ClientGroup {
         }
     }
 
+    /// Requests a compaction, now and then a physical one.
+    func compact(_ revision: Int64, _ done: @escaping (CallResult) throws -> Void) {
+        host.compactedRevision = max(host.compactedRevision, revision)
+        let request = Etcdserverpb_CompactionRequest.with {
+            $0.revision = revision
+            $0.physical = random.chance(1, in: 4)
+        }
+        call(.compaction(Requests.encoded(request)), done)
+    }
+
     /// Continues an operation after a pause, whether or not the group has stopped.
     func wait(_ time: Duration, _ action: @escaping () throws -> Void) {
         pending += 1
@@ -127,9 +137,10 @@ enum Requests {
         .put(encoded(putOperation(key, value).requestPut))
     }
 
-    static func delete(_ key: String) -> ClientRequest.Body {
+    static func delete(_ key: String, to end: String = "") -> ClientRequest.Body {
         let request = Etcdserverpb_DeleteRangeRequest.with {
             $0.key = Data(key.utf8)
+            $0.rangeEnd = Data(end.utf8)
             $0.prevKv = true
         }
         return .deleteRange(encoded(request))

@@ -1,0 +1,60 @@
+internal import Base
+internal import EtcdProto
+internal import MemberCore
+internal import SwiftProtobuf
+
+/// Lowers the cluster's version to 3.5, one minor version at a time, and raises it to 3.7 again. Between the two it
+/// restarts one member after the other, with or without `--raise-cluster-version`.
+package final class VersionChanges: Workload {
+    package let group: ClientGroup
+    private let world: World
+    private var isRaising = false
+
+    package init(_ group: ClientGroup, _ world: World) {
+        self.group = group
+        self.world = world
+    }
+
+    package func start() { group.later { [unowned self] in act() } }
+
+    private func act() {
+        // The response contains the cluster's version, whether or not a downgrade was under way.
+        request(.cancel) { [unowned self] version in
+            switch (version, isRaising) {
+            case ("3.7", false): request(.enable, "3.6") { [unowned self] _ in start() }
+            case ("3.6", false): request(.enable, "3.5") { [unowned self] _ in start() }
+            case ("3.5", false), ("3.7", true):
+                group.count(isRaising ? "upgrades to 3.7" : "downgrades to 3.5")
+                isRaising.toggle()
+                try restart(world.members[...])
+            default: start()
+            }
+        }
+    }
+
+    /// - Parameter done: called with the cluster's version, or with nil after a failure.
+    private func request(
+        _ action: Etcdserverpb_DowngradeRequest.DowngradeAction, _ version: String = "",
+        _ done: @escaping (String?) throws -> Void
+    ) {
+        let request = Etcdserverpb_DowngradeRequest.with {
+            $0.action = action
+            $0.version = version
+        }
+        group.call(.downgrade(Requests.encoded(request))) { result in
+            guard case .success(let bytes) = result else { return try done(nil) }
+            try done(try Requests.decoded(Etcdserverpb_DowngradeResponse.self, bytes).version)
+        }
+    }
+
+    private func restart(_ members: ArraySlice<Int>) throws {
+        guard let i = members.first else { return start() }
+        world.cluster.configure(i) { $0.raisesClusterVersion = isRaising }
+        // A member that is down gets the flag when its fault ends.
+        if world.cluster.members[i] != nil {
+            try world.stop(i)
+            try world.start(i)
+        }
+        group.later { [unowned self] in try restart(members.dropFirst()) }
+    }
+}

@@ -136,6 +136,11 @@ import Testing
         var taken = 0
         var refused = 0
         var description: String { "\(taken + refused) (\(refused) refused)" }
+
+        /// On a slow machine a client takes up to a minute longer, until it has its share of what the control needs.
+        func continues(until end: ContinuousClock.Instant) -> Bool {
+            ContinuousClock.now < end + .seconds(min(taken, refused) < 10 ? 60 : 0)
+        }
     }
 
     /// - Parameter send: gets a mutator of its own.
@@ -156,7 +161,7 @@ import Testing
         var mutator = mutator
         var tally = Tally()
         let client = try await UnaryClient.connect(to: server)
-        while ContinuousClock.now < end, server.isRunning {
+        while tally.continues(until: end), server.isRunning {
             let (call, other) = (pick(calls, &mutator.random), pick(calls, &mutator.random))
             let message = mutator.mutate(call.message, with: other.message)
             // Some wait for what does not come, such as a lock.
@@ -173,7 +178,7 @@ import Testing
     ) async throws -> Tally {
         var mutator = mutator
         var tally = Tally()
-        while ContinuousClock.now < end, server.isRunning {
+        while tally.continues(until: end), server.isRunning {
             let (step, other) = (pick(documents, &mutator.random), pick(documents, &mutator.random))
             let body = mutator.mutate(Array(step.body.utf8), with: Array(other.body.utf8))
             let context: Comment = "seed \(seed): \(step.path) \(String(decoding: body, as: UTF8.self))"
@@ -264,19 +269,20 @@ import Testing
         }
         var mutator = mutator
         var tally = Tally()
-        while ContinuousClock.now < end, server.isRunning {
+        while tally.continues(until: end), server.isRunning {
             let (path, message) = (pick(peerPaths, &mutator.random), pick(messages, &mutator.random))
             let other = pick(messages, &mutator.random)
             // An intact head leads to the message behind it.
+            let isHeadIntact = mutator.random.chance(1, in: 2)
             let bytes =
-                mutator.random.chance(1, in: 2)
+                isHeadIntact
                 ? request(path, mutator.mutate(message, with: other))
                 : mutator.mutate(request(path, message), with: request(pick(peerPaths, &mutator.random), other))
             let socket = try await HTTPSocket(port: port)
             // The server may end the connection before it has everything.
             try? await socket.send(bytes)
-            // Some requests say that they are longer, and get no answer.
-            let answer = (try? await socket.wait(.milliseconds(50)) { !$0.isEmpty }) ?? ""
+            // A mutated head may announce a longer body, and gets no answer.
+            let answer = (try? await socket.wait(.milliseconds(isHeadIntact ? 1_000 : 50)) { !$0.isEmpty }) ?? ""
             await socket.close()
             if answer.contains(" 200 ") || answer.contains(" 204 ") { tally.taken += 1 } else { tally.refused += 1 }
         }

@@ -56,12 +56,14 @@ cluster: build ## Start three members on 127.0.0.1, data in ./cluster.etcd; MEMB
 
 # Tests with sockets, threads and processes measure time: they run one at a time, after the others, and not beside them.
 LIVE := ^(Conformance|ConnectionsTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests)\.
+# Names of suites among them that `make test` leaves out.
+SKIPPED_SUITES ?=
 
 .PHONY: test
 test: deps peers fixtures ## All tests, end-to-end tests against real etcd included
 	$(SWIFT) build --build-tests $(DEBUG_FLAGS)
 	$(SWIFT) test --skip-build --skip '$(LIVE)'
-	$(SWIFT) test --skip-build --no-parallel --filter '$(LIVE)'
+	$(SWIFT) test --skip-build --no-parallel --filter '$(LIVE)' $(addprefix --skip ,$(SKIPPED_SUITES))
 
 .PHONY: sim
 sim: deps ## The simulator, .build/sim/release/martlet-sim; see docs/simulation.md

@@ -16,7 +16,7 @@ SHIPPED := -c release -Xswiftc -enforce-exclusivity=unchecked $(RELEASE_FLAGS)
 CHECKED := --scratch-path .build/checked
 # The simulator: optimised, with all assertions and with the bugs that it must find.
 SIMULATOR := -c release --scratch-path .build/sim -Xswiftc -DDEBUG -Xswiftc -enforce-exclusivity=unchecked \
-    -Xswiftc -assert-config -Xswiftc Debug
+    -Xswiftc -assert-config -Xswiftc Debug -Xswiftc -cross-module-optimization --static-swift-stdlib
 # Targets that the format check covers; the generated messages carry a mark that excludes them.
 FORMATTED := Package.swift Sources Tests Examples $(wildcard Benchmarks/*/*.swift)
 

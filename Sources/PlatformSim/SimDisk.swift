@@ -136,13 +136,13 @@ package final class SimDisk: Disk {
     /// Runs one call under the lock: checks for a stop and for faults, then runs `body`.
     /// - Parameter note: describes a call that changes or syncs something; nil for others.
     func perform<R>(
-        _ operation: Fault.Operation, _ name: String, _ path: String, note: String? = nil,
+        _ operation: Fault.Operation, _ name: String, _ path: String, note: @autoclosure () -> String? = nil,
         _ body: (inout FileSystem, Disturbance) throws(DiskError) -> R
     ) throws(DiskError) -> R {
         var stall: Duration?
         defer { if let stall { onStall(stall) } }
         return try state.withLock { state throws(DiskError) in
-            for i in state.crashPoints.indices where note != nil && state.reachedCrashPoint == nil {
+            for i in state.crashPoints.indices where note() != nil && state.reachedCrashPoint == nil {
                 if state.crashPoints[i].isReached(by: operation, path) {
                     state.reachedCrashPoint = state.crashPoints[i].id
                 }
@@ -157,7 +157,7 @@ package final class SimDisk: Disk {
                     throw DiskError(.stopped, operation: name, path: path)
                 }
             }
-            if let note { state.recording?.append("\(name) \(note)") }
+            if state.recording != nil, let note = note() { state.recording?.append("\(name) \(note)") }
             var disturbance = Disturbance()
             switch SimDisk.takeFault(&state, operation, path) {
             case .fail(let reason)?: throw DiskError(reason, operation: name, path: path)

@@ -25,14 +25,14 @@ final class SimFile: DiskFile {
     }
 
     private func perform<R>(
-        _ operation: Fault.Operation, _ name: String, changes: Bool = false, note: String? = nil,
+        _ operation: Fault.Operation, _ name: String, changes: Bool = false, note: @autoclosure () -> String? = nil,
         _ body: (inout FileSystem, SimDisk.Disturbance) throws(DiskError) -> R
     ) throws(DiskError) -> R {
         guard !closed.load(ordering: .acquiring) else { throw DiskError(.closed, operation: name, path: path) }
         guard writable || !changes else {
             throw DiskError(.system(errno: 9, text: "bad file descriptor"), operation: name, path: path)
         }
-        return try disk.perform(operation, name, path, note: note, body)
+        return try disk.perform(operation, name, path, note: note(), body)
     }
 
     func size() throws(DiskError) -> Int64 {
@@ -49,8 +49,8 @@ final class SimFile: DiskFile {
     func write(_ bytes: RawSpan, at offset: Int64) throws(DiskError) {
         precondition(offset >= 0)
         let data = bytes.copyBytes()
-        let note = "\(path) \(offset)+\(data.count)"
-        try perform(.write, "write", changes: true, note: note) { state, disturbance throws(DiskError) in
+        try perform(.write, "write", changes: true, note: "\(path) \(offset)+\(data.count)") {
+            state, disturbance throws(DiskError) in
             let sequence = state.takeSequence()
             let stored = disturbance.failAfter.map { Array(data.prefix($0.bytes)) } ?? data
             state.withFile(node) { $0.write(stored, at: Int(offset), sequence: sequence) }

@@ -392,7 +392,10 @@ public struct RawNode<S: Storage>: Sendable {
     // Inlinable, because a caller that keeps the node in an object would otherwise copy all of it for each call.
 
     /// Whether this node is the leader of its term. A later term may already have another leader.
-    @inlinable public var isLeader: Bool { raft.role == .leader }
+    @inlinable public var isLeader: Bool {
+        // With `==` another module calls `rawValue`, and copies the whole node for the time of that call.
+        if case .leader = raft.role { true } else { false }
+    }
     /// The leader of the current term, if known.
     @inlinable public var leader: MemberID { raft.leader }
     /// The latest term that this node has seen.

@@ -19,10 +19,13 @@ public final class Scheduler {
         func precedes(_ other: Event) -> Bool { (time, order) < (other.time, other.order) }
     }
 
+    /// A bare closure in an array would be wrapped in a second one, with an allocation.
+    private struct Action { var run: () throws -> Void }
+
     public let clock: ManualClock
     /// A binary heap; the next event is the first.
     private var events: [Event] = []
-    private var actions: [(() throws -> Void)?] = []
+    private var actions: [Action?] = []
     private var freeSlots: [Int] = []
     private var lastOrder: UInt64 = 0
 
@@ -46,7 +49,8 @@ public final class Scheduler {
         precondition(time >= clock.time, "an action was scheduled for the past")
         lastOrder += 1
         let slot = freeSlots.popLast() ?? actions.count
-        if slot == actions.count { actions.append(action) } else { actions[slot] = action }
+        if slot == actions.count { actions.append(nil) }
+        actions[slot] = Action(run: action)
         events.append(Event(time: time.nanoseconds, order: lastOrder, slot: slot))
         moveUp(events.count - 1)
     }
@@ -73,29 +77,29 @@ public final class Scheduler {
         clock.time = Instant(nanoseconds: next.time)
         let action = actions[next.slot].take()
         freeSlots.append(next.slot)
-        try action?()
+        try action?.run()
         return true
     }
 
     private func moveUp(_ start: Int) {
-        var child = start
-        while child > 0 {
-            let parent = (child - 1) / 2
-            guard events[child].precedes(events[parent]) else { return }
-            events.swapAt(child, parent)
-            child = parent
+        let event = events[start]
+        var place = start
+        while place > 0, event.precedes(events[(place - 1) / 2]) {
+            events[place] = events[(place - 1) / 2]
+            place = (place - 1) / 2
         }
+        events[place] = event
     }
 
     private func moveDown(_ start: Int) {
-        var parent = start
-        while true {
-            var least = parent
-            for child in (2 * parent + 1)...(2 * parent + 2)
-            where child < events.count && events[child].precedes(events[least]) { least = child }
-            if least == parent { return }
-            events.swapAt(parent, least)
-            parent = least
+        let event = events[start]
+        var place = start
+        while case var child = 2 * place + 1, child < events.count {
+            if child + 1 < events.count, events[child + 1].precedes(events[child]) { child += 1 }
+            guard events[child].precedes(event) else { break }
+            events[place] = events[child]
+            place = child
         }
+        events[place] = event
     }
 }

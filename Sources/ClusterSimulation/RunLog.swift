@@ -58,6 +58,13 @@ package final class RunLog {
 
     package func add(_ event: Event) { if recordsEvents { events.append((clock.time, event)) } }
 
+    /// The time of a line of the trace, rounded down to a microsecond; nil for any other line.
+    package static func time(of line: Substring) -> Instant? {
+        let parts = line.prefix { $0 != " " }.split(separator: ".").compactMap { UInt32($0) }
+        guard parts.count == 2 else { return nil }
+        return Instant(nanoseconds: UInt64(parts[0]) * 1_000_000_000 + UInt64(parts[1]) * 1_000)
+    }
+
     private func stamped(_ text: String) -> String {
         let microseconds = clock.time.nanoseconds / 1_000
         let fraction = String(microseconds % 1_000_000)

@@ -25,6 +25,8 @@ package final class SimulationRun {
         package var trace: ((String) -> Void)?
         /// Called after each virtual second in which clients and faults are active.
         package var progress: ((_ seconds: Int) -> Void)?
+        /// Receives the outcome so far at a virtual time. The run and its hash stay the same.
+        package var interim: (time: Instant, receive: (Outcome) -> Void)?
         /// A bug to put into the members; only in builds that have them.
         package var bug: SeededBug?
 
@@ -94,18 +96,25 @@ package final class SimulationRun {
                 virtualTime: .zero, events: [], members: scenario.members)
         }
         let start = run.world.now
+        if let (time, receive) = options.interim {
+            run.world.scheduler.schedule(at: max(time, start)) { [unowned run] in receive(run.outcome(since: start)) }
+        }
         var violation: Violation?
         do { try run.run() } catch let found as Violation { violation = found } catch {
             violation = Violation("no call fails", "\(error)")
         }
-        var counts = run.faults.counts
-        for workload in run.workloads { counts.merge(workload.counts, uniquingKeysWith: +) }
-        counts["snapshots sent"] = run.world.cluster.snapshotsSent
-        counts["databases fetched"] = run.world.cluster.databasesFetched
+        return run.outcome(since: start, violation)
+    }
+
+    private func outcome(since start: Instant, _ violation: Violation? = nil) -> Outcome {
+        var counts = faults.counts
+        for workload in workloads { counts.merge(workload.counts, uniquingKeysWith: +) }
+        counts["snapshots sent"] = world.cluster.snapshotsSent
+        counts["databases fetched"] = world.cluster.databasesFetched
         return Outcome(
-            hash: run.world.log.hash, violation: violation, tail: run.world.log.tail, counts: counts,
-            virtualTime: run.world.now - start, events: run.world.log.events, members: run.world.memberCount,
-            history: run.workloads.lazy.compactMap { $0 as? Registers }.first?.history ?? [])
+            hash: world.log.hash, violation: violation, tail: world.log.tail, counts: counts,
+            virtualTime: world.now - start, events: world.log.events, members: world.memberCount,
+            history: workloads.lazy.compactMap { $0 as? Registers }.first?.history ?? [])
     }
 
     private func run() throws {

@@ -71,11 +71,12 @@ struct PlannedRun: Sendable {
     }
 
     /// Runs it with this program.
-    func run() async -> Result {
+    func run(_ options: [String] = []) async -> Result {
         let program = Bundle.main.executablePath ?? CommandLine.arguments[0]
         do {
             let result = try await Subprocess.run(
-                program, arguments + ["--quiet"], environment: ["SWIFT_BACKTRACE": "enable=no"], timeout: .seconds(600))
+                program, arguments + ["--quiet"] + options, environment: ["SWIFT_BACKTRACE": "enable=no"],
+                timeout: .seconds(600))
             return Result(
                 hasFailed: result.status != 0, end: "\(result.signalled ? "signal" : "status") \(result.status)",
                 output: result.text + result.errorText)

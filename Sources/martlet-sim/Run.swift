@@ -98,6 +98,13 @@ struct Run: AsyncParsableCommand {
         options.bug = try bug.map(findBug)
         options.recordsEvents = timeline != nil
         options.trace = try trace.map(openTrace).map { file in { file.print($0) } }
+        if timeline != nil || history != nil, await planned.run().hasFailed {
+            // A failed assertion ends the process, so the files are written at the last line of the trace, too.
+            let lines = await planned.run(["--trace", "-"]).output.split(separator: "\n")
+            if let time = lines.reversed().lazy.compactMap(RunLog.time(of:)).first {
+                options.interim = (time, { do { try writeFiles(of: $0) } catch { Self.exit(withError: error) } })
+            }
+        }
         let start = Date()
         var nextReport = start + 5
         options.progress = { seconds in
@@ -106,8 +113,7 @@ struct Run: AsyncParsableCommand {
             FileHandle.standardError.print("\(scenario.name): \(seconds) virtual s")
         }
         let outcome = SimulationRun.run(scenario, seed: seed, options)
-        if let timeline { try write(Timeline.svg(outcome), to: timeline) }
-        if let history { try write(HistoryFile.write(outcome.history), to: history) }
+        try writeFiles(of: outcome)
         if let violation = outcome.violation {
             print("VIOLATION \(violation)")
             for line in outcome.tail { print("  \(line)") }
@@ -122,6 +128,11 @@ struct Run: AsyncParsableCommand {
             "scenario=\(scenario.name) seed=\(seed) result=\(outcome.violation == nil ? "ok" : "failed") "
                 + "virtual=\(Int(virtual))s wall=\(String(format: "%.2f", wall))s hash=\(outcome.hash)")
         if outcome.violation != nil { throw ExitCode.failure }
+    }
+
+    private func writeFiles(of outcome: SimulationRun.Outcome) throws {
+        if let timeline { try write(Timeline.svg(outcome), to: timeline) }
+        if let history { try write(HistoryFile.write(outcome.history), to: history) }
     }
 
     /// The shortest run found that fails in the same way; the run itself if it passes.

@@ -47,6 +47,17 @@ import Testing
         #expect(result.text.contains("--faults none") && result.text.contains("m0 starts"), "\(result.text)")
     }
 
+    @Test(.enabled(if: SeededBug.areAvailable, "debug builds only")) func assertionsLeaveATimeline() async throws {
+        let directory = try PackageFiles.temporaryDirectory("timeline")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let path = directory + "/run.svg"
+        let arguments = ["run", "--scenario", "crashes", "--seed", "1", "--bug", "storeIndexLate", "--timeline", path]
+        let result = try await simulate(arguments)
+        #expect(result.signalled, "\(result.text)")
+        let drawing = try String(contentsOfFile: path, encoding: .utf8)
+        #expect(drawing.contains(#"<rect class="follower""#) && drawing.hasSuffix("</svg>\n"))
+    }
+
     @Test func histories() async throws {
         let directory = try PackageFiles.temporaryDirectory("history")
         defer { try? FileManager.default.removeItem(atPath: directory) }

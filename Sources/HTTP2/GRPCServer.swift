@@ -13,7 +13,7 @@ internal import Synchronization
 /// await server.shutdown(drain: .seconds(5))
 /// ```
 public final class GRPCServer: Sendable {
-    /// The event loops that serve connections; the first one accepts a connection when no other has fewer.
+    /// The event loops that serve connections.
     private let group: any EventLoopGroup
     private let configuration: HTTP2ServerConfiguration
     private let limit: ConnectionLimit

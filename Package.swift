@@ -233,9 +233,9 @@ var targets: [Target] = [
     tests(
         "Conformance",
         [
-            "Base", "Platform", "PlatformLinux", "RaftCore", "RaftProto", "Auth", "MemberCore", "TLS", "HTTP2",
-            "EtcdProto", "ClusterSimulation", "StoreTestSupport", "Checkers", "HTTP2TestSupport", "HTTPTestSupport",
-            "TestSupport", protobuf, nioCore, nioPosix, logging,
+            "Base", "Platform", "PlatformLinux", "RaftCore", "RaftProto", "Auth", "Membership", "MemberCore", "TLS",
+            "HTTP2", "EtcdProto", "ClusterSimulation", "StoreTestSupport", "Checkers", "HTTP2TestSupport",
+            "HTTPTestSupport", "TestSupport", protobuf, nioCore, nioPosix, logging,
         ]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),
     tests(

@@ -54,6 +54,7 @@ package final class World {
     /// Draws latencies.
     var random: SeededGenerator
     var calls = AwaitedCalls()
+    var peerURLsMade = 0
     private var leaders: [Term: (member: Int, process: Int)] = [:]
     /// The entries that leaders have sent, to see whether one index and term has two contents.
     private var entries = SentEntries()

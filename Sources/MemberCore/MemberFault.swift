@@ -1,4 +1,6 @@
 package import Apply
+internal import Base
+internal import Membership
 
 /// Faults that can be injected in a debug build, to show that the scenarios of the simulation detect them.
 ///
@@ -26,6 +28,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case compactPastReader
     /// Starts with the former database after a crash between the record of a leader's snapshot and its installation.
     case installHalfSnapshot
+    /// Adds a member with the ID of one that was removed.
+    case reuseRemovedID
 
     /// The corresponding fault of the applier, if it is one.
     package var inApplier: ApplyFault? {
@@ -44,5 +48,13 @@ extension MemberConfiguration {
         #else
             false
         #endif
+    }
+}
+
+extension RaftCluster {
+    /// For ``MemberFault/reuseRemovedID``.
+    mutating func forgetRemoval(of member: MemberID) {
+        let others = removed.filter { $0 != member }
+        self = RaftCluster(id: id, localID: localID, members: members, removed: others, version: version)
     }
 }

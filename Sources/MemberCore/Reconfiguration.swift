@@ -298,6 +298,7 @@ struct Reconfiguration {
         var refusal: MembershipError?
         do throws(MembershipError) {
             let wanted = try MembershipChange(change)
+            if context.configuration.has(.reuseRemovedID) { applier.cluster.forgetRemoval(of: change.nodeID) }
             try applier.cluster.validate(wanted, learnerLimit: context.configuration.learnerLimit)
             applier.cluster.apply(wanted, storingIn: applier.backend)
             logChange(wanted, context)

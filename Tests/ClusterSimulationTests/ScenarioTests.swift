@@ -32,7 +32,9 @@ import Testing
         "corruptions": ["wrong values", "databases fetched"],
         "leases": ["locks taken", "leases renewed"],
         "permissions": ["permitted puts", "refused puts"],
-        "replacements": ["members added", "learners promoted", "members removed", "crashInMembershipChange"],
+        "replacements": [
+            "members added", "learners promoted", "members removed", "additions repeated", "crashInMembershipChange",
+        ],
         "recoveries": ["new clusters forced", "members added"],
         "versions": ["downgrades to 3.5", "upgrades to 3.7"],
     ]

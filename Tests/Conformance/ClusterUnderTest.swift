@@ -119,6 +119,29 @@ final class ClusterUnderTest {
         members[i].server = try await TestServer.start(members[i].program, members[i].options)
     }
 
+    /// Starts a member that is down, and does not wait until it serves clients.
+    func launch(_ i: Int, _ change: (inout TestServer.Options) -> Void) throws {
+        change(&members[i].options)
+        members[i].server = try TestServer(members[i].program, members[i].options)
+    }
+
+    /// Takes over the changes of the membership that a client has made. New members are down, and have the program and
+    /// the arguments of the others.
+    func adopt(_ listed: [(id: UInt64, peerPort: Int)]) async {
+        for (id, peerPort) in listed where !members.contains(where: { $0.id == id }) {
+            var options = makeOptions(members[0].options.arguments)
+            options.peerPort = peerPort
+            options.joins = true
+            members.append(Member(program: members[0].program, options: options, id: id))
+        }
+        for i in members.indices.reversed() where !listed.contains(where: { $0.id == members[i].id }) {
+            await crash(i)
+            members.remove(at: i)
+        }
+        let list = memberList
+        for i in members.indices { members[i].options.initialCluster = list }
+    }
+
     /// Adds a learner, waits until it has caught up, and makes it a voter.
     /// - Returns: its place among the members.
     @discardableResult

@@ -16,10 +16,11 @@ import Watch
 /// Lets the clients of the simulation work on real servers. Their users log in with a password, which is their name.
 final class ServerClients: ClientHost, @unchecked Sendable {
     // SAFETY: the workloads run on `queue` alone, and so does everything here but the calls' tasks, which share the
-    // connections and tokens under locks.
+    // servers, connections and tokens under locks.
     private let queue = DispatchQueue(label: "clients")
-    private let servers: [TestServer.Options]
-    private let ids: [MemberID]
+    /// All members that there have been; each keeps its place.
+    private let servers: Mutex<[(id: MemberID, options: TestServer.Options)]>
+    private(set) var members: [Int]
     private let start = ContinuousClock.now
     private let connections = Mutex<[Int: UnaryClient]>([:])
     private let tokens = Mutex<[String: String]>([:])
@@ -28,15 +29,26 @@ final class ServerClients: ClientHost, @unchecked Sendable {
     var compactedRevision: Int64 = 0
 
     init(_ cluster: ClusterUnderTest) {
-        servers = cluster.members.map(\.options)
-        ids = cluster.members.map { MemberID($0.id) }
+        servers = Mutex(cluster.members.map { (MemberID($0.id), $0.options) })
+        members = Array(cluster.members.indices)
+    }
+
+    /// From now on clients choose among these members.
+    func use(_ current: [ClusterUnderTest.Member]) {
+        let places = servers.withLock { servers in
+            current.map { member in
+                if let known = servers.firstIndex(where: { $0.id.rawValue == member.id }) { return known }
+                servers.append((MemberID(member.id), member.options))
+                return servers.count - 1
+            }
+        }
+        queue.sync { members = places }
     }
 
     var now: Instant { Instant(nanoseconds: UInt64((ContinuousClock.now - start).inNanoseconds)) }
-    var members: [Int] { Array(servers.indices) }
     var servingMembers: [Int] { members }
 
-    func id(of member: Int) -> MemberID { ids[member] }
+    func id(of member: Int) -> MemberID { servers.withLock { $0[member].id } }
 
     /// Runs something where the workloads run.
     /// - Throws: the first violation that they have found.
@@ -106,7 +118,8 @@ final class ServerClients: ClientHost, @unchecked Sendable {
 
     private func connection(with member: Int) async -> UnaryClient? {
         if let known = connections.withLock({ $0[member] }) { return known }
-        guard let new = try? await UnaryClient.connect(to: servers[member]) else { return nil }
+        let server = servers.withLock { $0[member].options }
+        guard let new = try? await UnaryClient.connect(to: server) else { return nil }
         // Another call may have connected meanwhile.
         let other = connections.withLock { connections in
             defer { connections[member] = connections[member] ?? new }
@@ -172,6 +185,21 @@ extension ClientRequest.Body {
             ("/etcdserverpb.Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.encoded { $0.id = id.rawValue })
         case .compaction(let message): ("/etcdserverpb.KV/Compact", message)
         case .status: ("/etcdserverpb.Maintenance/Status", [])
+        case .downgrade(let message): ("/etcdserverpb.Maintenance/Downgrade", message)
+        case .memberList(let isLinearizable):
+            (
+                "/etcdserverpb.Cluster/MemberList",
+                Etcdserverpb_MemberListRequest.encoded { $0.linearizable = isLinearizable }
+            )
+        case .memberAdd(let urls, let isLearner):
+            (
+                "/etcdserverpb.Cluster/MemberAdd",
+                Etcdserverpb_MemberAddRequest.encoded { ($0.peerUrls, $0.isLearner) = (urls, isLearner) }
+            )
+        case .memberPromote(let id, _):
+            ("/etcdserverpb.Cluster/MemberPromote", Etcdserverpb_MemberPromoteRequest.encoded { $0.id = id.rawValue })
+        case .memberRemove(let id):
+            ("/etcdserverpb.Cluster/MemberRemove", Etcdserverpb_MemberRemoveRequest.encoded { $0.id = id.rawValue })
         case .moveLeader(let id):
             (
                 "/etcdserverpb.Maintenance/MoveLeader",

@@ -68,6 +68,26 @@ import Testing
         }
     }
 
+    @Test(.enabled(if: FaultTests.isSoak, "long form only"), arguments: servers)
+    func replacements(server: Server) async throws {
+        guard let program = server.program else { return }
+        try await ClusterUnderTest.with([program, program, program], arguments: FaultTests.arguments) { cluster in
+            try await Clients.ofKeys(cluster, server).work(until: ["members removed": 4, "learners promoted": 1]) {
+                Replacements($0, $1)
+            }
+        }
+    }
+
+    /// Without a control: etcd 3.5.1 has none of the later versions.
+    @Test(.enabled(if: FaultTests.isSoak, "long form only")) func versionChanges() async throws {
+        guard let program = Server.martlet.program else { return }
+        try await ClusterUnderTest.with([program, program, program], arguments: FaultTests.arguments) { cluster in
+            try await Clients.ofKeys(cluster, .martlet).work(until: ["downgrades to 3.5": 2, "upgrades to 3.7": 2]) {
+                VersionChanges($0, $1)
+            }
+        }
+    }
+
     private func suffer(_ faulty: FaultyCluster) async throws {
         for fault in Self.faults {
             try await Task.sleep(for: .seconds(1))
@@ -132,6 +152,37 @@ private final class Clients: @unchecked Sendable {
             throw error
         }
         await host.close()
+    }
+
+    /// Lets the clients work while an operator starts and stops members. Every 8 s a member is killed or paused.
+    /// - Parameter goals: the counts at which the operator stops.
+    func work(until goals: [String: Int], _ makeOperator: (ClientGroup, ServerMachines) -> any Workload) async throws {
+        let machines = ServerMachines()
+        let place = workloads.count
+        add(pause: .milliseconds(500)) { makeOperator($0, machines) }
+        try await work {
+            let start = ContinuousClock.now
+            var faults = 0
+            try await cluster.wait("\(goals)", atMost: .seconds(300)) {
+                try await machines.supervise(cluster, host)
+                if ContinuousClock.now - start > .seconds(8) * (faults + 1) {
+                    let victim = faults % cluster.members.count
+                    if faults.isMultiple(of: 2) { await cluster.crash(victim) }
+                    cluster.members[victim].server?.pause()
+                    try await Task.sleep(for: FaultTests.electionTimeout * 3)
+                    cluster.members[victim].server?.resume()
+                    faults += 1
+                }
+                let counts = try await counts()
+                return faults >= 2 && goals.allSatisfy { counts[$0, default: 0] >= $1 }
+            }
+            try await host.perform { [self] in workloads[place].group.stop() }
+            try await cluster.wait("the operator's last response") {
+                try await machines.supervise(cluster, host)
+                return try await host.perform { [self] in workloads[place].isIdle }
+            }
+            try await machines.settle(cluster, host)
+        }
     }
 
     private func forEach(_ body: @escaping @Sendable (any Workload) throws -> Void) async throws {

@@ -2,6 +2,7 @@ package import Auth
 package import Base
 package import EtcdProto
 package import MemberCore
+internal import Membership
 package import Platform
 internal import Simulation
 package import Watch
@@ -65,5 +66,38 @@ extension World: ClientHost {
 
     package func schedule(after delay: Duration, _ action: @escaping () throws -> Void) {
         scheduler.schedule(after: delay, action)
+    }
+}
+
+/// What an operator does on the members' machines. It may happen after the call has returned.
+package protocol MachineHost: AnyObject {
+    /// The peer URL of a machine that no member has used.
+    func makePeerURL() -> String
+
+    /// Starts the members of a list that have no machine yet.
+    func startNewMembers(of cluster: JoinedCluster) throws
+
+    /// Stops a member in an orderly way, and starts it with or without `--raise-cluster-version`.
+    func restart(_ member: Int, raisesClusterVersion: Bool) throws
+}
+
+extension World: MachineHost {
+    package func makePeerURL() -> String {
+        peerURLsMade += 1
+        return "http://new\(peerURLsMade):2380"
+    }
+
+    package func startNewMembers(of cluster: JoinedCluster) throws {
+        for member in cluster.members where !machines.indices.contains(where: { id(of: $0) == member.id }) {
+            try join(member.id, url: member.peerURLs[0], cluster)
+        }
+    }
+
+    package func restart(_ member: Int, raisesClusterVersion: Bool) throws {
+        cluster.configure(member) { $0.raisesClusterVersion = raisesClusterVersion }
+        // A member that is down gets the flag when its fault ends.
+        guard cluster.members[member] != nil else { return }
+        try stop(member)
+        try start(member)
     }
 }

@@ -1,7 +1,7 @@
 internal import Base
 internal import Checkers
-internal import EtcdProto
-internal import MemberCore
+package import EtcdProto
+package import MemberCore
 internal import Membership
 internal import SwiftProtobuf
 
@@ -14,13 +14,12 @@ package final class Replacements: Workload {
     private static let voters = 3
 
     package let group: ClientGroup
-    private let world: World
-    private var lastURL = 0
+    private let machines: any MachineHost
     private var removed: Set<UInt64> = []
 
-    package init(_ group: ClientGroup, _ world: World) {
+    package init(_ group: ClientGroup, _ machines: any MachineHost) {
         self.group = group
-        self.world = world
+        self.machines = machines
     }
 
     package func start() { group.later { [unowned self] in act() } }
@@ -29,39 +28,42 @@ package final class Replacements: Workload {
         group.call(.memberList(linearizable: true)) { [unowned self] result in
             guard case .success(let bytes) = result else { return start() }
             let list = try Requests.decoded(Etcdserverpb_MemberListResponse.self, bytes)
-            if let returned = list.members.first(where: { removed.contains($0.id) }) {
-                throw Violation("a removed member stays removed", "the list has \(MemberID(returned.id))")
-            }
+            try check(list.members)
             if group.isStopped { return }
-            try startNew(list.members, list.header)
+            try machines.startNewMembers(of: JoinedCluster(list.header, list.members))
             if let learner = list.members.first(where: \.isLearner) { return promote(learner.id) }
             // Fewer voters would lose their quorum to a new one that does not run yet.
             if list.members.count <= Self.voters {
-                return add(isLearner: list.members.count < Self.voters || group.random.chance(1, in: 2))
+                let isLearner = list.members.count < Self.voters || group.random.chance(1, in: 2)
+                return add(machines.makePeerURL(), isLearner: isLearner)
             }
-            remove(list.members[group.random.next(below: list.members.count)].id)
+            remove(list.members[group.random.next(below: list.members.count)].id) { [unowned self] in
+                group.count("members removed")
+                start()
+            }
         }
     }
 
-    /// Starts the members that have no machine yet.
-    private func startNew(_ members: [Etcdserverpb_Member], _ header: Etcdserverpb_ResponseHeader) throws {
-        let members = members.map {
-            ClusterMember(id: MemberID($0.id), peerURLs: $0.peerUrls, isLearner: $0.isLearner, name: $0.name)
+    private func check(_ members: [Etcdserverpb_Member]) throws {
+        if let returned = members.first(where: { removed.contains($0.id) }) {
+            throw Violation("a removed member stays removed", "the list has \(MemberID(returned.id))")
         }
-        for member in members where !(0..<world.memberCount).contains(where: { world.id(of: $0) == member.id }) {
-            let joined = JoinedCluster(id: ClusterID(header.clusterID), members: members)
-            try world.join(member.id, url: member.peerURLs[0], joined)
+    }
+
+    private func add(_ url: String, isLearner: Bool) {
+        group.call(.memberAdd(peerURLs: [url], isLearner: isLearner)) { [unowned self] result in
+            guard case .success(let bytes) = result else { return start() }
+            let response = try Requests.decoded(Etcdserverpb_MemberAddResponse.self, bytes)
+            try check(response.members)
+            if isLearner, !group.isStopped, group.random.chance(1, in: 4) {
+                // An ID follows from the URL and the second: this often asks for the ID that has just been removed.
+                return remove(response.member.id) { [unowned self] in
+                    group.count("additions repeated")
+                    add(url, isLearner: true)
+                }
+            }
+            try machines.startNewMembers(of: JoinedCluster(response.header, response.members))
             group.count("members added")
-        }
-    }
-
-    private func add(isLearner: Bool) {
-        lastURL += 1
-        group.call(.memberAdd(peerURLs: ["http://new\(lastURL):2380"], isLearner: isLearner)) { [unowned self] result in
-            if case .success(let bytes) = result {
-                let response = try Requests.decoded(Etcdserverpb_MemberAddResponse.self, bytes)
-                try startNew(response.members, response.header)
-            }
             start()
         }
     }
@@ -73,14 +75,24 @@ package final class Replacements: Workload {
         }
     }
 
-    private func remove(_ id: UInt64) {
+    /// - Parameter done: called if the removal was acknowledged.
+    private func remove(_ id: UInt64, _ done: @escaping () -> Void) {
         group.call(.memberRemove(MemberID(id))) { [unowned self] result in
-            if case .success = result {
-                removed.insert(id)
-                group.count("members removed")
-            }
-            start()
+            guard case .success = result else { return start() }
+            removed.insert(id)
+            done()
         }
+    }
+}
+
+extension JoinedCluster {
+    /// The cluster that a response lists.
+    package init(_ header: Etcdserverpb_ResponseHeader, _ members: [Etcdserverpb_Member]) {
+        self.init(
+            id: ClusterID(header.clusterID),
+            members: members.map {
+                ClusterMember(id: MemberID($0.id), peerURLs: $0.peerUrls, isLearner: $0.isLearner, name: $0.name)
+            })
     }
 }
 

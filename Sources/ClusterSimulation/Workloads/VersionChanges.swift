@@ -7,12 +7,12 @@ internal import SwiftProtobuf
 /// restarts one member after the other, with or without `--raise-cluster-version`.
 package final class VersionChanges: Workload {
     package let group: ClientGroup
-    private let world: World
+    private let machines: any MachineHost
     private var isRaising = false
 
-    package init(_ group: ClientGroup, _ world: World) {
+    package init(_ group: ClientGroup, _ machines: any MachineHost) {
         self.group = group
-        self.world = world
+        self.machines = machines
     }
 
     package func start() { group.later { [unowned self] in act() } }
@@ -26,7 +26,7 @@ package final class VersionChanges: Workload {
             case ("3.5", false), ("3.7", true):
                 group.count(isRaising ? "upgrades to 3.7" : "downgrades to 3.5")
                 isRaising.toggle()
-                try restart(world.members[...])
+                try restart(group.host.members[...])
             default: start()
             }
         }
@@ -49,12 +49,7 @@ package final class VersionChanges: Workload {
 
     private func restart(_ members: ArraySlice<Int>) throws {
         guard let i = members.first else { return start() }
-        world.cluster.configure(i) { $0.raisesClusterVersion = isRaising }
-        // A member that is down gets the flag when its fault ends.
-        if world.cluster.members[i] != nil {
-            try world.stop(i)
-            try world.start(i)
-        }
+        try machines.restart(i, raisesClusterVersion: isRaising)
         group.later { [unowned self] in try restart(members.dropFirst()) }
     }
 }

@@ -234,7 +234,7 @@ var targets: [Target] = [
         "Conformance",
         [
             "Base", "Platform", "PlatformLinux", "RaftCore", "RaftProto", "Auth", "Membership", "MemberCore", "TLS",
-            "HTTP2", "EtcdProto", "ClusterSimulation", "StoreTestSupport", "Checkers", "HTTP2TestSupport",
+            "HTTP2", "ClientAPI", "EtcdProto", "ClusterSimulation", "StoreTestSupport", "Checkers", "HTTP2TestSupport",
             "HTTPTestSupport", "TestSupport", protobuf, nioCore, nioPosix, logging,
         ]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),

@@ -15,6 +15,7 @@ public protocol MemberHandle: Sendable {
     @discardableResult
     func withStatistics(_ body: @escaping @Sendable (MemberStatistics) -> Void) -> Bool
 
-    /// False while the member refuses its clients, which should use another one. Does not wait for the member.
+    /// False while the member holds or refuses the calls of its clients, which should use another one. Does not wait
+    /// for the member.
     var servesClients: Bool { get }
 }

@@ -63,8 +63,8 @@ public struct ClientRequest: Sendable {
         case auth(AuthOperation)
         /// A linearizable or serializable read without a key: `/health`, `/livez`, `/readyz`. The response is empty.
         case probe(linearizable: Bool)
-        /// Cancels the read with the same callID: it ends with ``EtcdError/canceled`` if it is not finished. This
-        /// request has no response of its own.
+        /// Cancels the read or held request with the same callID: it ends with ``EtcdError/canceled`` if it is not
+        /// finished. This request has no response of its own.
         case cancel
         /// A change of the sink's watches. Its results are in ``ResponseBatch/watches``; there is no response.
         case watch(FeedRequest)
@@ -83,7 +83,7 @@ public struct ClientRequest: Sendable {
     /// Chosen by the caller, and returned with the response.
     public var callID: UInt64
     public var body: Body
-    /// The client requires an error at once when no leader is known (metadata `hasleader: true`).
+    /// The client requires an error when there is no leader and none is expected (metadata `hasleader: true`).
     public var requiresLeader: Bool
     /// Sent by another member: it needs no permissions, and learners respond to it, too.
     public var isFromPeer: Bool

@@ -282,21 +282,6 @@ extension EtcdError {
         .unavailable, "martlet: this member is in quarantine: its data differ from those of the other members")
 }
 
-extension ClientRequest.Body {
-    /// Whether a member in quarantine refuses the request: it does if the result depends on its data. The serializable
-    /// probe only checks that the process is alive.
-    var isRefusedInQuarantine: Bool {
-        switch self {
-        case .range, .rangeStream, .rangePart, .put, .deleteRange, .txn, .compaction, .snapshot, .probe(true),
-            .leaseGrant, .leaseRevoke, .leases, .lease, .watch, .auth:
-            true
-        case .probe(false), .alarm, .defragment, .hash, .hashKV, .status, .memberList, .memberAdd, .memberRemove,
-            .memberUpdate, .memberPromote, .moveLeader, .downgrade, .cancel:
-            false
-        }
-    }
-}
-
 // MARK: - Log
 
 extension MemberContext {

@@ -22,6 +22,7 @@ struct LeadershipTransfers {
     private(set) var mayStop = false
 
     var count: Int { transfers.count }
+    var isStopping: Bool { mayStop || stopDeadline != nil }
 
     /// - Throws: what the client gets at once.
     mutating func accept(

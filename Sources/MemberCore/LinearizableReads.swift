@@ -57,6 +57,9 @@ package struct LinearizableReads {
 
     package mutating func enqueue(_ read: Read) { queued.append(read) }
 
+    /// Whether a round has its index, which is not applied yet.
+    var hasConfirmedRound: Bool { !confirmed.isEmpty }
+
     /// When the newest round began that is not yet applied.
     package var newestRound: Instant? { round?.started ?? confirmed.last?.started }
 

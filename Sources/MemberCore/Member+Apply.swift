@@ -56,7 +56,10 @@ extension Member {
             context.metrics.leaderChanges += 1
             context.leader.knownSince = context.now
         }
-        if former.id == id && state.leader == .none && former.term == term { refuseUncommitted() }
+        let hasSteppedDown = former.id == id && state.leader == .none && former.term == term
+        context.leader.expectedUntil =
+            hasSteppedDown ? context.now : context.now + context.configuration.electionTimeout
+        if hasSteppedDown { refuseUncommitted() }
         // A read index from the former leader will not arrive.
         guard former.id != .none else { return }
         for read in rounds.takeUnconfirmed() {

@@ -35,7 +35,7 @@ extension Member {
     /// Continues with requests whose tokens are valid here now.
     func acceptAwaitingTokens() {
         for waiting in awaitingTokens.takeReady(applied: context.appliedIndex.rawValue) {
-            accept(waiting.request, from: waiting.sink)
+            admit([waiting.request], from: waiting.sink)
         }
     }
 

@@ -11,7 +11,7 @@ internal import Watch
 
 // Requests of clients: reads are answered or wait for a read index, changes are proposed.
 extension Member {
-    /// 1. Takes in a request. While authentication is on, its client has to be identified first.
+    /// 1. Takes in a request that the member's state admits. While authentication is on, its client has to be identified first.
     func accept(_ request: consuming ClientRequest, from sink: SinkID) {
         if case .cancel = request.body {
             return cancel(RequestToken(sink: sink, callID: request.callID, client: request.client))
@@ -23,7 +23,7 @@ extension Member {
         }
     }
 
-    /// 2. Checks deadline, leader, rights and quarantine, which depend on the member's state.
+    /// 2. Checks deadline and rights.
     func process(_ request: ClientRequest, from sink: SinkID) {
         if case .watch(let feed) = request.body { return accept(feed, request, from: sink) }
         let address = RequestToken(sink: sink, callID: request.callID, client: request.client)
@@ -31,14 +31,8 @@ extension Member {
             request.body.isTimedByItsClient ? context.now + MemberLimits.membershipWait : context.requestLimit
         let deadline = request.deadline.map { min($0, limit) } ?? context.requestLimit
         guard deadline > context.now else { return context.responses.refuse(address, .deadlineExceeded) }
-        if request.requiresLeader && !context.hasLeader { return context.responses.refuse(address, .noLeader) }
         do throws(EtcdError) {
-            // Its users and roles may be wrong, too.
-            if context.quarantine != nil, request.body.isRefusedInQuarantine { throw .quarantined }
             if !request.isFromPeer {
-                if context.applier.cluster.local?.isLearner == true, !request.body.isAnsweredByLearners {
-                    throw .notSupportedForLearner
-                }
                 do throws(EtcdError) { try context.authorize(request.body, request.identity) } catch {
                     // A right may have been granted by an entry that this member has not applied yet.
                     guard error == .permissionDenied || error == .userNotFound, request.isDecidedByQuorum,
@@ -129,6 +123,7 @@ extension Member {
     }
 
     private func cancel(_ address: RequestToken) {
+        held.cancel(address)
         if integrity.cancelHash(for: address) {
             context.responses.refuse(address, .canceled)
         } else {
@@ -165,7 +160,9 @@ extension Member {
     /// Answers the reads whose read index has been applied, and those for which the state is new enough now.
     func answerConfirmedReads() {
         let isEarly = context.configuration.has(.readBeforeApplied)
-        for read in rounds.takeReadable(applied: isEarly ? context.node.lastIndex : context.node.applied) {
+        let readable = rounds.takeReadable(applied: isEarly ? context.node.lastIndex : context.node.applied)
+        if rounds.hasAppliedReadIndex { context.startup = .caughtUp }
+        for read in readable {
             do throws(EtcdError) {
                 try context.authorizeAgain(read)
                 switch read.body {
@@ -277,15 +274,6 @@ extension ClientRequest.Body {
     public var readsKeys: Bool {
         switch self {
         case .range, .rangeStream, .txn(_, .linearizableRead), .txn(_, .serializableRead): true
-        default: false
-        }
-    }
-
-    /// A learner serves only what needs neither a quorum nor the newest state.
-    var isAnsweredByLearners: Bool {
-        switch self {
-        case .status, .snapshot, .probe: true
-        case .range(let bytes): (try? RangeCommand(bytes))?.isSerializable ?? true
         default: false
         }
     }

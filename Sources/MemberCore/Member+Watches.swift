@@ -19,9 +19,6 @@ extension Member {
     }
 
     private func refusal(of range: KeyRange?, _ request: ClientRequest) -> FeedResponse? {
-        if request.requiresLeader && !context.hasLeader { return .unavailable(.noLeader) }
-        if context.applier.cluster.local?.isLearner == true { return .unavailable(.notSupportedForLearner) }
-        if context.quarantine != nil { return .unavailable(.quarantined) }
         guard let range else { return nil }
         do throws(EtcdError) { try context.applier.auth.checkRead(request.identity, range) } catch {
             return context.watchRefusal(error)

@@ -24,6 +24,7 @@ package final class Member {
     var ranges: RangeReads
     var leases: Leases
     var watches = EventFeed()
+    var held = HeldRequests()
     var awaitingTokens = RequestsAwaitingTokens()
     var reconfiguration = Reconfiguration()
     var transfers = LeadershipTransfers()
@@ -67,6 +68,7 @@ package final class Member {
         if context.failure == nil {
             // 1. Requests, peers' messages and completed work.
             ranges.beginIteration()
+            releaseHeld(in: state)
             acceptAwaitingTokens()
             for event in events { handle(event, &output) }
             // 2. Time.
@@ -80,6 +82,7 @@ package final class Member {
             rounds.begin(context)
             // 4. Raft: messages, log work, committed entries.
             runRaft(&output)
+            context.startup.applied(context.appliedIndex, context.applier.cluster)
             // 5. Responses.
             answerConfirmedReads()
             if hasTicked { runTick() }
@@ -109,8 +112,7 @@ package final class Member {
 
     private func handle(_ event: MemberEvent, _ output: inout MemberOutput) {
         switch event {
-        case .requests(let requests, let sink):
-            for request in requests { accept(request, from: sink) }
+        case .requests(let requests, let sink): admit(requests, from: sink)
         case .peer(let report): handle(report)
         case .logged(let completion): logged(completion)
         case .committed(let completion):
@@ -170,6 +172,7 @@ package final class Member {
         }
         integrity.expireHashes(context)
         ranges.expire(context)
+        expireHeld()
         expireTokens()
         rounds.expire(context)
         checkLeaderOfWatches()
@@ -221,7 +224,7 @@ package final class Member {
     /// When the next iteration is due even if no event arrives.
     private var nextIteration: Instant {
         let hasWork =
-            hasWorkForWatches || !entries.isEmpty
+            hasWorkForWatches || !entries.isEmpty || hasReleasableRequests
             || awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
         if hasWork { return context.now }
         var next = min(nextTick, commits.nextCommit)
@@ -345,6 +348,7 @@ package final class Member {
     /// The member cannot continue.
     private func refuseEverything() {
         refuseClients(.stopped)
+        refuseHeld(.stopped)
         integrity.refuseHashes(.stopped, context)
         for waiter in context.proposals.pending.removeAll() {
             switch waiter {

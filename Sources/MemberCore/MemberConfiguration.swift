@@ -178,6 +178,9 @@ public enum MemberLimits {
     public static let pendingRequests = 65_536
     /// Requests that may wait until the entry that created their token is applied.
     public static let requestsAwaitingTokens = 4096
+    /// How long the creation of a watch or the renewal of a lease waits for a member that does not serve it yet. Its
+    /// stream ends then, and its client opens another one.
+    public static let streamHold: Duration = .seconds(60)
     /// The longest deadline that a client may set for a change of the membership or a leadership transfer.
     public static let membershipWait: Duration = .seconds(60)
     /// Committed entries that may wait to be applied before proposals are refused (etcd's value).

@@ -21,7 +21,8 @@ final class MemberContext {
     /// Raft, and the log work that is not durable yet.
     var node: RaftNode
     /// The leader as raft's last `Ready` reported it.
-    var leader = LeaderRecord()
+    var leader: LeaderRecord
+    var startup: Startup
     /// The raft configuration after the last applied change, for the next snapshot.
     var confState: ConfState
     /// The applied state. Replaced as a whole when a snapshot of the leader is installed.
@@ -59,6 +60,9 @@ final class MemberContext {
         confState = restored.confState
         applier = restored.applier
         appliedIndex = node.applied
+        leader = LeaderRecord(expectedUntil: now + configuration.electionTimeout)
+        startup = .replaying(through: node.committed)
+        startup.applied(appliedIndex, applier.cluster)
         peers = PeerRecords(startedAt: now)
         metrics.clusterID = restored.clusterID
         metrics.memberID = restored.localID
@@ -115,6 +119,11 @@ struct LeaderRecord {
     var term = Term.zero
     /// When the newest leader became known; nil before the first.
     var knownSince: Instant?
+    /// Until when the lack of a leader counts as an election.
+    var expectedUntil: Instant
+
+    /// Whether an election is likely under way, given that raft knows no leader.
+    func isExpected(at now: Instant) -> Bool { id != .none || now < expectedUntil }
 }
 
 // MARK: - Responses

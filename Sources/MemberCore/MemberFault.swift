@@ -30,6 +30,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case installHalfSnapshot
     /// Adds a member with the ID of one that was removed.
     case reuseRemovedID
+    /// Judges requests by its own store from the start on, even if that is empty.
+    case serveBeforeState
 
     /// The corresponding fault of the applier, if it is one.
     package var inApplier: ApplyFault? {

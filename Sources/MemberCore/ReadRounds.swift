@@ -13,6 +13,8 @@ struct ReadRounds {
 
     /// Read indexes that got no response in time.
     var slowRounds: UInt64 { linearizable.slowRounds }
+    /// Whether any read index has been applied since the start.
+    var hasAppliedReadIndex: Bool { linearizable.stateAsOf != nil }
     /// When the next bounded read is refused.
     var nextDeadline: Instant? { bounded.nextDeadline }
 
@@ -48,9 +50,11 @@ struct ReadRounds {
         return nil
     }
 
-    /// Requests a read index if reads wait for one.
+    /// Requests a read index if reads wait for one, and after the start: it tells when the member has caught up.
     mutating func begin(_ context: MemberContext) {
-        let isWanted = bounded.needsRound(after: linearizable.newestRound, at: context.now)
+        let isWanted =
+            bounded.needsRound(after: linearizable.newestRound, at: context.now)
+            || !context.startup.isCaughtUp && !linearizable.hasConfirmedRound
         guard linearizable.needsRound(at: context.now, isWanted: isWanted), context.hasLeader else { return }
         let id = context.ids.next()
         linearizable.beginRound(id, at: context.now)

@@ -10,6 +10,8 @@ struct SpaceAlarm {
     /// A proposal that raises or clears this member's alarm is pending.
     private var isChanging = false
 
+    func isDiskFull(at now: Instant) -> Bool { disk.isFull(at: now) }
+
     /// Refuses what would take the backend over its quota, and raises the alarm that makes every member refuse it. On a
     /// full disk it refuses whatever needs space, for this member alone: others may have some.
     mutating func check(

@@ -112,7 +112,7 @@ struct VersionAgreement {
     /// Clients need not wait for members whose version is unknown: until this member can publish itself, the list of
     /// members shows it without name and client URLs.
     private mutating func serveUnpublished(_ context: MemberContext) {
-        guard !isServing, context.node.applied == context.node.committed, let since = context.leader.knownSince,
+        guard !isServing, context.startup.isCaughtUp, let since = context.leader.knownSince,
             context.now - since >= Self.publicationPatience
         else { return }
         context.log(
@@ -148,6 +148,7 @@ struct VersionAgreement {
                 ])
             assert(hasPublished && !isPublished, "attributes that were not proposed, or were applied twice")
             isPublished = true
+            context.startup = .caughtUp
             serveClients()
         case .clusterVersion:
             assert(isSettingVersion, "a cluster version that was not proposed")

@@ -111,7 +111,7 @@ final class MemberDriver {
         }
         let start = clock.now()
         var effects = core.iterate(&events, now: start)
-        serving.set(core.quarantine == nil)
+        serving.set(core.state.servesClients)
         if effects.hasApplied { core.applied(in: clock.now() - start) }
         let next = effects.wakeAt
         if isLeaving && (effects.hasLeft || effects.failure != nil || hasFailed) {

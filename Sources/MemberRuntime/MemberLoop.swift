@@ -165,7 +165,7 @@ public final class MemberLoop: PeerHost {
         worker.offer(.member(.statistics(body)))
     }
 
-    /// False in quarantine, in which the member refuses its clients: docs/decisions/124-quarantine.md.
+    /// False until the member has caught up after its start, in quarantine, and when it stops.
     public var servesClients: Bool { serving.isSet }
 
     /// Accepts a report of the network from or about the other members.
@@ -205,7 +205,7 @@ public final class MemberLoop: PeerHost {
 
 /// Whether the member serves its clients, readable by all threads.
 final class ServingFlag: Sendable {
-    private let flag = Atomic<Bool>(true)
+    private let flag = Atomic<Bool>(false)
     var isSet: Bool { flag.load(ordering: .relaxed) }
     func set(_ value: Bool) { flag.store(value, ordering: .relaxed) }
 }

@@ -103,6 +103,8 @@ import Testing
     @Test("A follower that has caught up with a round answers at once as long as the limit allows, and no longer")
     func answersLocally() throws {
         let cluster = try started()
+        // The read index of the start is too old then.
+        _ = try cluster.run(upTo: .seconds(2)) { _ in false }
         let leader = try #require(cluster.leader)
         let follower = (leader + 1) % 3
         try put(1, callID: 1, at: leader, cluster)
@@ -141,6 +143,7 @@ import Testing
     @Test("A read that waits when the leader changes is answered by the next one's confirmation")
     func outlastsTheLeader() throws {
         let cluster = try started()
+        _ = try cluster.run(upTo: .seconds(7)) { _ in false }
         let leader = try #require(cluster.leader)
         let follower = (leader + 1) % 3
         cluster.cutOff = [leader]
@@ -152,7 +155,7 @@ import Testing
         #expect(throws: Never.self) { _ = try cluster[follower].takeResponse(1)?.get() }
         #expect(throws: EtcdError.leaderChanged) { _ = try cluster[follower].takeResponse(2)?.get() }
         let error = try #require(throws: EtcdError.self) { _ = try cluster[follower].takeResponse(3)?.get() }
-        #expect(error.message.contains("has not been confirmed since it started"), "\(error)")
+        #expect(error.message.contains("the client allows 20 ms"), "\(error)")
     }
 
     @Test("A leader that has been cut off cannot confirm itself")
@@ -179,6 +182,8 @@ import Testing
         let follower = (try #require(cluster.leader) + 1) % 3
         cluster[follower].post([try bounded(1, 60_000)])
         #expect(try cluster.run { $0[follower].responses[1] != nil })
+        // A member whose publication is not on its disk would hold the read.
+        _ = try cluster.run(upTo: .seconds(1)) { _ in false }
         cluster.crash(follower, .loseUnsynced)
         cluster.cutOff = [follower]
         try cluster.restart(follower)

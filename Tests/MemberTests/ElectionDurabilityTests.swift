@@ -83,7 +83,8 @@ import Testing
             let term = cluster[heir].core.term
             // A value that reaches the third member only.
             for _ in 0..<3 { try cluster.step() }
-            cluster[heir].post([ClientRequest(callID: 1, body: try KV.put("k", "1"))])
+            // Several entries, since the members' publications come before the next value.
+            cluster[heir].post(try (1...4).map { ClientRequest(callID: $0, body: try KV.put("k", "1")) })
             for _ in 0..<4 { try cluster.step() }
             // All processes are killed; what was written stays.
             for i in 0..<3 { cluster.crash(i, .keepUnsynced) }

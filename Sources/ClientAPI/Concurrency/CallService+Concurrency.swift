@@ -15,7 +15,8 @@ extension CallService {
         let bound = NIOLoopBound((service: self, connection: connection), eventLoop: eventLoop)
         let (eventLoop, message) = (eventLoop, call.message)
         // A client may send an expired token along with its login.
-        let member = localMember(method == .authenticate ? .none : credentials)
+        let member = localMember(method == .authenticate ? .none : credentials, for: key)
+        if call.metadata?.requiresLeader ?? false { awaitingLeader.insert(key) }
         let auth = AuthService(member: member, tokens: logins.tokens, passwords: logins.passwords, logger: logger)
         let start = NIODeadline.now()
         let throughGateway = call.metadata?.throughGateway ?? false
@@ -48,6 +49,8 @@ extension CallService {
         throughGateway: Bool, on connection: Connection
     ) {
         let time = NIODeadline.now() - start
+        cancellable[key] = nil
+        awaitingLeader.remove(key)
         guard composed.removeValue(forKey: key)?.isCancelled == false else {
             // Cancelled by the client, whose stream ignores this, or by the shutdown.
             connection.fail(key.stream, code: EtcdError.stopped.code.rawValue, message: EtcdError.stopped.message)
@@ -76,18 +79,20 @@ extension CallService {
         connection.flush()
     }
 
-    private func localMember(_ credentials: ClientCredentials) -> LocalMember {
+    private func localMember(_ credentials: ClientCredentials, for call: CallKey) -> LocalMember {
         let (eventLoop, bound) = (eventLoop, NIOLoopBound(self, eventLoop: eventLoop))
         return LocalMember(
             call: { method, message in
                 try await eventLoop.flatSubmit {
-                    bound.value.submit(for: credentials) { service throws(EtcdError) in
+                    bound.value.submit(for: call, credentials) { service throws(EtcdError) in
                         try service.requestBody(method, message)
                     }
                 }.get()
             },
             auth: { operation in
-                try await eventLoop.flatSubmit { bound.value.submit(for: credentials) { _ in .auth(operation) } }.get()
+                try await eventLoop.flatSubmit {
+                    bound.value.submit(for: call, credentials) { _ in .auth(operation) }
+                }.get()
             },
             watch: { key, rangeEnd, revision in
                 let range = KeyRange(key: Array(key), rangeEnd: Array(rangeEnd))
@@ -109,13 +114,20 @@ extension CallService {
 
     /// Submits one request of an internal service, which is checked like a client's: its keys come from clients, too.
     private func submit(
-        for credentials: ClientCredentials, _ body: (CallService) throws(EtcdError) -> ClientRequest.Body
+        for call: CallKey, _ credentials: ClientCredentials,
+        _ body: (CallService) throws(EtcdError) -> ClientRequest.Body
     ) -> EventLoopFuture<[UInt8]> {
         let promise = eventLoop.makePromise(of: [UInt8].self)
         do throws(EtcdError) {
             let body = try body(self)
+            let mayBeHeld = !member.servesClients
+            if mayBeHeld, composed[call]?.isCancelled ?? true { throw .canceled }
             guard let callID = pendingCalls.insert(.local(promise)) else { throw .tooManyRequests }
-            requests = [ClientRequest(callID: callID, body: body, credentials: credentials)]
+            if mayBeHeld { cancellable[call] = ClientRequest(callID: callID, body: .cancel) }
+            let requiresLeader = awaitingLeader.remove(call) != nil
+            requests = [
+                ClientRequest(callID: callID, body: body, requiresLeader: requiresLeader, credentials: credentials)
+            ]
             submit()
         } catch {
             promise.fail(error)

@@ -109,6 +109,7 @@ extension CallService {
         if watches.cancelled(key) || cancelRange(key) { return true }
         if let task = composed[key] {
             task.cancel()
+            cancelAtMember(key)
             return true
         }
         if healthWatches.close(key) {
@@ -133,5 +134,7 @@ extension CallService {
         for stream in keepAlives.all { endKeepAlive(stream, .stopped) }
         for key in reflections.all { endReflection(key, .stopped) }
         for task in composed.values { task.cancel() }
+        // Held calls would last until the drain's timeout.
+        if !member.servesClients { for key in cancellable.keys { cancelAtMember(key) } }
     }
 }

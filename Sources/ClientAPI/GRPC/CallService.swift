@@ -64,8 +64,8 @@ package final class CallService<Connection: CallConnection> {
     var pendingCalls: PendingCalls<Waiter>
     private let memory: MemoryShare
     private var cancellations: Set<CallKey> = []
-    /// The IDs of calls that read many keys: the member is notified when they are cancelled.
-    private var longReads: [CallKey: UInt64] = [:]
+    /// The cancellations for calls that read many keys, or that the member may hold.
+    var cancellable: [CallKey: ClientRequest] = [:]
     /// Whether the request that was checked last may read many keys.
     private var readsMany = false
     private var snapshots: [CallKey: SnapshotStream<Connection>] = [:]
@@ -82,6 +82,8 @@ package final class CallService<Connection: CallConnection> {
     var isDraining = false
     /// Calls that are composed of other calls.
     var composed: [CallKey: Task<Void, Never>] = [:]
+    /// Those of them whose clients require a leader, until their first request: etcd checks that once, on arrival.
+    var awaitingLeader: Set<CallKey> = []
     private var watchStreams: WatchStreams<Connection>?
     /// The metadata that was parsed last, as most calls of a connection share theirs.
     private var lastMetadata: (value: CallMetadata, terms: Terms)?
@@ -158,13 +160,14 @@ extension CallService {
         if cancelledStream(key) { return }
         guard let snapshot = snapshots.removeValue(forKey: key) else {
             cancellations.insert(key)
-            if let callID = longReads.removeValue(forKey: key) {
-                _ = submit([ClientRequest(callID: callID, client: connection.client(of: stream), body: .cancel)])
-            }
-            return
+            return cancelAtMember(key)
         }
         snapshot.cancel()
         counters.finish(.snapshot, .cancelled)
+    }
+
+    func cancelAtMember(_ key: CallKey) {
+        if let cancellation = cancellable.removeValue(forKey: key) { _ = submit([cancellation]) }
     }
 
     package func drained(_ stream: StreamID, on connection: Connection) {
@@ -175,6 +178,7 @@ extension CallService {
 
     package func receive(_ calls: inout [UnaryCall], on connection: Connection) {
         let now = NIODeadline.now()
+        let mayBeHeld = !member.servesClients
         requests.removeAll(keepingCapacity: true)
         for call in calls {
             guard let method = Method(rawValue: call.method) else { preconditionFailure("method \(call.method)") }
@@ -199,7 +203,10 @@ extension CallService {
                 if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
                 let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
                 let callID = try register(handed)
-                if readsMany { longReads[CallKey(connection: connection.id, stream: call.stream)] = callID }
+                if readsMany || mayBeHeld {
+                    cancellable[CallKey(connection: connection.id, stream: call.stream)] = ClientRequest(
+                        callID: callID, client: connection.client(of: call.stream), body: .cancel)
+                }
                 requests.append(
                     ClientRequest(
                         callID: callID, client: connection.client(of: call.stream), body: body,
@@ -229,8 +236,8 @@ extension CallService {
         call.connection.workBytes += bytes
     }
 
-    private func forgetLongRead(_ call: Call) {
-        if !longReads.isEmpty { longReads[CallKey(connection: call.connection.id, stream: call.stream)] = nil }
+    private func forgetCancellation(_ call: Call) {
+        if !cancellable.isEmpty { cancellable[CallKey(connection: call.connection.id, stream: call.stream)] = nil }
     }
 
     /// Submits all requests of one read together; when the member does not accept them, all of them fail.
@@ -368,7 +375,7 @@ extension CallService {
             if let error { promise.fail(error) } else { promise.succeed(Array(bytes[response.range])) }
         case .call(let call):
             count(call, -call.memory)
-            forgetLongRead(call)
+            forgetCancellation(call)
             if isCancelled(call, now) {
                 response.snapshot?.copy.close()
                 return
@@ -376,6 +383,7 @@ extension CallService {
             if var error = response.error ?? tooLate(response) {
                 // The member's timer may fire before that of the connection.
                 if error.isTimeout, let deadline = call.deadline, deadline <= now { error = .deadlineExceeded }
+                if isDraining, error == .canceled { error = .stopped }
                 call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
                 counters.finish(call.method, error.code, after: now - call.start)
             } else if let snapshot = response.snapshot {
@@ -434,7 +442,7 @@ extension CallService {
         switch pendingCalls.remove(callID) {
         case .call(let call):
             count(call, -call.memory)
-            forgetLongRead(call)
+            forgetCancellation(call)
             call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             counters.finish(call.method, error.code)
         case .probe(let promise): promise.succeed(error)

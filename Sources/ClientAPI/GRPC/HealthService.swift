@@ -52,7 +52,7 @@ struct HealthWatches<Connection: CallConnection> {
 }
 
 // gRPC's health service, for the server as a whole, under the empty name, as in etcd. It never waits for the member:
-// the server is healthy unless the member refuses its clients or shuts down.
+// the server is healthy unless the member holds or refuses calls, or shuts down.
 extension CallService {
     /// How often watches look for a change.
     static var healthInterval: TimeAmount { .milliseconds(500) }

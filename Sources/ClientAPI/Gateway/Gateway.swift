@@ -58,6 +58,9 @@ final class Gateway: CallConnection {
     var text: [UInt8] = []
     var printer = MessagePrinter(GatewayRoute.catalog)
 
+    /// Whether any call may wait for the member's state, for as long as that takes.
+    var mayHoldCalls: Bool { !service.member.servesClients }
+
     /// - Parameter service: serves the calls of this gateway only.
     init(eventLoop: any EventLoop, service: CallService<Gateway>, limits: Limits) {
         self.eventLoop = eventLoop

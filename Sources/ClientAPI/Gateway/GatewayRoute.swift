@@ -102,3 +102,8 @@ struct GatewayRoute: Sendable {
         ("election/resign", "v3electionpb.Election/Resign"),
     ]
 }
+
+extension Method {
+    /// Its path in the gateway; nil if it has none.
+    package var gatewayPath: String? { GatewayRoute.all.first { $0.method == self }?.path }
+}

@@ -105,7 +105,9 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
             if case .call(let call) = exchange, call.isHandedOver { return }
             if context.eventLoop.now - lastResponse < Self.idleLimit { return }
             context.close(promise: nil)
-        } else if event as? ChannelEvent == .inputClosed, case .call(let call) = exchange, call.route.mayWait {
+        } else if event as? ChannelEvent == .inputClosed, case .call(let call) = exchange,
+            call.route.mayWait || routes.gateway?.mayHoldCalls ?? false
+        {
             // A client that has only closed its sending side looks like one that has gone. It still gets the responses
             // of calls that do not wait.
             context.close(promise: nil)

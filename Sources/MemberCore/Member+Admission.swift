@@ -1,0 +1,86 @@
+internal import Apply
+internal import Base
+internal import EtcdProto
+internal import Membership
+internal import Platform
+internal import Watch
+
+// Requests pass the table of `MemberState` before anything else looks at them.
+extension Member {
+    package var state: MemberState {
+        var state: MemberState = .serving
+        if let condition = context.startup.condition, !context.configuration.has(.serveBeforeState) {
+            state.insert(condition)
+        }
+        if transfers.isStopping { state.insert(.stopping) }
+        if reconfiguration.isRemoved { state.insert(.removed) }
+        if !context.hasLeader { state.insert(context.leader.isExpected(at: context.now) ? .electing : .cutOff) }
+        if context.quarantine != nil { state.insert(.quarantined) }
+        if context.applier.cluster.local?.isLearner == true { state.insert(.learner) }
+        if snapshots.isInstalling { state.insert(.installingSnapshot) }
+        if space.isDiskFull(at: context.now) { state.insert(.diskFull) }
+        return state
+    }
+
+    /// Takes in the requests of one event.
+    func admit(_ requests: [ClientRequest], from sink: SinkID) {
+        let state: MemberState = state
+        releaseHeld(in: state)
+        for request in requests { admit(request, from: sink, in: state) }
+    }
+
+    /// - Parameter limit: when a request that was held before stops waiting.
+    private func admit(
+        _ request: consuming ClientRequest, from sink: SinkID, in state: MemberState, heldUntil limit: Instant? = nil
+    ) {
+        switch state == .serving ? .serve : state.admission(of: request) {
+        case .serve: accept(request, from: sink)
+        case .refuse(let error): turnAway(request, error, from: sink)
+        case .hold:
+            guard held.count < MemberLimits.pendingRequests else {
+                return turnAway(request, .tooManyRequests, from: sink)
+            }
+            let streamLimit: Instant? = request.body.isPartOfStream ? context.now + MemberLimits.streamHold : nil
+            let until: Instant? = limit ?? request.deadline ?? streamLimit
+            held.append(HeldRequests.Held(request: request, sink: sink, until: until), in: state)
+        }
+    }
+
+    var hasReleasableRequests: Bool { !held.isEmpty && held.state != state }
+
+    /// Judges the held requests again if the state has changed.
+    func releaseHeld(in state: @autoclosure () -> MemberState) {
+        if held.isEmpty { return }
+        let state: MemberState = state()
+        if held.state == state { return }
+        expireHeld()
+        for each in held.takeAll() { admit(each.request, from: each.sink, in: state, heldUntil: each.until) }
+    }
+
+    func expireHeld() {
+        for (each, error) in held.takeEnded(at: context.now) { turnAway(each.request, error, from: each.sink) }
+    }
+
+    func refuseHeld(_ error: EtcdError) {
+        for each in held.takeAll() { turnAway(each.request, error, from: each.sink) }
+    }
+
+    /// Fails a call, or ends the stream of a watch.
+    private func turnAway(_ request: ClientRequest, _ error: EtcdError, from sink: SinkID) {
+        if case .watch(.revision(let id, _, _)) = request.body {
+            return context.responses.report(.answer(.unavailable(error), to: id, context.header), to: sink)
+        }
+        context.responses.refuse(RequestToken(sink: sink, callID: request.callID, client: request.client), error)
+    }
+}
+
+extension ClientRequest.Body {
+    /// Whether it is one message of a stream. It has no deadline, and the member does not learn when its client leaves.
+    fileprivate var isPartOfStream: Bool {
+        switch self {
+        case .watch: true
+        case .lease(let lease): lease.kind == .keepAlive
+        default: false
+        }
+    }
+}

@@ -1,0 +1,118 @@
+package import EtcdProto
+
+/// What a member knows of its cluster and what it can do, as one value. ``Condition/admission(of:requiresLeader:)`` is
+/// the table of what a client's request gets.
+package struct MemberState: Sendable, Equatable {
+    /// Several may hold at once. The first one in this order that does not serve a request decides.
+    package enum Condition: UInt16, Sendable, CaseIterable {
+        /// The process is about to end.
+        case stopping
+        /// The cluster has removed this member.
+        case removed
+        /// There has been no leader for an election timeout, or this member has stepped down for lack of a quorum.
+        case cutOff
+        /// The committed entries of the member's own log are being applied after a start.
+        case replaying
+        /// A founding or restored member that has never had the cluster's state.
+        case founding
+        /// An added member that has never had the cluster's state.
+        case joining
+        /// The member had the cluster's state in an earlier run, and has not caught up since its start.
+        case returning
+        /// The member's data are wrong.
+        case quarantined
+        case learner
+        /// A leader's snapshot is about to replace the store, which is far behind.
+        case installingSnapshot
+        /// There is no leader, and one is expected.
+        case electing
+        case diskFull
+    }
+
+    /// No condition holds.
+    package static let serving: MemberState = MemberState()
+
+    private var bits: UInt16 = 0
+
+    package init(_ conditions: Condition...) { for condition in conditions { insert(condition) } }
+
+    package mutating func insert(_ condition: Condition) { bits |= 1 << condition.rawValue }
+
+    package func contains(_ condition: Condition) -> Bool { bits & (1 << condition.rawValue) != 0 }
+
+    package var conditions: [Condition] { Condition.allCases.filter(contains) }
+
+    /// Whether clients should use this member. A missing leader does not count: it may be missing everywhere.
+    package var servesClients: Bool {
+        bits & MemberState.unfit.bits == 0
+    }
+
+    private static let unfit: MemberState = MemberState(
+        .stopping, .removed, .replaying, .founding, .joining, .returning, .quarantined)
+
+    package func admission(of request: ClientRequest) -> Admission {
+        let kind: RequestKind = RequestKind(request)
+        // Other members compare hashes before they serve, and forward requests to a leader that is about to stop.
+        if request.isFromPeer {
+            return contains(.quarantined) ? Condition.quarantined.admission(of: kind, requiresLeader: false) : .serve
+        }
+        for condition in Condition.allCases where contains(condition) {
+            let admission: Admission = condition.admission(of: kind, requiresLeader: request.requiresLeader)
+            if admission != .serve { return admission }
+        }
+        return .serve
+    }
+}
+
+/// What a request gets before its client is identified.
+package enum Admission: Sendable, Equatable {
+    /// The request is authorized and carried out now.
+    case serve
+    /// The request waits until the state changes, and is judged again then.
+    case hold
+    case refuse(EtcdError)
+}
+
+extension MemberState.Condition {
+    package func admission(of kind: RequestKind, requiresLeader: Bool) -> Admission {
+        switch (self, kind) {
+        case (_, .housekeeping): .serve
+
+        case (.stopping, _), (.removed, _): .refuse(.stopped)
+
+        case (.cutOff, _): requiresLeader ? .refuse(.noLeader) : .serve
+        case (.electing, _): requiresLeader ? .hold : .serve
+
+        // The probe waits for a read index, and so is true only once the member has caught up.
+        case (.replaying, .readiness), (.founding, .readiness), (.joining, .readiness): .serve
+        // The store lacks keys, and may lack the entry that has turned authentication on.
+        case (.replaying, _), (.founding, _), (.joining, _): .hold
+
+        case (.returning, .readiness), (.returning, .status), (.returning, .serializableRange),
+            (.returning, .otherStaleRead):
+            .serve
+        case (.returning, .data), (.returning, .watch), (.returning, .backup), (.returning, .administration): .hold
+
+        // An operator needs these to find and replace the member.
+        case (.quarantined, .status), (.quarantined, .administration): .serve
+        case (.quarantined, .readiness), (.quarantined, .serializableRange), (.quarantined, .otherStaleRead),
+            (.quarantined, .data), (.quarantined, .watch), (.quarantined, .backup):
+            .refuse(.quarantined)
+
+        case (.learner, .readiness), (.learner, .status), (.learner, .serializableRange), (.learner, .backup): .serve
+        case (.learner, .otherStaleRead), (.learner, .data), (.learner, .watch), (.learner, .administration):
+            .refuse(.notSupportedForLearner)
+
+        // The rights for these are checked once, here; those for data again behind a read index or in the log.
+        case (.installingSnapshot, .watch), (.installingSnapshot, .backup), (.installingSnapshot, .administration):
+            .hold
+        case (.installingSnapshot, .readiness), (.installingSnapshot, .status),
+            (.installingSnapshot, .serializableRange), (.installingSnapshot, .otherStaleRead),
+            (.installingSnapshot, .data):
+            .serve
+
+        // `SpaceAlarm` refuses a change by the space that it needs, once its client is authorized.
+        case (.diskFull, _): .serve
+        }
+    }
+}

@@ -7,7 +7,7 @@ internal import Yams
 /// A kind of clients. The names are those of the scenario files; ``about`` explains them.
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
-    case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions
+    case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -18,6 +18,7 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .watches: "Watches that change their member: they receive every event once and in order."
         case .locks: "Locks held by leases: each has one holder, and becomes free when that is gone."
         case .permissions: "A permission is granted and revoked: members accept and refuse changes accordingly."
+        case .strangers: "Clients without credentials call every member: they get no key and change nothing."
         case .leaderMoves: "The leadership is moved; the number of clients has no meaning."
         case .compactions: "The history is compacted up to recent revisions; the number has no meaning."
         case .bulk: "Large values are written, deleted, and read while they are compacted; the number has no meaning."
@@ -181,6 +182,7 @@ package struct Scenario: Codable, Sendable {
             case .watches: return Watches(group(), clients: clients)
             case .locks: return Locks(group(), clients: clients)
             case .permissions: return Permissions(group(), clients: clients)
+            case .strangers: return Strangers(group(.milliseconds(40)), world, clients: clients)
             case .leaderMoves: return LeaderMoves(group(.seconds(2)))
             case .compactions: return Compactions(group(.seconds(1)))
             case .bulk: return Bulk(group(.seconds(1)))

@@ -81,6 +81,13 @@
   workloads: {replacements: 1, registers: 5, lists: 2, watches: 4}
   faults: {kill: 9, isolate: 9, powerLoss: 12, crashInMembershipChange: 4, crashInStart: 6, crashInRestore: 6}
 
+- name: strangers
+  about: Authentication is on, and clients without credentials call members that join, return, or are cut off.
+  settings: dense
+  seconds: 12
+  workloads: {strangers: 3, replacements: 1, registers: 2}
+  faults: {kill: 6, isolate: 5, powerLoss: 9, fullDisk: 9, slowDisk: 4, slowNetwork: 4}
+
 - name: recoveries
   about: One member survives, forces a new cluster, and gets new peers.
   workloads: {recoveries: 1, replacements: 1, registers: 4, lists: 2, watches: 3}

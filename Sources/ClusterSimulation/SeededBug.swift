@@ -37,6 +37,7 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
             ["elections"]
         case .raft: ["crashes", "partitions", "snapshots", "networks"]
         case .member(.trustProposer): ["permissions"]
+        case .member(.serveBeforeState): ["strangers"]
         case .member(.reuseRemovedID): ["replacements"]
         case .member(.forgetRenewals), .member(.revokeAsFormerLeader): ["leases"]
         case .member(.compactPastReader), .member(.installHalfSnapshot): ["interruptions"]

@@ -1,3 +1,4 @@
+internal import Auth
 internal import Base
 internal import Checkers
 internal import EtcdProto
@@ -20,6 +21,8 @@ final class WatchServer {
         var lastArrival: Instant
         /// How long the client needs for each response.
         var slowness: Duration
+        /// nil for those of an administrator.
+        var credentials: ClientCredentials?
     }
 
     fileprivate(set) var hub: WatchHub
@@ -33,12 +36,13 @@ final class WatchServer {
     }
 
     fileprivate func open(
-        slowness: Duration, _ receive: @escaping (WatchStreamEvent) throws -> Void
+        slowness: Duration, credentials: ClientCredentials?, _ receive: @escaping (WatchStreamEvent) throws -> Void
     ) -> (stream: Int, serial: Int) {
         let stream = hub.open()
         lastSerial += 1
         clients[stream] = Client(
-            serial: lastSerial, receive: receive, lastArrival: Instant(nanoseconds: 0), slowness: slowness)
+            serial: lastSerial, receive: receive, lastArrival: Instant(nanoseconds: 0), slowness: slowness,
+            credentials: credentials)
         return (stream, lastSerial)
     }
 
@@ -55,6 +59,10 @@ final class WatchServer {
         let arrival = max(time, client.lastArrival) + client.slowness
         clients[stream]?.lastArrival = arrival
         return (arrival, client.serial, client.receive)
+    }
+
+    fileprivate func credentials(for request: FeedRequest) -> ClientCredentials? {
+        if case .revision(let id, _, _) = request { clients[id.stream]?.credentials } else { nil }
     }
 
     fileprivate func isOpen(_ stream: Int, _ serial: Int) -> Bool { clients[stream]?.serial == serial }
@@ -88,8 +96,16 @@ extension World {
         _ description: WatchDescription, at i: Int, slowness: Duration,
         _ receive: @escaping (WatchStreamEvent) throws -> Void
     ) -> WatchControls? {
+        watch(description, at: i, slowness: slowness, credentials: nil, receive)
+    }
+
+    /// - Parameter credentials: nil for those of an administrator.
+    func watch(
+        _ description: WatchDescription, at i: Int, slowness: Duration, credentials: ClientCredentials?,
+        _ receive: @escaping (WatchStreamEvent) throws -> Void
+    ) -> WatchControls? {
         guard cluster.members[i] != nil, let watches = machines[i].watches else { return nil }
-        let (stream, serial) = watches.open(slowness: slowness, receive)
+        let (stream, serial) = watches.open(slowness: slowness, credentials: credentials, receive)
         let id = WatchStreamID(member: i, process: machines[i].process, stream: stream, serial: serial)
         watches.hub.receive(.create(description), on: id.stream)
         forwardWatches(of: i)
@@ -144,7 +160,10 @@ extension World {
         }
         let requests = watches.hub.takeFeedRequests()
         if !requests.isEmpty {
-            member.post(requests.map { ClientRequest(callID: 0, body: .watch($0), credentials: credentials) })
+            member.post(
+                requests.map {
+                    ClientRequest(callID: 0, body: .watch($0), credentials: watches.credentials(for: $0) ?? credentials)
+                })
             wake(i)
         }
         watches.hub.takeOutput { stream, bytes, messages in

@@ -62,7 +62,15 @@ extension World {
             member.post([ClientRequest(callID: id, body: body, credentials: credentials ?? self.credentials)])
             wake(i)
         }
-        scheduler.schedule(after: timeout) { [unowned self] in try finish(id, .failure(.lost)) }
+        scheduler.schedule(after: timeout) { [unowned self] in
+            guard let call = calls.take(id) else { return }
+            // As the server does for the calls that a member may hold.
+            if let member = cluster.members[i], !member.core.state.servesClients {
+                member.post([ClientRequest(callID: id, body: .cancel)])
+                wake(i)
+            }
+            try call.done(.failure(.lost))
+        }
     }
 
     private func finish(_ id: UInt64, _ result: CallResult) throws { try calls.take(id)?.done(result) }

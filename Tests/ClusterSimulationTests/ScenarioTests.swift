@@ -1,6 +1,7 @@
 import Checkers
 import ClusterSimulation
 import Foundation
+import MemberCore
 import Simulation
 import Testing
 
@@ -35,6 +36,11 @@ import Testing
         "replacements": [
             "members added", "learners promoted", "members removed", "additions repeated", "crashInMembershipChange",
         ],
+        "strangers": [
+            "strangers refused", "watches refused", "keys found at new members", "strangers at joining",
+            "strangers at returning", "strangers at learner", "strangers at cutOff", "strangers at installingSnapshot",
+            "strangers at diskFull",
+        ],
         "recoveries": ["new clusters forced", "members added"],
         "versions": ["downgrades to 3.5", "upgrades to 3.7"],
     ]
@@ -59,6 +65,14 @@ import Testing
 
     @Test(arguments: findings) func earlierFindings(name: String, seed: UInt64) throws {
         try expectSuccess(name, seed: seed)
+    }
+
+    @Test(.enabled(if: SeededBug.areAvailable, "debug builds only")) func serviceBeforeTheStateIsFound() throws {
+        var options = SimulationRun.Options()
+        options.bug = .member(.serveBeforeState)
+        let scenario = try #require(Scenario.standard.first { $0.name == "strangers" })
+        let violation = (1...5).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
+        #expect("\(try #require(violation))".contains("a member answers only from what it knows"))
     }
 
     /// The faults of a plan do not depend on each other, nor on how long the run takes.

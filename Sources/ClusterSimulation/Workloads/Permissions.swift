@@ -24,49 +24,10 @@ package final class Permissions: Workload {
         self.clients = clients
     }
 
-    // MARK: Preparation
-
     package func start() {
-        func user(_ name: String) -> Etcdserverpb_AuthUserAddRequest {
-            .with {
-                $0.name = name
-                $0.options.noPassword = true
-            }
-        }
-        func grant(_ name: String, _ role: String) -> Etcdserverpb_AuthUserGrantRoleRequest {
-            .with {
-                $0.user = name
-                $0.role = role
-            }
-        }
-        prepare([
-            change(.authUserAdd, user("root")), change(.authUserAdd, user(Self.user)),
-            change(.authRoleAdd, Etcdserverpb_AuthRoleAddRequest.with { $0.name = "root" }),
-            change(.authRoleAdd, Etcdserverpb_AuthRoleAddRequest.with { $0.name = Self.role }),
-            change(.authUserGrantRole, grant("root", "root")), change(.authUserGrantRole, grant(Self.user, Self.role)),
-            change(.authEnable, Etcdserverpb_AuthEnableRequest()),
-        ])
-    }
-
-    private func change(_ kind: AuthOperation.Change, _ message: some Message) -> ClientRequest.Body {
-        .auth(.change(kind, Requests.encoded(message)))
-    }
-
-    /// Makes the changes one after the other. One that was made before is refused, which is as good.
-    private func prepare(_ steps: [ClientRequest.Body]) {
-        guard let next = steps.first else {
+        group.enableAuthentication(user: Self.user, role: Self.role) { [unowned self] in
             group.later { [unowned self] in administer() }
             for _ in 0..<clients { group.later { [unowned self] in act() } }
-            return
-        }
-        group.call(next, timeout: .seconds(2)) { [unowned self] result in
-            let isMade =
-                switch result {
-                case .success, .failure(.refused(.userExists)), .failure(.refused(.roleExists)): true
-                case .failure: false
-                }
-            if isMade { return prepare(Array(steps.dropFirst())) }
-            group.wait(.milliseconds(100)) { [unowned self] in if !group.isStopped { prepare(steps) } }
         }
     }
 
@@ -77,14 +38,14 @@ package final class Permissions: Workload {
         checker.willChange()
         let body =
             isGranting
-            ? change(
+            ? Requests.change(
                 .authRoleGrantPermission,
                 Etcdserverpb_AuthRoleGrantPermissionRequest.with {
                     $0.name = Self.role
                     $0.perm.permType = .readwrite
                     $0.perm.key = Data(key.utf8)
                 })
-            : change(
+            : Requests.change(
                 .authRoleRevokePermission,
                 Etcdserverpb_AuthRoleRevokePermissionRequest.with {
                     $0.role = Self.role

@@ -102,12 +102,13 @@ var targets: [Target] = [
             nioWebSocket, logging, tracing,
         ]),
     layer("OTLP", ["Base", "Connections", "HTTP2", "EtcdProto", nioCore, logging, tracing]),
+    .systemLibrary(name: "CLibYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]),
     .executableTarget(
         name: "martlet",
         dependencies: [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "Membership", "MemberCore",
-            "MemberRuntime", "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", protobuf, nioCore,
-            nioPosix, logging, yams,
+            "MemberRuntime", "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "CLibYAML", protobuf,
+            nioCore, nioPosix, logging,
         ],
         swiftSettings: strict),
     .executableTarget(

@@ -450,10 +450,10 @@ import martlet
     }
 
     @Test(arguments: [
-        ("heartbeat-interval: abc", "\"heartbeat-interval\" should be uint, found \"abc\""),
-        ("pre-vote: 1", "\"pre-vote\" should be bool, found \"1\""),
-        ("name: {a: 1}", "\"name\" should be string, found a mapping"),
-        ("[1, 2]", "the configuration file is no mapping of keys"),
+        ("heartbeat-interval: abc", "\"heartbeat-interval\" in configuration file c.yml should be uint, found \"abc\""),
+        ("pre-vote: 1", "\"pre-vote\" in configuration file c.yml should be bool, found \"1\""),
+        ("name: {a: 1}", "\"name\" in configuration file c.yml should be string, found a mapping"),
+        ("[1, 2]", "the configuration file c.yml is no mapping of keys"),
         (
             "initial-cluster-state: zzz",
             "invalid value \"zzz\" for \"initial-cluster-state\" in configuration file c.yml: invalid value \"zzz\""

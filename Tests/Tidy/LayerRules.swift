@@ -57,8 +57,7 @@ enum LayerRules {
         "martlet": sockets.union([
             "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "MemberCore", "MemberRuntime", "Membership",
             "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "SwiftProtobuf", "Logging", "Tracing",
-            "Yams", "Foundation",
-            "Synchronization",
+            "CLibYAML", "Foundation", "Synchronization",
         ]),
         "martlet-bench": sockets.union([
             "Platform", "PlatformLinux", "EtcdProto", "TLS", "HTTP2", "Logging", "ArgumentParser",

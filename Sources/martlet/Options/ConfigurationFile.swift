@@ -1,104 +1,141 @@
-internal import Platform
-internal import PlatformLinux
-internal import Yams
+internal import Foundation
 
 /// The entries of a configuration file in YAML, of which JSON is a part.
 package enum ConfigurationFile {
-    /// A leaf of the document; its key is its path, joined with dots.
-    package struct Entry {
-        package var key: String
-        fileprivate var node: Node
+    /// A setting, or a key that names none; its key is its path as written, joined with dots.
+    struct Entry {
+        var key: String
+        fileprivate var node: YAMLValue
 
-        /// The key of the enclosing mapping; nil at the top level.
-        package var parentKey: String? { key.lastIndex(of: ".").map { String(key[..<$0]) } }
+        /// etcd's keys match in any letter case.
+        var flag: Flag? { FlagTable.flag(fileKey: key.lowercased()) }
 
-        /// A key without a value sets nothing.
-        package var isEmpty: Bool { node.tag.description.hasSuffix(":null") }
+        /// The value, and its text for messages; nil if it leaves the default.
+        /// - Parameter origin: key and file, for errors.
+        /// - Throws: if the value's type does not match the flag's kind.
+        func value(for flag: Flag, origin: String) throws(ValueError) -> (value: FlagValue, text: String)? {
+            let text: String
+            switch (node, flag.kind) {
+            case (.scalar(_, ""), _) where flag.takesEmptyForDefault: return nil
+            case (.scalar(.bool(let value), _), .bool): text = "\(value)"
+            case (.scalar(.integer(let number), _), .unsigned), (.scalar(.integer(let number), _), .unsigned32),
+                (.scalar(.integer(let number), _), .signed):
+                text = number
+            // A plain number is nanoseconds, which is how etcd's files write durations.
+            case (.scalar(.integer(let number), _), .duration): text = number + "ns"
+            case (.scalar(.text, let written), .duration): text = written
+            case (.scalar(_, let written), .bool), (.scalar(_, let written), .unsigned),
+                (.scalar(_, let written), .unsigned32), (.scalar(_, let written), .signed),
+                (.scalar(_, let written), .duration):
+                throw ValueError("\(origin) should be \(flag.kind.name), found \(written.debugDescription)")
+            case (.scalar(_, let written), _): text = written
+            case (.sequence(let items), .list):
+                if items.isEmpty, flag.takesEmptyForDefault { return nil }
+                // An item stays whole: split at a comma, an allowed common name would admit two others.
+                let texts: [String] = try Self.texts(of: items, origin: origin)
+                return (.list(texts), texts.joined(separator: ","))
+            case (.sequence(let items), .gates), (.sequence(let items), .urls), (.sequence(let items), .urlsOrNone),
+                (.sequence(let items), .text):
+                text = try Self.texts(of: items, origin: origin).joined(separator: ",")
+            case (.sequence, _): throw ValueError("\(origin) should be \(flag.kind.name), found a list")
+            case (.mapping, _): throw ValueError("\(origin) should be \(flag.kind.name), found a mapping")
+            }
+            return (try flag.parse(text, origin: origin), text)
+        }
 
-        /// The value in the notation of flags.
-        /// - Throws: if the value's type does not match the kind.
-        package func text(for kind: FlagKind) throws(ValueError) -> String {
-            switch node {
-            case .scalar(let scalar):
-                let type = node.tag.description
-                let fits =
-                    switch kind {
-                    case .bool: type.hasSuffix(":bool")
-                    case .unsigned, .unsigned32, .signed: type.hasSuffix(":int")
-                    // A plain number is nanoseconds, which is how etcd's files write durations.
-                    case .duration: type.hasSuffix(":int") || type.hasSuffix(":str")
-                    case .text, .list, .gates, .urls, .urlsOrNone, .choice: true
-                    }
-                guard fits else {
-                    throw ValueError("\"\(key)\" should be \(kind.name), found \(scalar.string.debugDescription)")
+        private static func texts(of items: [YAMLValue], origin: String) throws(ValueError) -> [String] {
+            try items.map { item throws(ValueError) in
+                guard case .scalar(let kind, let text) = item else {
+                    throw ValueError("\(origin) should be a list of texts, found a list or mapping in it")
                 }
-                if kind == .bool { return scalar.string.lowercased() }
-                return kind == .duration && type.hasSuffix(":int") ? scalar.string + "ns" : scalar.string
-            case .sequence(let sequence):
-                switch kind {
-                case .list, .gates, .urls, .urlsOrNone, .text: break
-                default: throw ValueError("\"\(key)\" should be \(kind.name), found a list")
-                }
-                return sequence.compactMap { $0.scalar?.string }.joined(separator: ",")
-            default:
-                throw ValueError("\"\(key)\" should be \(kind.name), found a mapping")
+                return kind == .null ? "" : text
             }
         }
     }
 
-    /// All leaves in document order. An empty document has none.
-    package static func entries(of text: String) throws(ValueError) -> [Entry] {
-        let root: Node?
-        do {
-            root = try Yams.compose(yaml: text)
-        } catch {
-            throw ValueError("error converting YAML to JSON: \(error)")
+    /// The keys that have a value. Of two entries for one setting the later one wins.
+    /// - Parameter path: of the file, for errors.
+    static func entries(of text: String, path: String) throws(ValueError) -> [Entry] {
+        let root: YAMLValue
+        do throws(ValueError) { root = try YAMLValue(parsing: text) } catch {
+            throw ValueError("error converting YAML to JSON: \(path): \(error)")
         }
-        guard let root, !root.tag.description.hasSuffix(":null") else { return [] }
-        guard let mapping = root.mapping else { throw ValueError("the configuration file is no mapping of keys") }
-        var entries: [Entry] = []
-        try collect(mapping, below: "", into: &entries)
-        return entries
+        if case .scalar(.null, _) = root { return [] }
+        guard case .mapping(let pairs) = root else {
+            throw ValueError("the configuration file \(path) is no mapping of keys")
+        }
+        return try entries(of: pairs, below: "", path: path)
     }
 
-    private static func collect(
-        _ mapping: Node.Mapping, below prefix: String, into entries: inout [Entry]
-    ) throws(ValueError) {
-        for (key, value) in mapping {
-            guard let name = key.scalar?.string else { throw ValueError("a key of the configuration file is no text") }
-            let path = prefix + name
-            if let inner = value.mapping {
-                try collect(inner, below: path + ".", into: &entries)
-            } else {
-                entries.append(Entry(key: path, node: value))
+    private static func entries(
+        of pairs: [String: YAMLValue], below prefix: String, path: String
+    ) throws(ValueError) -> [Entry] {
+        // etcd reads the spellings of a key in the order of their bytes. It ignores a path that is written with dots,
+        // so that one must not override a section.
+        let sorted: [(key: String, value: YAMLValue)] = pairs.sorted {
+            ($0.key.contains(".") ? 0 : 1, $0.key) < ($1.key.contains(".") ? 0 : 1, $1.key)
+        }
+        var found: [Entry] = []
+        for (name, node) in sorted {
+            let key: String = prefix + name
+            if case .scalar(.null, _) = node { continue }
+            guard FlagTable.fileSections.contains(key.lowercased()) else {
+                found.append(Entry(key: key, node: node))
+                continue
             }
+            // Ignoring it would leave a port without the protection that the section was meant to give.
+            guard case .mapping(let inner) = node else {
+                throw ValueError("\"\(key)\" in configuration file \(path) should be a mapping of keys")
+            }
+            found += try entries(of: inner, below: key + ".", path: path)
+        }
+        return found
+    }
+}
+
+extension Flag {
+    /// Whether an empty text or list in a file leaves the default, as in etcd. Templates write these for what is unset.
+    fileprivate var takesEmptyForDefault: Bool {
+        switch kind {
+        case .choice, .gates, .urls, .urlsOrNone: true
+        case .text, .list: ["auto-compaction-retention", "log-format", "log-outputs"].contains(name)
+        case .bool, .unsigned, .unsigned32, .signed, .duration: false
         }
     }
 }
 
 extension ConfigurationFile {
     /// Maximum size in bytes, far more than any configuration needs.
-    private static let sizeLimit = 1 << 20
+    private static let sizeLimit: Int = 1 << 20
 
-    /// The text of the file at `path`; with etcd's error texts.
+    /// The text of the file or pipe at `path`; with etcd's error texts.
     package static func read(_ path: String) throws(ValueError) -> String {
-        let bytes: [UInt8]
-        do throws(DiskError) {
-            let file = try LinuxDisk().open(path, .read)
-            bytes = try file.read(at: 0, count: sizeLimit + 1)
-            try file.close()
-        } catch {
-            let reason =
-                switch error.reason {
-                case .notFound: "no such file or directory"
-                case .permissionDenied: "permission denied"
-                case .isADirectory: "is a directory"
-                default: "\(error)"
-                }
-            throw ValueError("open \(path): \(reason)")
+        func failure() -> ValueError { ValueError("open \(path): \(String(cString: strerror(errno)).lowercased())") }
+        let descriptor: Int32 = open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw failure() }
+        defer { close(descriptor) }
+        var bytes: [UInt8] = []
+        var buffer: [UInt8] = Array(repeating: 0, count: 1 << 16)
+        while bytes.count <= sizeLimit {
+            let count: Int = Foundation.read(descriptor, &buffer, buffer.count)
+            if count == 0 { return try text(of: bytes, path: path) }
+            if count > 0 { bytes += buffer[..<count] } else if errno != EINTR { throw failure() }
         }
-        guard bytes.count <= sizeLimit else { throw ValueError("\(path): more than \(sizeLimit) bytes") }
-        guard let text = String(validating: bytes, as: UTF8.self) else { throw ValueError("\(path): not UTF-8 text") }
+        throw ValueError("\(path): more than \(sizeLimit) bytes")
+    }
+
+    /// UTF-8, or UTF-16 behind a byte order mark, which Windows' tools write.
+    private static func text(of bytes: [UInt8], path: String) throws(ValueError) -> String {
+        let isLittleEndian: Bool = bytes.starts(with: [0xFF, 0xFE])
+        var text: String? = String(validating: bytes, as: UTF8.self)
+        if isLittleEndian || bytes.starts(with: [0xFE, 0xFF]), bytes.count.isMultiple(of: 2) {
+            let units: [UInt16] = stride(from: 2, to: bytes.count, by: 2).map { index in
+                let unit: UInt16 = UInt16(bytes[index]) << 8 | UInt16(bytes[index + 1])
+                return isLittleEndian ? unit.byteSwapped : unit
+            }
+            text = String(validating: units, as: UTF16.self)
+        }
+        guard let text else { throw ValueError("\(path): not UTF-8 text, nor UTF-16 with a byte order mark") }
         return text
     }
 }

@@ -135,19 +135,17 @@ package struct ConfigurationReader {
         _ path: String, _ readFile: (String) throws(ValueError) -> String
     ) throws(Refusal) {
         do throws(ValueError) {
-            for entry in try ConfigurationFile.entries(of: readFile(path)) where !entry.isEmpty {
-                guard let flag = FlagTable.flag(fileKey: entry.key) else {
-                    if let flag = entry.parentKey.flatMap(FlagTable.flag(fileKey:)) {
-                        throw ValueError("\"\(flag.fileKey)\" should be \(flag.kind.name), found a mapping")
-                    }
+            for entry in try ConfigurationFile.entries(of: readFile(path), path: path) {
+                guard let flag = entry.flag else {
                     // etcd ignores them, and its own example file contains keys of removed settings.
                     note(
                         warning: true, "unrecognized key in the configuration file",
                         ["path": path, "key": entry.key])
                     continue
                 }
-                let text = try entry.text(for: flag.kind)
-                try store(flag, text, as: "\"\(entry.key)\" in configuration file \(path)")
+                let origin = "\"\(entry.key)\" in configuration file \(path)"
+                guard let (value, text) = try entry.value(for: flag, origin: origin) else { continue }
+                try store(flag, value, written: text, as: origin)
             }
         } catch {
             throw .invalid(error.description)
@@ -160,12 +158,12 @@ package struct ConfigurationReader {
 
     /// - Parameter origin: the setting as written by the operator, for errors.
     private mutating func store(_ flag: Flag, _ text: String, as origin: String) throws(ValueError) {
-        let value: FlagValue
-        do throws(ValueError) {
-            value = try flag.kind.parse(text)
-        } catch {
-            throw ValueError("invalid value \"\(text)\" for \(origin): \(error)")
-        }
+        try store(flag, flag.parse(text, origin: origin), written: text, as: origin)
+    }
+
+    private mutating func store(
+        _ flag: Flag, _ value: FlagValue, written text: String, as origin: String
+    ) throws(ValueError) {
         let deprecation = FlagTable.deprecations[flag.name]
         if let deprecation { note(warning: true, deprecation, [:]) }
         switch flag.support {

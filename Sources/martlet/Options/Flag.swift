@@ -26,6 +26,13 @@ package struct Flag: Sendable {
         "ETCD_" + name.uppercased().replacing("-", with: "_")
     }
 
+    /// - Parameter origin: the setting as written by the operator, for errors.
+    func parse(_ text: String, origin: String) throws(ValueError) -> FlagValue {
+        do throws(ValueError) { return try kind.parse(text) } catch {
+            throw ValueError("invalid value \"\(text)\" for \(origin): \(error)")
+        }
+    }
+
     package var isActive: Bool {
         if case .active = support { true } else { false }
     }

@@ -21,6 +21,10 @@ package enum FlagTable {
     private static let byFileKey = Dictionary(
         uniqueKeysWithValues: (known + fileOnly).filter { !$0.fileKey.isEmpty }.map { ($0.fileKey, $0) })
 
+    /// The keys of a configuration file that hold other keys.
+    static let fileSections: Set<String> = Set(
+        byFileKey.keys.flatMap { key in key.indices.filter { key[$0] == "." }.map { String(key[..<$0]) } })
+
     package static func flag(named name: String) -> Flag? { byName[name] }
     package static func flag(fileKey: String) -> Flag? { byFileKey[fileKey] }
 

@@ -76,8 +76,9 @@ package enum FlagKind: Sendable, Equatable {
         }
     }
 
-    /// Decimal, or hexadecimal, octal or binary by prefix, as Go's base 0.
-    private static func integer<I: FixedWidthInteger>(_ text: String, as type: I.Type) -> I? {
+    /// Decimal, or hexadecimal, octal or binary by prefix, as Go's base 0. An underscore may precede any digit but the
+    /// first.
+    static func integer<I: FixedWidthInteger>(_ text: String, as type: I.Type) -> I? {
         var digits = Substring(text)
         let negative = digits.hasPrefix("-")
         if negative || digits.hasPrefix("+") { digits.removeFirst() }
@@ -90,6 +91,8 @@ package enum FlagKind: Sendable, Equatable {
         case let prefix where prefix.count == 2 && prefix.first == "0": (radix, digits) = (8, digits.dropFirst(1))
         default: radix = 10
         }
+        guard !digits.hasSuffix("_"), !digits.contains("__") else { return nil }
+        digits.removeAll { $0 == "_" }
         guard let head = digits.first, head != "-", head != "+" else { return nil }
         return I((negative ? "-" : "") + digits, radix: radix)
     }

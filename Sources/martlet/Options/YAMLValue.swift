@@ -1,0 +1,111 @@
+internal import Foundation
+
+/// A YAML document with the meaning that etcd's library gives it: YAML 1.1, without aliases and merge keys.
+enum YAMLValue {
+    enum Scalar: Equatable {
+        case null
+        case bool(Bool)
+        /// In decimal. A float without a fraction counts, as it does in the JSON that etcd converts to.
+        case integer(String)
+        case text
+    }
+
+    /// With its text as written.
+    case scalar(Scalar, String)
+    case sequence([YAMLValue])
+    case mapping([String: YAMLValue])
+
+    /// An empty document is null.
+    init(parsing text: String) throws(ValueError) {
+        var composer: Composer = Composer(events: try YAMLEvent.parse(text)[...])
+        self = try composer.next(depth: 0) ?? .scalar(.null, "")
+    }
+}
+
+private struct Composer {
+    /// Bounds the recursion; a configuration has four levels.
+    private static let depthLimit: Int = 100
+    private static let standardTag: String = "tag:yaml.org,2002:"
+
+    var events: ArraySlice<(event: YAMLEvent, line: Int)>
+    var anchors: [String: YAMLValue] = [:]
+
+    /// - Returns: nil at the end of the enclosing sequence or mapping.
+    mutating func next(depth: Int) throws(ValueError) -> YAMLValue? {
+        guard let (event, line) = events.popFirst() else { return nil }
+        guard depth < Self.depthLimit else { throw ValueError("line \(line): more than \(Self.depthLimit) levels") }
+        switch event {
+        case .end: return nil
+        case .alias(let name):
+            guard let value = anchors[name] else {
+                throw ValueError("line \(line): an alias without an anchor; quote a value that begins with *")
+            }
+            return value
+        case .scalar(let text, let isPlain, let tag, let anchor):
+            return record(try Self.scalar(text, isPlain: isPlain, tag: tag, line: line), as: anchor)
+        case .sequence(let anchor):
+            var items: [YAMLValue] = []
+            while let item = try next(depth: depth + 1) { items.append(item) }
+            return record(.sequence(items), as: anchor)
+        case .mapping(let anchor): return record(.mapping(try pairs(depth: depth + 1)), as: anchor)
+        }
+    }
+
+    private mutating func record(_ value: YAMLValue, as anchor: String?) -> YAMLValue {
+        if let anchor { anchors[anchor] = value }
+        return value
+    }
+
+    /// What is written later wins. In etcd that holds for a merge, too, although YAML prefers the mapping's own keys.
+    private mutating func pairs(depth: Int) throws(ValueError) -> [String: YAMLValue] {
+        var pairs: [String: YAMLValue] = [:]
+        while let (event, line) = events.first, let key = try next(depth: depth), let value = try next(depth: depth) {
+            guard case .scalar(_, let name) = key else { throw ValueError("line \(line): a key is no text") }
+            guard case .scalar("<<", let isPlain, let tag, _) = event, isPlain || tag == Self.standardTag + "merge"
+            else {
+                pairs[name] = value
+                continue
+            }
+            // Of several mappings the first one wins.
+            let sources: [YAMLValue] = if case .sequence(let items) = value { items.reversed() } else { [value] }
+            for source in sources {
+                guard case .mapping(let merged) = source else {
+                    throw ValueError("line \(line): << takes a mapping or a list of mappings")
+                }
+                pairs.merge(merged) { $1 }
+            }
+        }
+        return pairs
+    }
+
+    private static func scalar(_ text: String, isPlain: Bool, tag: String?, line: Int) throws(ValueError) -> YAMLValue {
+        switch tag {
+        case nil: return .scalar(isPlain ? resolve(text) : .text, text)
+        case standardTag + "bool", standardTag + "int", standardTag + "float", standardTag + "null":
+            return .scalar(resolve(text), text)
+        case standardTag + "binary":
+            guard let data = Data(base64Encoded: text, options: .ignoreUnknownCharacters) else {
+                throw ValueError("line \(line): a !!binary value is not Base64")
+            }
+            return .scalar(.text, String(decoding: data, as: UTF8.self))
+        default: return .scalar(.text, text)
+        }
+    }
+
+    private static func resolve(_ text: String) -> YAMLValue.Scalar {
+        switch text {
+        case "", "~", "null", "Null", "NULL": return .null
+        case "y", "Y", "yes", "Yes", "YES", "true", "True", "TRUE", "on", "On", "ON": return .bool(true)
+        case "n", "N", "no", "No", "NO", "false", "False", "FALSE", "off", "Off", "OFF": return .bool(false)
+        default: break
+        }
+        guard !text.hasPrefix("_") else { return .text }
+        let digits: String = text.filter { $0 != "_" }
+        if let number = FlagKind.integer(digits, as: Int128.self) { return .integer("\(number)") }
+        // Swift also reads hexadecimal floats and names such as "inf".
+        guard digits.allSatisfy("0123456789+-.eE".contains), let float = Double(digits),
+            let number = Int128(exactly: float)
+        else { return .text }
+        return .integer("\(number)")
+    }
+}

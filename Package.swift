@@ -126,6 +126,8 @@ var targets: [Target] = [
     layer("Checkers", ["EtcdProto", protobuf]),
     // Without dependencies, so that the tests of a low layer compile little.
     layer("TestSupport"),
+    // Generated forms of the messages that the server encodes by hand.
+    layer("EtcdProtoTestSupport", ["EtcdProto", protobuf], settings: generated),
     layer("RaftTestSupport", ["Base", "RaftCore"]),
     layer("LoggingTestSupport", [logging]),
     layer("StoreTestSupport", ["Base", "Platform", "PlatformSim", "Bolt", "Backend", "MVCC", "EtcdProto", protobuf]),
@@ -165,7 +167,7 @@ var targets: [Target] = [
     tests("TestSupportTests", ["TestSupport"]),
     tests("CheckersTests", ["Base", "Checkers"]),
     tests("PlatformTests", ["Base", "Platform", "PlatformLinux", "PlatformSim"]),
-    tests("EtcdProtoTests", ["Base", "EtcdProto", "TestSupport", protobuf]),
+    tests("EtcdProtoTests", ["Base", "EtcdProto", "EtcdProtoTestSupport", "TestSupport", protobuf]),
     tests("ProtoJSONTests", ["Base", "EtcdProto", "ProtoJSON", protobuf]),
     tests("RaftCoreTests", ["Base", "RaftCore", "RaftTestSupport", "TestSupport", "replicated-counter"]),
     tests(
@@ -255,7 +257,7 @@ let package = Package(
     // manifests.
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-protobuf", exact: "1.39.0"),
+        .package(url: "https://github.com/apple/swift-protobuf", exact: "1.39.0", traits: []),
         .package(url: "https://github.com/apple/swift-crypto", exact: "4.5.2"),
         .package(url: "https://github.com/apple/swift-nio-ssl", exact: "2.37.6"),
         .package(url: "https://github.com/apple/swift-asn1", exact: "1.7.4"),

@@ -1,4 +1,5 @@
 import EtcdProto
+import EtcdProtoTestSupport
 import Foundation
 import SwiftProtobuf
 import TestSupport

@@ -13,6 +13,8 @@ DEBUG_FLAGS ?=
 DATA ?= default.etcd
 # What is shipped is built without the runtime's checks of exclusive access; the tests run with them.
 SHIPPED := -c release -Xswiftc -enforce-exclusivity=unchecked $(RELEASE_FLAGS)
+# Enough debug information for backtraces. A debugger needs DEBUG_FLAGS='-Xswiftc -g'.
+TESTED := -Xswiftc -gline-tables-only -Xswiftc -index-ignore-system-modules $(DEBUG_FLAGS)
 # Where the soak's release build with the checks goes.
 CHECKED := --scratch-path .build/checked
 # The simulator: optimised, with all assertions and with the bugs that it must find.
@@ -64,20 +66,21 @@ run: server ## Start a member on 127.0.0.1:2379 with its data in ./default.etcd
 cluster: server ## Start three members on 127.0.0.1, data in ./cluster.etcd; MEMBERS=5 for more, TLS=1 for TLS
 	@Examples/Cluster/run
 
-# Tests with sockets, threads and processes measure time: they run one at a time, after the others, and not beside them.
-LIVE := ^(Conformance|ConnectionsTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests)\.
-# Names of suites among them that `make test` leaves out.
-SKIPPED_SUITES ?=
-
 .PHONY: test
-test: deps peers fixtures ## All tests, end-to-end tests against real etcd included
-	$(SWIFT) build --build-tests $(DEBUG_FLAGS)
-	$(SWIFT) test --skip-build --skip '$(LIVE)'
-	$(SWIFT) test --skip-build --no-parallel --filter '$(LIVE)' $(addprefix --skip ,$(SKIPPED_SUITES))
+test: deps ## All tests, end-to-end tests against real etcd included; ONLY=PATTERN for some suites
+	$(MAKE) --no-print-directory -j2 fixtures testbuild
+	Tests/run '$(ONLY)'
+
+.PHONY: testbuild
+testbuild: deps
+	.ci/build --build-tests $(TESTED)
 
 .PHONY: sim
 sim: deps ## The simulator, .build/sim/release/martlet-sim; see docs/simulation.md
 	MARTLET_TARGETS=martlet-sim $(SWIFT) build $(SIMULATOR) --product martlet-sim
+
+# Under the soak's load the tests with sockets, threads and processes run one at a time, after the others.
+LIVE := ^(Conformance|ConnectionsTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests)\.
 
 .PHONY: soak
 soak: deps peers fixtures build sim ## The long form of the tests that have one
@@ -100,13 +103,14 @@ format: ## Rewrite the sources in the project's format
 	$(SWIFT) format --parallel -i -r --configuration .swift-format $(FORMATTED)
 
 .PHONY: lint
-lint: ## Check the format, as CI does
+lint: ## Check the format and the scripts, as CI does
+	.ci/lint
 	$(SWIFT) format lint --parallel --strict -r --configuration .swift-format $(FORMATTED)
 	Benchmarks/page | diff docs/benchmarks.md -
 
 .PHONY: transcripts
 transcripts: ## Run raft's transcripts alone; ARGS=--rewrite shows differences, ARGS="--write FOLDER" takes them over
-	@MARTLET_TARGETS=martlet-transcripts $(SWIFT) build --product martlet-transcripts
+	@MARTLET_TARGETS=martlet-transcripts .ci/build $(TESTED) --product martlet-transcripts
 	@.build/debug/martlet-transcripts $(ARGS)
 
 .PHONY: docs

@@ -5,7 +5,7 @@ import Synchronization
 /// Ports on 127.0.0.1 for servers under test.
 package enum LoopbackPorts {
     /// Below the range from which the kernel takes ports for outgoing connections on most machines.
-    static let range = 22000..<22800
+    static let range = 22000..<30000
 
     private static let cursor = Mutex(Int(ProcessInfo.processInfo.processIdentifier) * 7 % range.count)
 

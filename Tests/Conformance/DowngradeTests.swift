@@ -48,7 +48,9 @@ import Testing
         do {
             let _: Etcdserverpb_DowngradeResponse = try await cluster.ask(
                 i, "Maintenance/Downgrade", request, timeout: .seconds(1))
-        } catch let error as ClusterUnderTest.Failed where !error.description.contains("deadline") {
+        } catch let error as ClusterUnderTest.Failed
+            where !["deadline", "timed out"].contains(where: error.description.contains)
+        {
             throw error
         } catch is ClusterUnderTest.Failed {}
     }

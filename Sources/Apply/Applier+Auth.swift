@@ -83,7 +83,7 @@ extension Applier {
         let token: String
         do throws(EtcdError) {
             token = try auth.authenticate(
-                request.user, tokenPrefix: request.tokenPrefix, index: entry.index.rawValue)
+                request.user, tokenPrefix: request.tokenPrefix, index: entry.index.rawValue, form: tokenForm)
         } catch {
             throw .rejected(error)
         }

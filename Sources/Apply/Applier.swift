@@ -19,6 +19,8 @@ public final class Applier {
     public var cluster: RaftCluster
     public internal(set) var alarms: AlarmStore
     public var auth: AuthStore
+    /// What a login's response shows. Members may differ in it: it is no part of the state.
+    public var tokenForm: SimpleTokens.Form = .ownIndex
     public let limits: ApplyLimits
     let hashPassword: PasswordHash?
     /// The requests that were applied since the owner emptied the list, one element for each kind and result.

@@ -27,10 +27,15 @@ extension AuthStore {
         guard rights(of: identity.user).isRoot else { throw .permissionDenied }
     }
 
+    /// Checks that the client has credentials. They may be older than a change of users and roles.
+    public func checkUser(_ identity: ClientIdentity) throws(EtcdError) {
+        guard !isEnabled || !identity.user.isEmpty else { throw .userEmpty }
+    }
+
     /// Checks that the identity names a user and that its auth revision is current.
     public func checkIdentity(_ identity: ClientIdentity) throws(EtcdError) {
         guard isEnabled else { return }
-        guard !identity.user.isEmpty else { throw .userEmpty }
+        try checkUser(identity)
         guard identity.revision >= revision else { throw .oldAuthRevision }
     }
 
@@ -82,14 +87,21 @@ extension AuthStore {
         if command.returnsPrevious { try checkRead(identity, key: key) }
     }
 
-    /// Checks that the user may delete these keys by revoking their lease.
-    public mutating func check(_ leased: [[UInt8]], _ identity: ClientIdentity) throws(EtcdError) {
-        for key in leased { try checkWrite(identity, KeyRange(key: key, rangeEnd: [])) }
+    /// Checks that the user may delete these keys by revoking their lease. An administrator may, at any auth revision:
+    /// a leader revokes expired leases as root. O(1) for an administrator, otherwise O(keys).
+    public mutating func check(
+        _ leased: @autoclosure () -> [[UInt8]], _ identity: ClientIdentity
+    ) throws(EtcdError) {
+        guard isEnabled, !rights(of: identity.user).isRoot else { return }
+        for key in leased() { try checkWrite(identity, key: key[...]) }
     }
 
-    /// Checks that the user may see that these keys are attached to a lease.
-    public mutating func checkRead(ofKeys keys: [[UInt8]], _ identity: ClientIdentity) throws(EtcdError) {
-        for key in keys { try checkRead(identity, KeyRange(key: key, rangeEnd: [])) }
+    /// Checks that the user may see that these keys are attached to a lease. An administrator may, as above.
+    public mutating func checkRead(
+        ofKeys keys: @autoclosure () -> [[UInt8]], _ identity: ClientIdentity
+    ) throws(EtcdError) {
+        guard isEnabled, !rights(of: identity.user).isRoot else { return }
+        for key in keys() { try checkRead(identity, key: key[...]) }
     }
 
     public mutating func check(

@@ -128,9 +128,11 @@ extension AuthStore {
         guard let permission else { throw .permissionNotGiven }
         if rules.refusesEmptyRanges, !permission.holdsKeys { throw .invalidAuthManagement }
         guard var role = role(name) else { throw .roleNotFound }
-        if let held = role.permissions.firstIndex(where: {
-            $0.key == permission.key && $0.rangeEnd == permission.rangeEnd
-        }) {
+        // etcd looks only at the first permission with the key. Behind another one the range is added again, and the
+        // role keeps the rights that it had.
+        if let held = role.permissions.firstIndex(where: { $0.key == permission.key }),
+            role.permissions[held].rangeEnd == permission.rangeEnd
+        {
             role.permissions[held].kind = permission.kind
         } else {
             let position = role.permissions.firstIndex { precedes(permission.key, $0.key) } ?? role.permissions.count
@@ -144,13 +146,14 @@ extension AuthStore {
     /// - Parameters:
     ///   - tokenPrefix: random letters from that member; empty if the cluster uses signed tokens.
     ///   - index: of the entry.
+    ///   - form: of the token that is returned; both are accepted.
     /// - Returns: the simple token, which every member accepts from now on.
     public mutating func authenticate(
-        _ name: [UInt8], tokenPrefix: String, index: UInt64
+        _ name: [UInt8], tokenPrefix: String, index: UInt64, form: SimpleTokens.Form = .ownIndex
     ) throws(EtcdError) -> String {
         guard isEnabled else { throw .authNotEnabled }
         guard let user = user(name), !user.hasNoPassword else { throw .authFailed }
         if tokenPrefix.isEmpty { return "" }
-        return tokens.assign(prefix: tokenPrefix, index: index, to: name)
+        return tokens.assign(prefix: tokenPrefix, index: index, to: name, form: form)
     }
 }

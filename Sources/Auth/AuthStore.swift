@@ -79,6 +79,14 @@ public struct AuthStore: Sendable {
         }
     }
 
+    /// Takes over the tokens of the store that this one replaces, except those that the entries in between have ended.
+    public mutating func inheritTokens(of former: AuthStore) {
+        guard isEnabled else { return }
+        var kept = former.tokens
+        kept.removeAll { name in users[name].map { $0.password == former.users[name]?.password } ?? false }
+        tokens = kept
+    }
+
     // MARK: Looking up
 
     public func user(_ name: [UInt8]) -> UserRecord? { users[name] }

@@ -17,7 +17,7 @@ public enum ClientCredentials: Sendable, Equatable {
 /// The result of identifying a client.
 public enum ClientRecognition: Sendable, Equatable {
     case known(ClientIdentity)
-    /// The token was made by the entry at this index, which this member has not applied yet.
+    /// The token may have been made by the entry at this index, which this member has not applied yet.
     case later(index: UInt64)
 }
 
@@ -44,7 +44,7 @@ extension AuthStore {
             if let user = tokens.use(token, at: now, timeToLive: timeToLive) {
                 return .known(ClientIdentity(user: user, revision: revision))
             }
-            guard let index = SimpleTokens.index(of: token), index > applied else { throw .invalidAuthToken }
+            guard let index = tokens.awaitedEntry(for: token, applied: applied) else { throw .invalidAuthToken }
             return .later(index: index)
         }
     }

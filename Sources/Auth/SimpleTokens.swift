@@ -1,14 +1,24 @@
 internal import Platform
 
-/// The valid simple tokens and their users. A token is `PREFIX.INDEX` with the raft index of the entry that created it.
+/// The valid simple tokens and their users. A token is `PREFIX.INDEX` with a raft index, see ``Form``.
 /// Tokens exist only in memory. A token is valid until it has been unused for its time to live, its user is deleted or
 /// gets another password, authentication is disabled, or the member restarts.
 ///
 /// Entries are applied without a clock, so the time of a new token runs from its first use or from the next
 /// ``expire(at:timeToLive:)``.
 public struct SimpleTokens: Sendable {
+    /// Which index a token ends with. An etcd accepts only the form that it issues; this store accepts both.
+    public enum Form: Sendable {
+        /// That of the entry which created it: etcd before 3.5.3.
+        case ownIndex
+        /// The one before: etcd from 3.5.3 on.
+        case previousIndex
+    }
+
     private struct Holder {
         var user: [UInt8]
+        /// The token in its other form.
+        var twin: String
         /// Nil until a time is known.
         var expires: Instant?
     }
@@ -16,22 +26,29 @@ public struct SimpleTokens: Sendable {
     /// The interval between searches for expired tokens.
     private static let sweepInterval: Duration = .seconds(1)
 
+    /// By the token with its own index.
     private var holders: [String: Holder] = [:]
+    /// The keys of `holders` by the tokens with the previous index.
+    private var twins: [String: String] = [:]
+    /// The key of the last login, even if it has ended.
+    private var newest: String?
     private var nextSweep: Instant?
 
     public var count: Int { holders.count }
 
     /// - Returns: the whole token. O(1).
-    mutating func assign(prefix: String, index: UInt64, to user: [UInt8]) -> String {
-        let token = "\(prefix).\(index)"
-        holders[token] = Holder(user: user)
-        return token
+    mutating func assign(prefix: String, index: UInt64, to user: [UInt8], form: Form) -> String {
+        let (token, twin) = ("\(prefix).\(index)", "\(prefix).\(index - 1)")
+        holders[token] = Holder(user: user, twin: twin)
+        twins[twin] = token
+        newest = token
+        return form == .ownIndex ? token : twin
     }
 
     /// Finds the user of a token and extends the token's validity. O(1).
     /// - Returns: nil for an unknown or expired token.
     mutating func use(_ token: String, at now: Instant, timeToLive: Duration) -> [UInt8]? {
-        guard let slot = holders.index(forKey: token) else { return nil }
+        guard let slot = holders.index(forKey: twins[token] ?? token) else { return nil }
         if let expires = holders.values[slot].expires, expires <= now { return nil }
         holders.values[slot].expires = now + timeToLive
         return holders.values[slot].user
@@ -45,16 +62,25 @@ public struct SimpleTokens: Sendable {
             holders.values[slot].expires = now + timeToLive
         }
         guard holders.values.contains(where: { $0.expires.map { $0 <= now } ?? false }) else { return }
-        holders = holders.filter { $0.value.expires.map { $0 > now } ?? true }
+        keep { $0.expires.map { $0 > now } ?? true }
     }
 
-    mutating func removeAll(of user: [UInt8]) { holders = holders.filter { $0.value.user != user } }
+    mutating func removeAll(of user: [UInt8]) { keep { $0.user != user } }
 
-    mutating func removeAll() { holders = [:] }
+    mutating func removeAll(unless isKept: (_ user: [UInt8]) -> Bool) { keep { isKept($0.user) } }
 
-    /// The index of the entry that created a token; nil if the text is not a token.
-    static func index(of token: String) -> UInt64? {
+    mutating func removeAll() { keep { _ in false } }
+
+    private mutating func keep(where isKept: (Holder) -> Bool) {
+        holders = holders.filter { isKept($0.value) }
+        twins = Dictionary(holders.map { ($0.value.twin, $0.key) }) { first, _ in first }
+    }
+
+    /// The entry that must be applied before an unknown token is judged; nil if it is invalid.
+    func awaitedEntry(for token: String, applied: UInt64) -> UInt64? {
         let parts = token.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
-        return parts.count == 2 ? UInt64(Substring(parts[1])) : nil
+        guard parts.count == 2, let index = UInt64(Substring(parts[1])) else { return nil }
+        if index > applied { return index }
+        return index == applied && token != newest ? applied + 1 : nil
     }
 }

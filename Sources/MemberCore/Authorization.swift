@@ -50,33 +50,33 @@ extension MemberContext {
             try applier.auth.check(command, in: bytes, identity, leased: applier.store.keys(ofLease:))
         case .alarm(let bytes):
             if try decode({ () throws(WireError) in try AlarmCommand(bytes) }).action == .get {
-                try applier.auth.checkIdentity(identity)
+                try applier.auth.checkUser(identity)
             } else {
                 try applier.auth.checkAdministrator(identity)
             }
         case .compaction, .hash, .hashKV, .snapshot, .defragment, .memberAdd, .memberRemove, .memberUpdate,
             .memberPromote, .moveLeader, .downgrade:
             try applier.auth.checkAdministrator(identity)
-        case .leaseGrant: try applier.auth.checkIdentity(identity)
+        case .leaseGrant: try applier.auth.checkUser(identity)
         case .leaseRevoke(let id):
-            try applier.auth.checkIdentity(identity)
+            try applier.auth.checkUser(identity)
             try applier.auth.check(applier.store.keys(ofLease: id), identity)
         case .leases:
-            try applier.auth.checkIdentity(identity)
+            try applier.auth.checkUser(identity)
             for lease in applier.store.leaseRecords {
                 try applier.auth.checkRead(ofKeys: applier.store.keys(ofLease: lease.id), identity)
             }
         case .lease(let lease):
             // The member that received the client's request has checked it.
             if lease.isForwarded { return }
-            try applier.auth.checkIdentity(identity)
-            let keys = applier.store.keys(ofLease: lease.lease)
+            try applier.auth.checkUser(identity)
+            let store = applier.store
             switch lease.kind {
-            case .keepAlive: try applier.auth.check(keys, identity)
-            case .timeToLive(keys: true): try applier.auth.checkRead(ofKeys: keys, identity)
+            case .keepAlive: try applier.auth.check(store.keys(ofLease: lease.lease), identity)
+            case .timeToLive(keys: true): try applier.auth.checkRead(ofKeys: store.keys(ofLease: lease.lease), identity)
             case .timeToLive(keys: false): break
             }
-        case .status, .memberList: try applier.auth.checkIdentity(identity)
+        case .status, .memberList: try applier.auth.checkUser(identity)
         case .auth(let operation): try operation.authorize(identity, in: &applier.auth)
         // Health is public. The rights for a watch are checked when it is created, those for a stream with its first
         // message.

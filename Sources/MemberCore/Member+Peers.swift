@@ -36,6 +36,9 @@ extension Member {
         case .activity(let id, let since): context.peers.setActivity(of: id, since: since)
         case .ended(let id): processEnded(of: id)
         case .versions(let answers): versions.received(answers, context)
+        case .program(let id, let isMartlet):
+            context.peers.setProgram(of: id, isMartlet: isMartlet)
+            context.chooseTokenForm()
         case .effects(let id, let account): integrity.received(account, from: id, context)
         case .corruption(let report):
             integrity.handle(report, context)

@@ -1,4 +1,5 @@
 package import Apply
+internal import Auth
 internal import Backend
 package import Base
 internal import EtcdProto
@@ -30,7 +31,7 @@ extension Member {
             context.appliedIndex <= snapshot.metadata.index,
             "the snapshot at \(snapshot.metadata.index) undoes entries up to \(context.appliedIndex)")
         let former = context.applier.cluster
-        context.applier = installed.applier
+        context.replaceApplier(by: installed.applier)
         context.confState = snapshot.metadata.confState
         ranges.storeReplaced(context)
         entries.bytesSinceSnapshot = 0
@@ -63,7 +64,7 @@ extension Member {
         precondition(installed.index <= applied, "the database at \(installed.index) is ahead of raft at \(applied)")
         do {
             let missing = try context.node.entries(after: installed.index, through: applied)
-            context.applier = installed.applier
+            context.replaceApplier(by: installed.applier)
             for entry in missing { try reapply(entry) }
         } catch let error as MemberError {
             return context.fail(error)
@@ -108,5 +109,14 @@ extension Member {
         }
         precondition(!applied.isUnfinished, "entry \(entry.index) has had no effect, and the next one follows")
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }
+    }
+}
+
+extension MemberContext {
+    /// Simple tokens are in no database.
+    fileprivate func replaceApplier(by new: Applier) {
+        new.auth.inheritTokens(of: applier.auth)
+        new.tokenForm = applier.tokenForm
+        applier = new
     }
 }

@@ -16,7 +16,7 @@ extension Member {
         if case .cancel = request.body {
             return cancel(RequestToken(sink: sink, callID: request.callID, client: request.client))
         }
-        if context.applier.auth.isEnabled, !request.isFromPeer {
+        if context.applier.auth.isEnabled, !request.isFromPeer, !request.body.concernsExistingWatches {
             authenticate(request, from: sink)
         } else {
             process(request, from: sink)
@@ -274,6 +274,14 @@ extension ClientRequest.Body {
     public var readsKeys: Bool {
         switch self {
         case .range, .rangeStream, .txn(_, .linearizableRead), .txn(_, .serializableRead): true
+        default: false
+        }
+    }
+
+    /// A watch lasts when its token ends; only its creation needs one.
+    fileprivate var concernsExistingWatches: Bool {
+        switch self {
+        case .watch(.revision(_, range: nil, _)), .watch(.changes), .watch(.leave): true
         default: false
         }
     }

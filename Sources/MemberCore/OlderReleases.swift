@@ -1,4 +1,5 @@
 internal import Apply
+internal import Auth
 internal import EtcdProto
 internal import MVCC
 package import Membership
@@ -21,6 +22,15 @@ extension MemberContext {
         return isNested
     }
 
+    /// Issues simple tokens in the form that the other members accept.
+    func chooseTokenForm() {
+        // A Martlet passes for a new etcd until its first probe, so an old etcd has to decide by itself.
+        let oldest = applier.cluster.members.filter { !peers.isMartlet($0.id) }
+            .compactMap { peers.version(of: $0.id).flatMap { try? SemanticVersion(parsing: $0) } }.min()
+        let isNew = oldest.map { $0 >= SemanticVersion(major: 3, minor: 5, patch: 3) } ?? false
+        applier.tokenForm = isNew ? .previousIndex : .ownIndex
+    }
+
     /// Refuses alarms of unknown types: members of etcd before 3.6 crash on them, and again at each start.
     func checkAlarm(_ request: [UInt8]) throws(EtcdError) {
         guard applier.cluster.version.map({ $0 < SemanticVersion(major: 3, minor: 6) }) ?? true else { return }
@@ -34,6 +44,7 @@ extension MemberContext {
 /// Differences between releases of etcd in applying a transaction.
 package enum TxnDifference: String, CaseIterable {
     case rights = "permissions are not checked for operations of nested transactions"
+    case putRights = "a put of a transaction needs no permission for prev_kv or for the other keys of its lease"
     case space = "puts of nested transactions ignore the NOSPACE alarm"
     case ranges = "ranges at a compacted or future revision are refused only by the member that was asked"
 
@@ -45,6 +56,7 @@ package enum TxnDifference: String, CaseIterable {
         let corrected: [Int: Int] =
             switch self {
             case .rights: [4: 42, 5: 28, 6: 9]
+            case .putRights: [4: 44, 5: 30, 6: 11]
             case .space: [5: 33, 6: 14, 7: 1]
             case .ranges: [:]
             }

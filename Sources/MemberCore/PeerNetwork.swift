@@ -94,6 +94,8 @@ public enum PeerReport: Sendable {
     case ended(MemberID)
     /// The members' responses to a request for their versions; nil for one that did not respond. Ordered by ID.
     case versions([PeerVersions])
+    /// A member has answered a probe for the first time, or as another program than before.
+    case program(of: MemberID, isMartlet: Bool)
     /// A member's apply checksums have changed.
     case effects(of: MemberID, PeerChecksums)
     case corruption(CorruptionReport)

@@ -8,6 +8,8 @@ struct PeerRecords {
     private var activeSince: [MemberID: Instant] = [:]
     /// The server versions of the members that have responded.
     private var versions: [MemberID: String] = [:]
+    /// Those whose last probe was answered by a Martlet, which reports the version of etcd's API.
+    private var martlets: Set<MemberID> = []
     /// The versions for which a warning has been logged.
     private var warned: [MemberID: String] = [:]
     /// A request for versions is under way.
@@ -33,6 +35,12 @@ struct PeerRecords {
     /// nil if the member has not responded yet, or did not respond to the last request.
     func version(of id: MemberID) -> String? { versions[id] }
 
+    func isMartlet(_ id: MemberID) -> Bool { martlets.contains(id) }
+
+    mutating func setProgram(of id: MemberID, isMartlet: Bool) {
+        if isMartlet { martlets.insert(id) } else { martlets.remove(id) }
+    }
+
     /// Records a warning about a member's version.
     /// - Returns: false if it has been logged already.
     mutating func warn(about version: String, of id: MemberID) -> Bool {
@@ -45,6 +53,7 @@ struct PeerRecords {
     mutating func forget(_ id: MemberID) {
         activeSince[id] = nil
         warned[id] = nil
+        martlets.remove(id)
         versions[id] = nil
     }
 }

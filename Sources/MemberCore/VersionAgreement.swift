@@ -1,4 +1,5 @@
 internal import Apply
+internal import Auth
 internal import Base
 internal import EtcdProto
 internal import Membership
@@ -47,9 +48,11 @@ struct VersionAgreement {
     // MARK: Versions of the members
 
     private func requestVersions(_ context: MemberContext) {
-        // A member that has not published itself needs them to choose the form of the entry.
+        // A member that has not published itself needs them to choose the form of the entry, and each member to
+        // choose that of its tokens.
         let isNeeded =
-            context.node.isLeader || context.leader.id != .none && !hasPublished && requestForm(context) == nil
+            context.node.isLeader || context.applier.auth.isEnabled
+            || context.leader.id != .none && !hasPublished && requestForm(context) == nil
         guard isNeeded, context.applier.cluster.members.contains(where: { $0.id != context.localID }),
             !context.peers.isAskingVersions, context.now >= context.peers.nextVersionRound
         else { return }
@@ -63,6 +66,7 @@ struct VersionAgreement {
         assert(context.peers.isAskingVersions, "versions that were not requested, or came twice")
         context.peers.isAskingVersions = false
         context.peers.take(versions)
+        context.chooseTokenForm()
         warnOfDifferences(context)
     }
 

@@ -16,6 +16,8 @@ final class PeerProbes {
     private var connectionIndex = 0
     /// The checksums of each peer that were last reported to the member.
     private var reportedChecksums: [MemberID: PeerChecksums] = [:]
+    /// Whether each peer was last reported as a Martlet.
+    private var reportedPrograms: [MemberID: Bool] = [:]
     /// When each peer was last probed at its request.
     private var requestedProbes: [MemberID: Instant] = [:]
 
@@ -49,6 +51,7 @@ final class PeerProbes {
     private func probeAll(headers: HTTPHeaders) {
         let known = Set(core.peers.map(\.id))
         reportedChecksums = reportedChecksums.filter { known.contains($0.key) }
+        reportedPrograms = reportedPrograms.filter { known.contains($0.key) }
         requestedProbes = requestedProbes.filter { known.contains($0.key) }
         connectionIndex = (connectionIndex + 1) % StandbyConnections.count
         for peer in core.peers { probe(peer, headers: headers) }
@@ -70,6 +73,10 @@ final class PeerProbes {
         switch result {
         case .success(let response) where response.status == 200:
             reportChecksums(in: response, of: id)
+            let isMartlet = response.headers.contains(name: PeerHeader.checksums)
+            if reportedPrograms[id] != isMartlet, core.report(.program(of: id, isMartlet: isMartlet)) {
+                reportedPrograms[id] = isMartlet
+            }
             peer.metrics.roundTrips.observe(response.roundTrip.inSeconds)
             guard let theirs = Self.milliseconds(of: response.body) else { return }
             // Its clock was read half a round trip ago.

@@ -49,6 +49,34 @@ import Testing
         #expect(try AuthStore(backend).revision == 1)
     }
 
+    @Test("Only the first permission with a key is updated; behind it a range is added again, as in etcd")
+    func grantedAgain() throws {
+        var store = try AuthStore(backend)
+        let role = Array("r".utf8)
+        let grants = [permission(.read, "a"), permission(.readWrite, "a", "b"), permission(.read, "a", "b")]
+        try apply(&store, [.addRole(role)] + grants.map { .grantPermission(role: role, $0) })
+        #expect(store.role(role)?.permissions == grants)
+        try apply(&store, [.grantPermission(role: role, permission(.write, "a"))])
+        #expect(store.role(role)?.permissions == [permission(.write, "a")] + grants.dropFirst())
+    }
+
+    @Test("An administrator's right to a lease neither ages nor looks at its keys; that of others does both")
+    func leasesOfAdministrators() throws {
+        var store = try AuthStore(backend)
+        let alice = Array("alice".utf8)
+        try apply(&store, Self.root + [.addUser(name: alice, .init(), hasNoPassword: true), .enable])
+        var lookups = 0
+        func keys() -> [[UInt8]] {
+            lookups += 1
+            return [[1]]
+        }
+        try store.check(keys(), ClientIdentity(user: AuthStore.rootUser, revision: 1))
+        try store.checkRead(ofKeys: keys(), ClientIdentity(user: AuthStore.rootUser, revision: 1))
+        #expect(lookups == 0)
+        #expect(throws: EtcdError.oldAuthRevision) { try store.check(keys(), ClientIdentity(user: alice, revision: 1)) }
+        #expect(throws: EtcdError.userEmpty) { try store.check(keys(), .anonymous) }
+    }
+
     @Test("What is stored is what etcd stores, and comes back after a restart")
     func records() throws {
         var store = try AuthStore(backend)

@@ -64,6 +64,25 @@ import Testing
         #expect(refusal(of: token, at: now) == .invalidAuthToken)
     }
 
+    @Test("A token is issued in either form, accepted in both, and in no other")
+    mutating func forms() throws {
+        #expect(try store.authenticate(alice, tokenPrefix: "abc", index: 7, form: .previousIndex) == "abc.6")
+        #expect(
+            (5...8).map { refusal(of: "abc.\($0)", at: start) } == [.invalidAuthToken, nil, nil, .invalidAuthToken])
+    }
+
+    @Test("A store that replaces another keeps the tokens of users with the same password")
+    mutating func inherited() throws {
+        let token = try store.authenticate(alice, tokenPrefix: "abc", index: 7)
+        let root = try store.authenticate(AuthStore.rootUser, tokenPrefix: "def", index: 8)
+        let former = store
+        try apply(.changePassword(name: alice, .init(hashed: Array("bmV3".utf8))))
+        store = try AuthStore(backend)
+        store.inheritTokens(of: former)
+        #expect(refusal(of: token, at: start) == .invalidAuthToken)
+        #expect(refusal(of: root, at: start) == nil)
+    }
+
     @Test("A token that is never used ends as well, and takes no memory then")
     mutating func expiry() throws {
         _ = try store.authenticate(alice, tokenPrefix: "abc", index: 7)
@@ -77,7 +96,11 @@ import Testing
     @Test("A token of an entry that is still to be applied is waited for, any other is refused")
     mutating func later() throws {
         #expect(try recognize("abc.101", at: start, applied: 100) == .later(index: 101))
-        for text in ["abc.100", "abc", "", ".", "abc.-1", "abc.1.2", "abc.18446744073709551616"] {
+        // From etcd 3.5.3 on it may be that of the next entry.
+        #expect(try recognize("abc.100", at: start, applied: 100) == .later(index: 101))
+        _ = try store.authenticate(alice, tokenPrefix: "abc", index: 100)
+        try apply(.deleteUser(alice))
+        for text in ["abc.100", "abc.99", "abc", "", ".", "abc.-1", "abc.1.2", "abc.18446744073709551616"] {
             #expect(refusal(of: text, at: start) == .invalidAuthToken, "\(text)")
         }
     }
@@ -90,7 +113,7 @@ import Testing
         ]) mutating func ends(change: AuthRequest) throws
     {
         let token = try store.authenticate(alice, tokenPrefix: "abc", index: 7)
-        let root = try store.authenticate(AuthStore.rootUser, tokenPrefix: "abc", index: 8)
+        let root = try store.authenticate(AuthStore.rootUser, tokenPrefix: "def", index: 8)
         try apply(change)
         #expect(refusal(of: token, at: start) == .invalidAuthToken)
         // That of others goes on, unless there is nothing to log in to.

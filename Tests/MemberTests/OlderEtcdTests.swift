@@ -106,9 +106,11 @@ import Testing
     }
 
     @Test(arguments: [
-        ("3.4.41", [TxnDifference.rights, .space, .ranges]), ("3.4.45", [.space, .ranges]),
-        ("3.5.1", [.rights, .space, .ranges]), ("3.5.28", [.space, .ranges]), ("3.5.33", [.ranges]),
-        ("3.6.8", [.rights, .space, .ranges]), ("3.6.14", [.ranges]), ("3.7.0", [.space]), ("3.7.1", []),
+        ("3.4.41", [TxnDifference.rights, .putRights, .space, .ranges]), ("3.4.45", [.space, .ranges]),
+        ("3.5.1", [.rights, .putRights, .space, .ranges]), ("3.5.29", [.putRights, .space, .ranges]),
+        ("3.5.28", [.putRights, .space, .ranges]), ("3.5.30", [.space, .ranges]), ("3.5.33", [.ranges]),
+        ("3.6.8", [.rights, .putRights, .space, .ranges]), ("3.6.10", [.putRights, .space, .ranges]),
+        ("3.6.11", [.space, .ranges]), ("3.6.14", [.ranges]), ("3.7.0", [.space]), ("3.7.1", []),
         ("3.8.0", []),
     ])
     func releases(version: String, differences: [TxnDifference]) throws {

@@ -25,37 +25,39 @@ extension CallService where Connection == ServerConnection {
     package func connectionClosed(_ connection: ServerConnection) { certificateNames[connection.id] = nil }
 }
 
-extension CallService {
-    /// The token of a call, and when its signature expires.
-    struct Token {
-        var credentials: ClientCredentials
-        var expires: Date?
+/// The credentials of a call. A stream or a lock may outlast its signed token, so each of its requests asks anew.
+struct CallCredentials: Sendable {
+    private var credentials: ClientCredentials
+    private var expires: Date?
 
-        /// - Returns: nil without a token in the metadata.
-        init?(_ metadata: CallMetadata, _ tokens: Authentication.Tokens) {
-            guard var text = metadata.token ?? metadata.authorization else { return nil }
-            let scheme = "Bearer "
-            if text.hasPrefix(scheme) { text.removeFirst(scheme.count) }
-            switch tokens {
-            case .simple: credentials = .simpleToken(text)
-            case .signed(let tokens):
-                let verified = tokens.verify(text)
-                credentials = verified.map { .claims($0.identity) } ?? .invalidToken
-                expires = verified?.expires
-            }
-        }
+    init(_ credentials: ClientCredentials = .none) { self.credentials = credentials }
 
-        var current: ClientCredentials {
-            if let expires, expires <= Date() { return .invalidToken }
-            return credentials
+    /// - Returns: nil without a token in the metadata.
+    init?(_ metadata: CallMetadata, _ tokens: Authentication.Tokens) {
+        guard var text = metadata.token ?? metadata.authorization else { return nil }
+        let scheme = "Bearer "
+        if text.hasPrefix(scheme) { text.removeFirst(scheme.count) }
+        switch tokens {
+        case .simple: credentials = .simpleToken(text)
+        case .signed(let tokens):
+            let verified = tokens.verify(text)
+            credentials = verified.map { .claims($0.identity) } ?? .invalidToken
+            expires = verified?.expires
         }
     }
 
+    var current: ClientCredentials {
+        if let expires, expires <= Date() { return .invalidToken }
+        return credentials
+    }
+}
+
+extension CallService {
     /// The credentials of a call's client. A token takes precedence over a certificate, which names the gateway for
     /// calls that came through one.
-    func credentials(_ terms: Terms, _ metadata: CallMetadata?, on connection: Connection) -> ClientCredentials {
-        if let token = terms.token { return token.current }
-        if certificateNames.isEmpty || metadata?.throughGateway ?? false { return .none }
-        return certificateNames[connection.id].map { .certificate(commonName: $0) } ?? .none
+    func credentials(_ terms: Terms, _ metadata: CallMetadata?, on connection: Connection) -> CallCredentials {
+        if let token = terms.token { return token }
+        if certificateNames.isEmpty || metadata?.throughGateway ?? false { return CallCredentials() }
+        return CallCredentials(certificateNames[connection.id].map { .certificate(commonName: $0) } ?? .none)
     }
 }

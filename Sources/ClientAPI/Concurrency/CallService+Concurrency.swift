@@ -9,13 +9,13 @@ internal import Platform
 // Locks, elections, and calls with passwords: each call is a task that makes other calls of this loop's service.
 extension CallService {
     func compose(
-        _ call: UnaryCall, _ method: Method, _ credentials: ClientCredentials, on connection: Connection
+        _ call: UnaryCall, _ method: Method, _ credentials: CallCredentials, on connection: Connection
     ) {
         let key = CallKey(connection: connection.id, stream: call.stream)
         let bound = NIOLoopBound((service: self, connection: connection), eventLoop: eventLoop)
         let (eventLoop, message) = (eventLoop, call.message)
         // A client may send an expired token along with its login.
-        let member = localMember(method == .authenticate ? .none : credentials, for: key)
+        let member = localMember(method == .authenticate ? CallCredentials() : credentials, for: key)
         if call.metadata?.requiresLeader ?? false { awaitingLeader.insert(key) }
         let auth = AuthService(member: member, tokens: logins.tokens, passwords: logins.passwords, logger: logger)
         let start = NIODeadline.now()
@@ -79,7 +79,7 @@ extension CallService {
         connection.flush()
     }
 
-    private func localMember(_ credentials: ClientCredentials, for call: CallKey) -> LocalMember {
+    private func localMember(_ credentials: CallCredentials, for call: CallKey) -> LocalMember {
         let (eventLoop, bound) = (eventLoop, NIOLoopBound(self, eventLoop: eventLoop))
         return LocalMember(
             call: { method, message in
@@ -114,7 +114,7 @@ extension CallService {
 
     /// Submits one request of an internal service, which is checked like a client's: its keys come from clients, too.
     private func submit(
-        for call: CallKey, _ credentials: ClientCredentials,
+        for call: CallKey, _ credentials: CallCredentials,
         _ body: (CallService) throws(EtcdError) -> ClientRequest.Body
     ) -> EventLoopFuture<[UInt8]> {
         let promise = eventLoop.makePromise(of: [UInt8].self)
@@ -126,7 +126,8 @@ extension CallService {
             if mayBeHeld { cancellable[call] = ClientRequest(callID: callID, body: .cancel) }
             let requiresLeader = awaitingLeader.remove(call) != nil
             requests = [
-                ClientRequest(callID: callID, body: body, requiresLeader: requiresLeader, credentials: credentials)
+                ClientRequest(
+                    callID: callID, body: body, requiresLeader: requiresLeader, credentials: credentials.current)
             ]
             submit()
         } catch {

@@ -7,7 +7,7 @@ internal import NIOCore
 
 /// The client's properties in the headers of a streaming call.
 struct StreamClient {
-    var credentials = ClientCredentials.none
+    var credentials = CallCredentials()
     var requiresLeader = false
 }
 
@@ -39,7 +39,7 @@ extension CallService {
 
     private func open(_ call: StreamingCall, _ key: CallKey, on connection: Connection) {
         guard let method = Method(rawValue: call.method) else { preconditionFailure("method \(call.method)") }
-        let credentials: ClientCredentials
+        let credentials: CallCredentials
         do throws(EtcdError) {
             let terms = try terms(of: call.metadata)
             counters.start(method, bytes: 0, version: terms.version)
@@ -73,7 +73,7 @@ extension CallService {
             requests.append(
                 ClientRequest(
                     callID: callID, body: .lease(LeaseRequest(.keepAlive, of: id)),
-                    requiresLeader: stream.client.requiresLeader, credentials: stream.client.credentials))
+                    requiresLeader: stream.client.requiresLeader, credentials: stream.client.credentials.current))
         } catch {
             endKeepAlive(stream, error)
         }

@@ -47,7 +47,7 @@ package final class CallService<Connection: CallConnection> {
     /// The parsed metadata of a call.
     struct Terms {
         var version = 0
-        var token: Token?
+        var token: CallCredentials?
         /// Nil when the client set no bound; a bad value counts only where a bound would.
         var maxStaleness: Result<Duration, EtcdError>?
     }
@@ -211,7 +211,7 @@ extension CallService {
                     ClientRequest(
                         callID: callID, client: connection.client(of: call.stream), body: body,
                         deadline: call.deadline.map { Instant(nanoseconds: UInt64($0.uptimeNanoseconds)) },
-                        requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials,
+                        requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials.current,
                         maxStaleness: maxStaleness))
             } catch {
                 connection.fail(call.stream, code: error.code.rawValue, message: error.message)
@@ -275,7 +275,7 @@ extension CallService {
             guard let text = String(validating: bytes, as: UTF8.self) else { throw .invalidClientAPIVersion }
             terms.version = counters.version(text)
         }
-        terms.token = Token(metadata, logins.tokens)
+        terms.token = CallCredentials(metadata, logins.tokens)
         terms.maxStaleness = metadata.maxStaleness.map { value in
             Result { () throws(EtcdError) in try StalenessBound.parse(value) }
         }

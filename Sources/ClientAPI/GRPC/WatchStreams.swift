@@ -112,7 +112,7 @@ final class WatchStreams<Connection: CallConnection> {
     /// Watches keys for a service within the server.
     /// - Returns: the number for ``close(local:)``, never 0.
     func open(
-        _ range: KeyRange, from revision: Int64, for credentials: ClientCredentials,
+        _ range: KeyRange, from revision: Int64, for credentials: CallCredentials,
         _ events: LocalMember.Events.Continuation
     ) -> UInt64 {
         let number = hub.open()
@@ -250,7 +250,7 @@ final class WatchStreams<Connection: CallConnection> {
             requests.append(
                 ClientRequest(
                     callID: 0, body: .watch(request), requiresLeader: client.requiresLeader,
-                    credentials: client.credentials))
+                    credentials: client.credentials.current))
         }
         // Emptied before, because responses may arrive during the call.
         let refused = feedRequests

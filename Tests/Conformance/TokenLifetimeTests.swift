@@ -1,0 +1,101 @@
+import EtcdProto
+import Foundation
+import HTTP2
+import SwiftProtobuf
+import TestSupport
+import Testing
+
+/// What tokens are good for as they age, and at members that have not issued them.
+@Suite(.serialized) struct TokenLifetimeTests {
+    private let key = Data("k".utf8)
+
+    /// - Returns: root's token.
+    private func enableAuthentication(_ client: AuthClient) async throws -> String {
+        try await client.addUser("root", "p", roles: ["root"])
+        _ = try await client.call("Auth/AuthEnable", Etcdserverpb_AuthEnableRequest())
+        return try await client.logIn("root", "p")
+    }
+
+    private func withSignedTokens(lasting: String, _ body: (AuthClient, String) async throws -> Void) async throws {
+        guard let martlet = Programs.martlet(for: "signed tokens") else { return }
+        let directory = try PackageFiles.temporaryDirectory("jwt")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        try String(repeating: "k", count: 32).write(toFile: directory + "/key", atomically: false, encoding: .utf8)
+        let arguments = [
+            "--auth-token=jwt,priv-key=\(directory)/key,sign-method=HS256,ttl=\(lasting)", "--bcrypt-cost=4",
+        ]
+        try await withServer(martlet, arguments: arguments) { server in
+            let client = try await AuthClient.connect(to: server)
+            try await body(client, try await enableAuthentication(client))
+            await client.close()
+        }
+    }
+
+    @Test(.timeLimit(.minutes(1))) func anExpiredTokenCreatesNoWatchAndItsWatchesGoOn() async throws {
+        try await withSignedTokens(lasting: "3s") { client, token in
+            let (events, continuation) = AsyncStream.makeStream(of: GRPCClientStream.Event.self)
+            let stream = client.connection.open("/etcdserverpb.Watch/Watch", metadata: [("token", token)]) {
+                continuation.yield($0)
+            }
+            var responses = events.makeAsyncIterator()
+            func ask(_ request: Etcdserverpb_WatchRequest) async throws -> Etcdserverpb_WatchResponse? {
+                stream.send(try request.serializedBytes())
+                guard case .message(let bytes)? = await responses.next() else { return nil }
+                return try Etcdserverpb_WatchResponse(serializedBytes: bytes)
+            }
+            #expect(try await ask(.with { $0.createRequest.key = key })?.canceled == false)
+            while case .message = try await client.call("Maintenance/Status", Google_Protobuf_Empty(), token: token) {
+                try await Task.sleep(for: .milliseconds(100))
+            }
+            #expect(try await ask(.with { $0.createRequest.key = key })?.cancelReason.contains("invalid auth") == true)
+            #expect(try await ask(.with { $0.progressRequest = .init() })?.canceled == false)
+        }
+    }
+
+    @Test func aChangeOfRolesEndsNeitherLeasesNorStatus() async throws {
+        try await withSignedTokens(lasting: "10m") { client, token in
+            let put = Etcdserverpb_PutRequest.with { ($0.key, $0.lease) = (key, 1) }
+            let calls: [(String, any Message)] = [
+                ("Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (1, 600) }),
+                ("KV/Put", put), ("Auth/RoleAdd", Etcdserverpb_AuthRoleAddRequest.with { $0.name = "other" }),
+                ("Lease/LeaseKeepAlive", Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = 1 }),
+                ("Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { ($0.id, $0.keys) = (1, true) }),
+                ("Lease/LeaseLeases", Google_Protobuf_Empty()), ("Maintenance/Status", Google_Protobuf_Empty()),
+                ("Cluster/MemberList", Google_Protobuf_Empty()), ("Maintenance/Alarm", Google_Protobuf_Empty()),
+                ("Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = 600 }),
+                ("Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.with { $0.id = 1 }),
+            ]
+            for (path, request) in calls {
+                try await client.expect(path, request, token: token, as: Google_Protobuf_Empty.self)
+            }
+            #expect(
+                try await client.call("KV/Put", put, token: token)
+                    == .failure(.invalidArgument, "etcdserver: revision of auth store is old"))
+        }
+    }
+
+    /// etcd has ended its tokens with another index since 3.5.3.
+    @Test(arguments: ["3.5", "3.7"]) func simpleTokensCross(version: String) async throws {
+        let purpose = "simple tokens beside etcd \(version)"
+        guard let martlet = Programs.martlet(for: purpose),
+            let etcd = version == "3.5" ? Programs.etcd35(for: purpose) : Programs.etcd37(for: purpose)
+        else { return }
+        try await ClusterUnderTest.with([etcd, martlet, martlet], arguments: ["--bcrypt-cost=4"]) { cluster in
+            try await cluster.moveLeadership(to: 0)
+            var clients: [AuthClient] = []
+            for member in cluster.members { clients.append(try await .connect(to: try #require(member.server))) }
+            _ = try await enableAuthentication(clients[0])
+            for issuer in clients {
+                let token = try await issuer.logIn("root", "p")
+                // etcd waits only for the index that the token names.
+                try await Task.sleep(for: .milliseconds(300))
+                for client in clients {
+                    try await client.expect(
+                        "KV/Range", Etcdserverpb_RangeRequest.with { $0.key = key }, token: token,
+                        as: Google_Protobuf_Empty.self)
+                }
+            }
+            for client in clients { await client.close() }
+        }
+    }
+}

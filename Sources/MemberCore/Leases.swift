@@ -192,7 +192,7 @@ struct Leases {
                 || context.configuration.has(.revokeAsFormerLeader),
             "the leases' time does not follow leadership")
         for waiter in renewalsOfExpired.removeExpired(at: context.now) + forwarded.removeExpired(at: context.now) {
-            context.responses.refuse(waiter.address, .timeout)
+            context.responses.refuse(waiter.address, context.hasLeader ? .timeout : .noLeader)
         }
         var own: [LeaseWaiter] = []
         for (number, waiter) in forwarded.waiting {

@@ -69,7 +69,10 @@ extension Member {
             } else {
                 try awaitReadIndex(request, address, deadline)
             }
-        case .txn(_, .serializableRead), .rangePart, .memberList(false), .probe(false), .status, .leases:
+        case .probe(false):
+            if request.requiresLeader { watches.reportLeaderLoss(to: address.sink) }
+            answer(request.body, to: address, until: deadline)
+        case .txn(_, .serializableRead), .rangePart, .memberList(false), .status, .leases:
             answer(request.body, to: address, until: deadline)
         case .txn(_, .linearizableRead), .memberList(true), .probe(true):
             try awaitReadIndex(request, address, deadline)

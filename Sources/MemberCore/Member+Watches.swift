@@ -26,7 +26,8 @@ extension Member {
         return nil
     }
 
-    /// Ends the streams that require a leader when there has been none for an election timeout. Called once a tick.
+    /// Ends the streams that require a leader when there has been none for three election timeouts. Called once a
+    /// tick.
     func checkLeaderOfWatches() {
         let electionTicks = context.configuration.electionTimeout / context.configuration.heartbeatInterval
         let hasLeader = context.leader.id != .none

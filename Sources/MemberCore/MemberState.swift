@@ -76,12 +76,12 @@ package enum Admission: Sendable, Equatable {
 extension MemberState.Condition {
     package func admission(of kind: RequestKind, requiresLeader: Bool) -> Admission {
         switch (self, kind) {
+        case (.cutOff, _): requiresLeader ? .refuse(.noLeader) : .serve
+        case (.electing, _): requiresLeader ? .hold : .serve
+
         case (_, .housekeeping): .serve
 
         case (.stopping, _), (.removed, _): .refuse(.stopped)
-
-        case (.cutOff, _): requiresLeader ? .refuse(.noLeader) : .serve
-        case (.electing, _): requiresLeader ? .hold : .serve
 
         // The probe waits for a read index, and so is true only once the member has caught up.
         case (.replaying, .readiness), (.founding, .readiness), (.joining, .readiness): .serve

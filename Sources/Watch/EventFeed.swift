@@ -81,6 +81,8 @@ public struct EventFeed: Sendable {
     /// The reads in progress; they get slices in round-robin order.
     private var reads: [Read] = []
     private var ticksWithoutLeader = 0
+    /// The sinks that have had streams which require a leader.
+    private var sinksRequiringLeader: Set<Int> = []
 
     public init() {}
 
@@ -118,11 +120,13 @@ public struct EventFeed: Sendable {
         }
     }
 
+    public mutating func reportLeaderLoss(to sink: Int) { sinksRequiringLeader.insert(sink) }
+
     /// Advances the time by one tick. Streams that require a leader end after three election timeouts without one.
     /// - Returns: the sinks to notify.
     public mutating func tick(hasLeader: Bool, electionTicks: Int) -> [Int] {
         ticksWithoutLeader = hasLeader ? 0 : ticksWithoutLeader + 1
-        return ticksWithoutLeader == 3 * electionTicks ? subscribers.map(\.sink) : []
+        return ticksWithoutLeader == 3 * electionTicks ? sinksRequiringLeader.sorted() : []
     }
 
     /// Ends all subscriptions and reads.

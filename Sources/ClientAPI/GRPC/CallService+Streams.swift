@@ -53,9 +53,28 @@ extension CallService {
         switch method {
         case .watch: watches.open(key, client, on: connection)
         case .leaseKeepAlive: keepAlives.open(key, client, on: connection)
-        case .reflection, .reflectionAlpha: openReflection(key, method, on: connection)
+        case .reflection, .reflectionAlpha: return openReflection(key, method, on: connection)
         default: preconditionFailure("\(method) is no streaming method")
         }
+        if client.requiresLeader { checkLeader(for: key) }
+    }
+
+    // MARK: Streams that require a leader
+
+    /// As in etcd such a stream is refused when it is opened at a member without a leader, even if it stays idle. An
+    /// open one outlasts an election.
+    private func checkLeader(for key: CallKey) {
+        guard let callID = pendingCalls.insert(.openedStream(key)) else { return endStream(key, .tooManyRequests) }
+        requests.append(ClientRequest(callID: callID, body: .probe(linearizable: false), requiresLeader: true))
+    }
+
+    func endStream(_ key: CallKey, _ error: EtcdError) {
+        if let stream = keepAlives[key] { endKeepAlive(stream, error) } else { watches.end(key, error) }
+    }
+
+    /// The member has been without a leader for three election timeouts.
+    func endKeepAlivesThatRequireLeader() {
+        for stream in keepAlives.all where stream.client.requiresLeader { endKeepAlive(stream, .noLeader) }
     }
 
     // MARK: Renewals of leases

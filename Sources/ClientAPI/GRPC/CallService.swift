@@ -7,6 +7,7 @@ internal import MVCC
 package import MemberCore
 package import NIOCore
 internal import Platform
+internal import Watch
 
 /// Besides its request: see `Call.memory`.
 private let bytesOfEachCall = 8 << 10
@@ -20,6 +21,8 @@ package final class CallService<Connection: CallConnection> {
         case call(Call)
         case probe(EventLoopPromise<EtcdError?>)
         case keepAlive(KeepAliveStream<Connection>)
+        /// A stream that goes on if the member has a leader.
+        case openedStream(CallKey)
         /// A service within the server.
         case local(EventLoopPromise<[UInt8]>)
     }
@@ -355,7 +358,9 @@ extension CallService {
             for response in batch.responses {
                 pass(response, batch.bytes, stages.first?.callID == response.callID ? stages.popFirst() : nil, now)
             }
-            if !batch.watches.isEmpty { watches.receive(batch.watches) }
+            if batch.watches.isEmpty { continue }
+            for case .leaderLost in batch.watches { endKeepAlivesThatRequireLeader() }
+            watches.receive(batch.watches)
         }
         batches.removeAll(keepingCapacity: true)
     }
@@ -369,6 +374,8 @@ extension CallService {
             promise.succeed(response.error)
         case .keepAlive(let stream):
             renewed(stream, response.error.map { .failure($0) } ?? .success(bytes[response.range]))
+        case .openedStream(let key):
+            if let error = response.error { endStream(key, error) }
         case .local(let promise):
             // Internal services do not accept long responses.
             let error = response.error ?? response.next.map { .responseTooLarge(response.range.count + ($0.left ?? 0)) }
@@ -447,6 +454,7 @@ extension CallService {
             counters.finish(call.method, error.code)
         case .probe(let promise): promise.succeed(error)
         case .keepAlive(let stream): renewed(stream, .failure(error))
+        case .openedStream(let key): endStream(key, error)
         case .local(let promise): promise.fail(error)
         case nil: break
         }

@@ -164,6 +164,13 @@ final class WatchStreams<Connection: CallConnection> {
         return true
     }
 
+    /// Without effect when the call has ended, or is of another kind.
+    func end(_ key: CallKey, _ error: EtcdError) {
+        guard let number = numbers[key] else { return }
+        fail(number, error)
+        carryOn()
+    }
+
     /// Ends all calls: clients must continue at another member.
     func endAll(_ error: EtcdError) {
         for number in streams.keys.sorted() { fail(number, error) }
@@ -248,9 +255,7 @@ final class WatchStreams<Connection: CallConnection> {
             var client = StreamClient()
             if case .revision(let id, _, _) = request, let stream = streams[id.stream] { client = stream.client }
             requests.append(
-                ClientRequest(
-                    callID: 0, body: .watch(request), requiresLeader: client.requiresLeader,
-                    credentials: client.credentials.current))
+                ClientRequest(callID: 0, body: .watch(request), credentials: client.credentials.current))
         }
         // Emptied before, because responses may arrive during the call.
         let refused = feedRequests

@@ -23,6 +23,7 @@ public final class ClientServer: Sendable {
     public struct Configuration: Sendable {
         /// The largest encoded raft request; the largest message of a client may have 512 KiB more.
         public var maxRequestBytes = 1_572_864
+        /// Zero for no limit.
         public var maxConcurrentStreams = UInt32.max
         /// Operations in one list of a transaction.
         public var maxTxnOperations = 128
@@ -115,9 +116,9 @@ public final class ClientServer: Sendable {
             })
     }
 
-    /// The protocols for ALPN with a client. One that offers both is a browser, `curl` or a scraper of metrics, and is
-    /// served over HTTP/1.1; gRPC clients offer nothing but `h2`.
-    public static let clientProtocols = ["http/1.1", "h2"]
+    /// The protocols for ALPN with a client, the preferred one first. Proxies offer both, and send gRPC in the one that
+    /// is chosen.
+    public static let clientProtocols = ["h2", "http/1.1"]
     /// The same where gRPC is served alone.
     public static let grpcProtocols = ["h2"]
     /// The same where plain HTTP is served alone.
@@ -252,7 +253,10 @@ extension ClientServer.Configuration {
         http2.maxMessageBytes = maxRequestBytes + Self.messageOverhead
         http2.reusesPort = reusesPorts
         http2.tracesCalls = tracer != nil
-        http2.maxConcurrentStreams = maxConcurrentStreams
+        http2.maxConcurrentStreams = maxConcurrentStreams == 0 ? .max : maxConcurrentStreams
+        // The largest request then takes one round trip.
+        http2.streamWindow = min(
+            max(http2.streamWindow, Int32(clamping: http2.maxMessageBytes)), http2.connectionWindow)
         http2.keepaliveMinTime = TimeAmount(keepaliveMinTime)
         http2.keepaliveInterval = keepaliveInterval == .zero ? never : TimeAmount(keepaliveInterval)
         http2.keepaliveTimeout = keepaliveTimeout == .zero ? never : TimeAmount(keepaliveTimeout)

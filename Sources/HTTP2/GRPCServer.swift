@@ -85,15 +85,18 @@ public final class GRPCServer: Sendable {
 
     /// - Parameter tls: completes the pipeline of a connection that begins with a TLS handshake; nil: it is closed.
     private func serve(
-        _ channel: any Channel, takesHTTP: Bool, http1: (@Sendable (any Channel) throws -> Void)?,
+        _ channel: any Channel, takesHTTP: Bool, isSecure: Bool = false,
+        http1: (@Sendable (any Channel) throws -> Void)?,
         tls: ((any Channel) throws -> Void)? = nil
     ) throws {
         let loop = serverLoop(channel.eventLoop)
+        channel.enableTCPKeepalive()
         try channel.pipeline.syncOperations.addHandler(
             ProtocolDetector(
                 timeout: configuration.detectionTimeout,
                 http2: {
-                    try $0.pipeline.syncOperations.addHandler(ServerConnectionHandler(loop: loop, takesHTTP: takesHTTP))
+                    try $0.pipeline.syncOperations.addHandler(
+                        ServerConnectionHandler(loop: loop, takesHTTP: takesHTTP, isSecure: isSecure))
                 },
                 http1: http1, tls: tls))
     }
@@ -140,15 +143,16 @@ public final class GRPCServer: Sendable {
             accepted: { channel in
                 let http1 = servesHTTP ? self.installHTTP1 : nil
                 switch security {
-                case .plain: break
-                case .tls(let secure): try secure(channel)
+                case .plain: try self.serve(channel, takesHTTP: servesHTTP, http1: http1)
+                case .tls(let secure):
+                    try secure(channel)
+                    try self.serve(channel, takesHTTP: servesHTTP, isSecure: true, http1: http1)
                 case .tlsOrPlain(let secure):
-                    return try self.serve(channel, takesHTTP: servesHTTP, http1: http1) { channel in
+                    try self.serve(channel, takesHTTP: servesHTTP, http1: http1) { channel in
                         try secure(channel)
-                        try self.serve(channel, takesHTTP: servesHTTP, http1: http1)
+                        try self.serve(channel, takesHTTP: servesHTTP, isSecure: true, http1: http1)
                     }
                 }
-                try self.serve(channel, takesHTTP: servesHTTP, http1: http1)
             }, bind)
         return listening.map { channel in
             self.listeners.withLock { $0.append(channel) }

@@ -32,11 +32,12 @@ public struct HTTP2ServerConfiguration: Sendable {
     /// Bytes put into one write to the socket.
     public var maxWriteBytes = 256 << 10
 
-    /// Streams that a client may reset, or make the server reset, at once and then per second; above that the server
-    /// closes the connection (ENHANCE_YOUR_CALM).
+    /// Streams that a client may reset before their response, or make the server reset, at once and then per second;
+    /// above that the server closes the connection (ENHANCE_YOUR_CALM).
     public var resetBurst = 10_000
     public var resetsPerSecond = 1_000
-    /// The same limit for frames that serve no call (PING, SETTINGS, PRIORITY, empty DATA, invalid ones).
+    /// The same limit for frames that serve no call (SETTINGS, PRIORITY, empty DATA, invalid ones, and a PING that
+    /// answers no data).
     public var idleFrameBurst = 1_000
     public var idleFramesPerSecond = 100
 

@@ -11,7 +11,8 @@ package struct PingPolicy {
     private let permitWithoutStream: Bool
     private var strikes = 0
     private var lastPing: NIODeadline?
-    private var serverSentData = false
+    /// The next ping answers data, as those do with which grpc-go measures its bandwidth.
+    package private(set) var serverSentData = false
 
     package init(minTime: TimeAmount, permitWithoutStream: Bool) {
         self.minTime = minTime

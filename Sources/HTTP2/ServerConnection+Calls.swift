@@ -164,8 +164,11 @@ extension ServerConnection {
     }
 
     func didCloseStream(_ stream: StreamID, error: UInt32) {
-        if error != ErrorCode.noError && !resets.take(now: now) { goAway("too_many_resets") }
-        guard let slot = session.slot(of: stream) else { return }
+        let slot = session.slot(of: stream)
+        // A client that waits for a response before it cancels costs no more than any other: Go's KeepAliveOnce does.
+        let isAnswered = slot.map { streams[$0].hasSentData } ?? false
+        if error != ErrorCode.noError, !isAnswered, !resets.take(now: now) { goAway("too_many_resets") }
+        guard let slot else { return }
         if headSlot == slot { headSlot = -1 }
         if streams[slot].close(held: &heldRequestBytes, queued: &queuedResponseBytes) { cancellations.append(stream) }
         openStreams -= 1
@@ -191,6 +194,7 @@ extension ServerConnection {
     /// Writes one DATA frame.
     func writeBody(slot: Int, count: Int, frameHeader: some Collection<UInt8>) {
         pings.noteServerSentData()
+        streams[slot].hasSentData = true
         session.output.writeBytes(frameHeader)
         if streams[slot].write(count, to: &session.output, queued: &queuedResponseBytes) {
             drained.append(streams[slot].id)

@@ -18,6 +18,9 @@ public final class ServerConnection {
     let loop: ServerLoop
     /// Whether the service gets requests that are not gRPC.
     let takesHTTP: Bool
+    /// etcd applies grpc-go's rules for pings only where that library has the connection: not over TLS on a port that
+    /// also serves HTTP. Clients and proxies are set up for that; a flood is ended as one of idle frames.
+    private let limitsPings: Bool
     let session: Session
     var streams: [ServerStream] = []
     var freeSlots: [Int] = []
@@ -80,7 +83,10 @@ public final class ServerConnection {
 
     var configuration: HTTP2ServerConfiguration { loop.configuration }
 
-    init(id: UInt32, loop: ServerLoop, takesHTTP: Bool, context: ChannelHandlerContext) throws(HTTP2Error) {
+    init(id: UInt32, loop: ServerLoop, takesHTTP: Bool, isSecure: Bool, context: ChannelHandlerContext)
+        throws(HTTP2Error)
+    {
+        limitsPings = !(isSecure && takesHTTP)
         self.id = id
         self.loop = loop
         self.takesHTTP = takesHTTP && loop.service.takesHTTP
@@ -98,7 +104,8 @@ public final class ServerConnection {
         session.report(to: self)
         try session.submitSettings(
             [
-                (Setting.maxConcurrentStreams, configuration.maxConcurrentStreams),
+                // OkHttp reads the value as a signed integer.
+                (Setting.maxConcurrentStreams, min(configuration.maxConcurrentStreams, UInt32(Int32.max))),
                 (Setting.initialWindowSize, UInt32(configuration.streamWindow)),
                 (Setting.maxHeaderListSize, UInt32(configuration.maxHeaderListBytes)),
             ], window: configuration.connectionWindow)
@@ -360,8 +367,9 @@ public final class ServerConnection {
             if payload == Self.drainPing { endDrainNotice() }
             return
         }
-        if !pings.receivePing(now: now, hasOpenCalls: openStreams > 0) { goAway("too_many_pings") }
-        didReceiveIdleFrame()
+        let answersData = pings.serverSentData
+        if !pings.receivePing(now: now, hasOpenCalls: openStreams > 0), limitsPings { goAway("too_many_pings") }
+        if !answersData { didReceiveIdleFrame() }
     }
 
     private func scheduleKeepalive(in delay: TimeAmount) {

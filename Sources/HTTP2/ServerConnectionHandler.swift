@@ -12,11 +12,13 @@ final class ServerConnectionHandler: ChannelDuplexHandler {
 
     private let loop: ServerLoop
     private let takesHTTP: Bool
+    private let isSecure: Bool
     private var connection: ServerConnection?
     private var hasHeldRead = false
 
     /// - Parameter takesHTTP: whether requests that are not gRPC are served, if the service takes them.
-    init(loop: ServerLoop, takesHTTP: Bool) {
+    init(loop: ServerLoop, takesHTTP: Bool, isSecure: Bool) {
+        self.isSecure = isSecure
         self.loop = loop
         self.takesHTTP = takesHTTP
     }
@@ -24,7 +26,7 @@ final class ServerConnectionHandler: ChannelDuplexHandler {
     func handlerAdded(context: ChannelHandlerContext) {
         do {
             connection = try loop.register { id in
-                try ServerConnection(id: id, loop: loop, takesHTTP: takesHTTP, context: context)
+                try ServerConnection(id: id, loop: loop, takesHTTP: takesHTTP, isSecure: isSecure, context: context)
             }
         } catch {
             connection = nil

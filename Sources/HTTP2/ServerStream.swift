@@ -59,6 +59,8 @@ struct ServerStream {
         default: false
         }
     }
+    /// A part of the response's body has been written.
+    var hasSentData = false
     /// The client may send many messages.
     var isExchange: Bool {
         if case .exchanging = state { true } else { false }
@@ -85,6 +87,7 @@ struct ServerStream {
         precondition(!isOpen)
         self.id = id
         requestEnded = false
+        hasSentData = false
         state = .receivingHeaders
     }
 

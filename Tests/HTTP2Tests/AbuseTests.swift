@@ -62,6 +62,28 @@ private let calm: UInt32 = 11
         #expect(sent <= 1050)
     }
 
+    /// grpc-go answers data with a ping, to measure its bandwidth.
+    @Test func aPingAfterEachResponseIsNoFlood() throws {
+        let connection = try RawConnection()
+        _ = try connection.send(Frame.hello)
+        for index in 0..<UInt32(3 * HTTP2ServerConfiguration().idleFrameBurst) {
+            try #require(try connection.send(Call.unary(2 * index + 1, echo, [1])).goAway == nil, "call \(index)")
+            try #require(try connection.send(Frame.ping()).goAway == nil, "ping \(index)")
+        }
+    }
+
+    @Test func aResetBehindAResponseIsNoFlood() throws {
+        var configuration = HTTP2ServerConfiguration()
+        configuration.resetBurst = 10
+        let connection = try RawConnection(configuration)
+        // One byte of each response is sent, and its stream stays open.
+        _ = try connection.send(Frame.preface + Frame.settings([(4, 1)]))
+        for index in 0..<UInt32(100) {
+            _ = try connection.send(Call.unary(2 * index + 1, echo, [1]))
+            try #require(try connection.send(Frame.reset(2 * index + 1)).goAway == nil, "reset \(index)")
+        }
+    }
+
     @Test func endsPingFlood() throws {
         let connection = try RawConnection()
         _ = try connection.send(Frame.hello + Call.unary(1, hold, [1]))

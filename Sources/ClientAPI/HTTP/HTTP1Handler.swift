@@ -83,7 +83,8 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     private func begin(_ head: HTTPRequestHead, _ context: ChannelHandlerContext) {
         version = head.version
         isHead = head.method == .HEAD
-        keepsAlive = head.isKeepAlive
+        // NIO's parser reads nothing behind a request to change the protocol, even if that is declined.
+        keepsAlive = head.isKeepAlive && head.method != .CONNECT && !head.headers.contains(name: "Upgrade")
         hasRequestEnded = false
         exchange = routes.begin(head, isSecure: isSecure, self)
         guard case .call = exchange else { return }

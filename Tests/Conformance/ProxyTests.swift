@@ -1,0 +1,88 @@
+import EtcdProto
+import Foundation
+import HTTPTestSupport
+import NIOCore
+import SwiftProtobuf
+import TestSupport
+import Testing
+
+/// A member behind the proxies of `deploy/proxies`, with mutual TLS on both sides, and what proxies send.
+@Suite(.serialized) struct ProxyTests {
+    @Test(arguments: ["haproxy", "nginx"]) func grpcAndJSONPass(name: String) async throws {
+        let purpose = "a member behind \(name)"
+        guard FileManager.default.isExecutableFile(atPath: "/usr/sbin/\(name)") else {
+            return print("skipped: \(purpose) (get it with `apt-get install \(name)`)")
+        }
+        let directory = try PackageFiles.temporaryDirectory("proxy")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        guard let martlet = Programs.martlet(for: purpose), let etcdctl = Programs.etcdctl("3.5", for: purpose),
+            let authority = try await TestAuthority.make(in: directory, for: purpose)
+        else { return }
+        let security = TestSecurity(
+            authority: authority.certificate, server: try await authority.issue("server", commonName: "member"),
+            client: try await authority.issue("client", commonName: "alice"))
+        try await ClusterUnderTest.with([martlet], security: security) { cluster in
+            let port = LoopbackPorts.next()
+            let proxy = try start(name, at: port, to: cluster.members[0].options.clientPort, security, in: directory)
+            defer { proxy.signal(.kill) }
+            let client = EtcdCtl(path: etcdctl, endpoint: "127.0.0.1:\(port)", security: security)
+            try await cluster.wait("the proxy") {
+                try #require(
+                    proxy.isRunning, "\((try? String(contentsOfFile: directory + "/log", encoding: .utf8)) ?? "")")
+                return try await client.run(["put", "k", "v"]).status == 0
+            }
+            #expect(try await client.run(["get", "k"]).text == "k\nv\n")
+            #expect(try await client.run(["lock", "l", "echo", "held"]).text == "held\n")
+            let connection = try await UnaryClient.connect(port: port, security: security)
+            let create = Etcdserverpb_WatchRequest.with { $0.createRequest.key = Data("k".utf8) }
+            let created = await connection.exchange(
+                "/etcdserverpb.Watch/Watch", try create.serializedBytes(), timeout: .seconds(10))
+            #expect(try Etcdserverpb_WatchResponse(serializedBytes: try #require(created)).created)
+            await connection.close()
+            for version in ["--http1.1", "--http2"] {
+                let range = try await Subprocess.run(
+                    "/usr/bin/curl",
+                    [
+                        "-sS", version, "--cacert", security.authority, "--cert", security.client.certificate, "--key",
+                        security.client.key, "-d", #"{"key":"aw=="}"#, "https://127.0.0.1:\(port)/v3/kv/range",
+                    ])
+                #expect(range.text.contains(#""value":"dg==""#), "\(version): \(range.text) \(range.errorText)")
+            }
+        }
+    }
+
+    private func start(
+        _ name: String, at port: Int, to member: Int, _ security: TestSecurity, in directory: String
+    ) throws -> ChildProcess {
+        func read(_ path: String) throws -> String { try String(contentsOfFile: path, encoding: .utf8) }
+        try (read(security.server.certificate) + read(security.server.key))
+            .write(toFile: directory + "/proxy.pem", atomically: false, encoding: .utf8)
+        var text = try read(PackageFiles.root + "/deploy/proxies/" + (name == "nginx" ? "nginx.conf" : "haproxy.cfg"))
+            .replacing("/etc/martlet/authority.pem", with: security.authority).replacing(
+                "/etc/martlet", with: directory
+            )
+            .replacing(":12379", with: ":\(port)").replacing(":2379", with: ":\(member)")
+        let path = directory + "/proxy.conf"
+        if name == "nginx" {
+            let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map { "\($0)_temp_path \(directory);" }
+            text =
+                "daemon off; master_process off; pid \(directory)/pid; events {}\n"
+                + "http {\naccess_log off; \(folders.joined(separator: " "))\n\(text)}"
+        }
+        try text.write(toFile: path, atomically: false, encoding: .utf8)
+        return try ChildProcess(
+            "/usr/sbin/\(name)", name == "nginx" ? ["-e", "stderr", "-c", path] : ["-db", "-f", path],
+            outputPath: directory + "/log", errorPath: directory + "/log")
+    }
+
+    /// Java's HttpClient and `curl --http2` offer h2c. A connection that stayed open would never answer again.
+    @Test func aDeclinedUpgradeIsAnsweredAndEndsItsConnection() async throws {
+        guard let martlet = Programs.martlet(for: "a declined upgrade") else { return }
+        try await withServer(martlet) { server in
+            let socket = try await HTTPSocket(port: server.options.clientPort)
+            try await socket.post("/v3/kv/range", #"{"key":"aw=="}"#, "Connection: Upgrade\r\nUpgrade: h2c\r\n")
+            let response = try await socket.waitForEnd()
+            #expect(response.hasPrefix("HTTP/1.1 200") && response.lowercased().contains("connection: close"))
+        }
+    }
+}

@@ -332,7 +332,10 @@ extension ServerConfiguration {
         client.reusesPorts = socketReusePort
         client.maxTxnOperations = Int(maxTxnOperations)
         client.clientMemory = Int(clamping: clientMemoryBytes)
-        if watchProgressNotifyInterval > .zero { client.watchProgressInterval = watchProgressNotifyInterval }
+        // etcd raises a shorter interval to this one.
+        if watchProgressNotifyInterval > .zero {
+            client.watchProgressInterval = max(watchProgressNotifyInterval, .milliseconds(100))
+        }
         client.keepaliveMinTime = keepaliveMinTime
         client.keepaliveInterval = keepaliveInterval
         client.keepaliveTimeout = keepaliveTimeout

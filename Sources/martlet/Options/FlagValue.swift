@@ -71,8 +71,10 @@ package enum FlagKind: Sendable, Equatable {
                 throw ValueError(error.description)
             }
         case .choice(let values):
-            guard values.contains(text) else { throw ValueError("invalid value \"\(text)\"") }
-            return .text(text)
+            guard let value = values.first(where: { $0 == text.lowercased() }) else {
+                throw ValueError("invalid value \"\(text)\"")
+            }
+            return .text(value)
         }
     }
 

@@ -1,6 +1,7 @@
 internal import Base
 package import MemberCore
 internal import MemberRuntime
+internal import Platform
 internal import TLS
 
 extension ServerConfiguration {
@@ -131,9 +132,8 @@ extension ServerConfiguration {
                     "--auto-compaction-retention=\(autoCompactionRetention): neither a number nor a duration such as 30m"
                 )
             }
-            guard isPeriodic else {
-                throw ValueError("--auto-compaction-retention must be a number of revisions in mode revision")
-            }
+            // etcd takes the nanoseconds for a number of revisions.
+            guard isPeriodic else { return period == .zero ? nil : .revisions(period.inNanoseconds) }
             guard period == .zero || period >= .seconds(1) else {
                 throw ValueError("--auto-compaction-retention must be at least 1s (set to \(autoCompactionRetention))")
             }
@@ -156,9 +156,6 @@ extension ServerConfiguration {
                     + "(set to \(snapshotSendBytesPerSecond))")
         }
         _ = try historyRetention
-        if watchProgressNotifyInterval != .zero, watchProgressNotifyInterval < .milliseconds(100) {
-            throw ValueError("--watch-progress-notify-interval must be 0 or at least 100ms")
-        }
         if compactionBatchLimit < 0 || compactionBatchLimit > Int64(Int32.max) {
             throw ValueError(
                 "--compaction-batch-limit must be between 0 and \(Int32.max) (set to \(compactionBatchLimit))")

@@ -87,6 +87,27 @@ import Watch
         }
     }
 
+    @Test(.timeLimit(.minutes(1)), arguments: [true, false]) func aFailedReadDeletesOnlyANewKey(isNew: Bool)
+        async throws
+    {
+        try await withClient { client in
+            let request = V3lockpb_LockRequest.with { ($0.name, $0.lease) = (Data("l".utf8), 7) }
+            let lock = client.call(path: "/v3lockpb.Lock/Lock", message: try request.serializedBytes() as [UInt8])
+            var taken = 0
+            try answer(
+                try await next(&taken),
+                Etcdserverpb_TxnResponse.with {
+                    $0.succeeded = isNew
+                    $0.responses = [.with { $0.responseRange = Self.range(5, at: 9) }]
+                })
+            member.answer([(try await next(&taken).callID, .failure(.leaderChanged))])
+            if isNew { try answer(try await next(&taken), Etcdserverpb_DeleteRangeResponse()) }
+            await #expect(throws: GRPCStatus.self) { try await lock.get() }
+            let deletions = member.submissions.joined().count { if case .deleteRange = $0.body { true } else { false } }
+            #expect(deletions == (isNew ? 1 : 0))
+        }
+    }
+
     /// Between the look at the keys and the watch a compaction passes the revision from which the watch begins.
     @Test(.timeLimit(.minutes(1))) func looksAgainAfterACompaction() async throws {
         try await withClient { try await looksAgain($0) }

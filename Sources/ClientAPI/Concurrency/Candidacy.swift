@@ -41,10 +41,12 @@ struct Candidacy: Sendable {
 
     /// Waits until no key with a smaller create revision is left, then makes sure that its own still exists: its lease
     /// may have ended meanwhile.
+    /// - Parameter isWaiting: set once another key is found ahead of this one.
     /// - Returns: the header of the response that confirmed it.
     @discardableResult
-    func awaitPredecessors(of revision: Int64) async throws -> Etcdserverpb_ResponseHeader {
+    func awaitPredecessors(of revision: Int64, isWaiting: inout Bool) async throws -> Etcdserverpb_ResponseHeader {
         while let (predecessor, current) = try await predecessor(of: revision) {
+            isWaiting = true
             try await awaitDeletion(of: predecessor, from: current)
         }
         let own = try await member.range(.with { $0.key = key })

@@ -21,16 +21,18 @@ struct ElectionService: Sendable {
             $0.rev = place.revision
             $0.lease = candidacy.lease
         }
+        // A key that was there before may be that of the holder, who must not lose it to a failed read.
+        var isWaiting = place.former == nil
         do {
             if let former = place.former, former != request.value { _ = try await proclaim(request.value, by: leader) }
-            try await candidacy.awaitPredecessors(of: place.revision)
+            try await candidacy.awaitPredecessors(of: place.revision, isWaiting: &isWaiting)
             return try V3electionpb_CampaignResponse.with {
                 // As in etcd, the header is that of the entry into the queue, not of the election.
                 $0.header = place.header
                 $0.leader = leader
             }.serializedBytes()
         } catch {
-            await Task.detached { await candidacy.withdraw() }.value
+            if isWaiting { await Task.detached { await candidacy.withdraw() }.value }
             throw error
         }
     }

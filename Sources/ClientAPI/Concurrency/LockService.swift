@@ -11,14 +11,16 @@ struct LockService: Sendable {
         let request = try V3lockpb_LockRequest(serializedBytes: message)
         let candidacy = try await Candidacy(request.name, lease: request.lease, member)
         let place = try await candidacy.enter(value: Data())
+        // A key that was there before may be that of the holder, who must not lose it to a failed read.
+        var isWaiting = place.former == nil
         do {
-            let header = try await candidacy.awaitPredecessors(of: place.revision)
+            let header = try await candidacy.awaitPredecessors(of: place.revision, isWaiting: &isWaiting)
             return try V3lockpb_LockResponse.with {
                 $0.header = header
                 $0.key = candidacy.key
             }.serializedBytes()
         } catch {
-            await Task.detached { await candidacy.withdraw() }.value
+            if isWaiting { await Task.detached { await candidacy.withdraw() }.value }
             throw error
         }
     }

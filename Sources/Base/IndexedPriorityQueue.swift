@@ -28,6 +28,8 @@ public struct IndexedPriorityQueue<Priority: Comparable & Sendable>: Sendable {
     /// The number with the least priority.
     @inlinable public var first: (number: Int, priority: Priority)? { heap.first.map { ($0.number, $0.priority) } }
 
+    @inlinable public func contains(_ number: Int) -> Bool { number < positions.count && positions[number] >= 0 }
+
     /// Adds a number, or changes its priority.
     @inlinable
     public mutating func set(_ number: Int, _ priority: Priority) {
@@ -47,7 +49,7 @@ public struct IndexedPriorityQueue<Priority: Comparable & Sendable>: Sendable {
     /// Removes a number, if it is in the queue.
     @inlinable
     public mutating func remove(_ number: Int) {
-        guard number < positions.count, positions[number] >= 0 else { return }
+        guard contains(number) else { return }
         let position = positions[number]
         assert(heap[position].number == number, "position \(position) belongs to \(heap[position].number)")
         positions[number] = -1

@@ -3,8 +3,9 @@ internal import NIOCore
 
 /// Connects a channel that speaks HTTP/2 to its ``ServerConnection``.
 ///
-/// Reading pauses while the socket's send buffer is full: a client that sends frames and never reads would otherwise
-/// make the server buffer a response to each.
+/// While the socket's send buffer is full, reading goes on for a limited number of bytes. A download over a slow link
+/// must not hold up the renewals of leases beside it, but a client that sends frames and never reads must not make the
+/// server buffer a response to each.
 final class ServerConnectionHandler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -15,6 +16,10 @@ final class ServerConnectionHandler: ChannelDuplexHandler {
     private let isSecure: Bool
     private var connection: ServerConnection?
     private var hasHeldRead = false
+    /// Bytes that were read since the socket last took the channel's output.
+    private var bytesWhileBlocked = 0
+
+    private static let readLimitWhileBlocked = 64 << 10
 
     /// - Parameter takesHTTP: whether requests that are not gRPC are served, if the service takes them.
     init(loop: ServerLoop, takesHTTP: Bool, isSecure: Bool) {
@@ -40,19 +45,26 @@ final class ServerConnectionHandler: ChannelDuplexHandler {
 
     func handlerRemoved(context: ChannelHandlerContext) { end() }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) { connection?.receive(unwrapInboundIn(data)) }
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        let buffer = unwrapInboundIn(data)
+        if !context.channel.isWritable { bytesWhileBlocked += buffer.readableBytes }
+        connection?.receive(buffer)
+    }
 
     func channelReadComplete(context: ChannelHandlerContext) { connection?.endOfRead() }
 
     func read(context: ChannelHandlerContext) {
-        if context.channel.isWritable { context.read() } else { hasHeldRead = true }
+        if bytesWhileBlocked < Self.readLimitWhileBlocked { context.read() } else { hasHeldRead = true }
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
-        if context.channel.isWritable { connection?.write() }
-        if hasHeldRead && context.channel.isWritable {
-            hasHeldRead = false
-            context.read()
+        if context.channel.isWritable {
+            bytesWhileBlocked = 0
+            connection?.write()
+            if hasHeldRead {
+                hasHeldRead = false
+                context.read()
+            }
         }
         context.fireChannelWritabilityChanged()
     }

@@ -73,6 +73,11 @@ struct LeaseClock: Sendable {
 
     mutating func note(_ checkpoint: LeaseCheckpoint, at now: Instant) {
         guard let slot = slotOfLease[checkpoint.id] else { return }
+        // A reset is a renewal, which a former leader may have acknowledged.
+        if checkpoint.remaining <= 0, slots[slot].checkpoint > 0, !revocations.contains(slot) {
+            slots[slot].end = max(slots[slot].end, now + .seconds(slots[slot].timeToLive))
+            ends.set(slot, slots[slot].end)
+        }
         slots[slot].checkpoint = max(checkpoint.remaining, 0)
         scheduleCheckpoint(slot, at: now)
     }

@@ -69,6 +69,8 @@ struct Leases {
     /// Raft takes them in this iteration or not at all: a follower would forward them to a leader under which the lease
     /// may have been renewed. What is dropped here is due again later.
     mutating func proposeDue(_ context: MemberContext) {
+        // The entries of former leaders may hold renewals.
+        if context.node.isLeader, !context.hasAppliedOwnTerm { return }
         let due = lessor.takeDue(at: context.now)
         if due.isEmpty { return }
         assert(

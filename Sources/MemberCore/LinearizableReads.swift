@@ -43,6 +43,8 @@ package struct LinearizableReads {
     private var round: Round?
     /// Confirmed, waiting for their index to be applied; indexes ascending.
     private var confirmed: [(index: LogIndex, started: Instant, reads: [Read])] = []
+    /// How many rounds were confirmed since ``takeConfirmed(where:)``.
+    private var unofferedRounds = 0
     /// When the newest round began whose index has been applied: the state contains everything that was acknowledged
     /// before then. Nil before the first.
     package private(set) var stateAsOf: Instant?
@@ -90,6 +92,7 @@ package struct LinearizableReads {
         assert(confirmed.last.map { $0.started <= finished.started } ?? true, "the round began before a confirmed one")
         // Read indexes never decrease, except from a faulty peer; waiting longer is harmless.
         confirmed.append((max(index, confirmed.last?.index ?? .zero), finished.started, finished.reads))
+        unofferedRounds += 1
     }
 
     /// Removes and returns the reads that may be answered, now that the member has applied up to `applied`.
@@ -104,6 +107,18 @@ package struct LinearizableReads {
         }
         assert(confirmed.allSatisfy { $0.index > applied }, "a read waits although its read index has been applied")
         return readable
+    }
+
+    /// Removes and returns some reads that need a confirmed leader, but not the entries up to their read index. Each
+    /// read is offered once.
+    package mutating func takeConfirmed(where isTaken: (Read) -> Bool) -> [Read] {
+        var taken: [Read] = []
+        for i in confirmed.indices.suffix(unofferedRounds) {
+            taken += confirmed[i].reads.filter(isTaken)
+            if !taken.isEmpty { confirmed[i].reads.removeAll(where: isTaken) }
+        }
+        unofferedRounds = 0
+        return taken
     }
 
     /// Removes and returns every read without an index: the leader has changed, or the member stops.

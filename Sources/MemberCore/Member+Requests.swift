@@ -11,7 +11,7 @@ internal import Watch
 
 // Requests of clients: reads are answered or wait for a read index, changes are proposed.
 extension Member {
-    /// 1. Takes in a request that the member's state admits. While authentication is on, its client has to be identified first.
+    /// 1. Takes in a request that the member's state admits. With authentication its client is identified first.
     func accept(_ request: consuming ClientRequest, from sink: SinkID) {
         if case .cancel = request.body {
             return cancel(RequestToken(sink: sink, callID: request.callID, client: request.client))
@@ -165,7 +165,7 @@ extension Member {
         let isEarly = context.configuration.has(.readBeforeApplied)
         let readable = rounds.takeReadable(applied: isEarly ? context.node.lastIndex : context.node.applied)
         if rounds.hasAppliedReadIndex { context.startup = .caughtUp }
-        for read in readable {
+        for read in readable + rounds.takeEarlyRenewals(context) {
             do throws(EtcdError) {
                 try context.authorizeAgain(read)
                 switch read.body {

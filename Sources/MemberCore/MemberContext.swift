@@ -72,6 +72,8 @@ final class MemberContext {
     var now: Instant { time.now }
     var requestLimit: Instant { time.requestLimit }
     var hasLeader: Bool { node.leader != .none }
+    /// Whether everything that former leaders have committed is applied.
+    var hasAppliedOwnTerm: Bool { applier.backend.consistentTerm == node.term }
 
     func log(_ level: LogLine.Level, _ message: String, _ fields: KeyValuePairs<String, String> = [:]) {
         lines.append(LogLine(level, message, fields))

@@ -1,3 +1,4 @@
+internal import Apply
 internal import Auth
 internal import Base
 internal import EtcdProto
@@ -66,6 +67,18 @@ struct ReadRounds {
     /// Removes and returns the linearizable reads whose read index has been applied.
     mutating func takeReadable(applied: LogIndex) -> [LinearizableReads.Read] {
         linearizable.takeReadable(applied: applied)
+    }
+
+    /// Removes and returns the renewals that a leader can answer although entries wait to be applied: a backlog must
+    /// not cost a client its lease. Those entries cannot hold the lease's expiry unless the lessor knows of it.
+    mutating func takeEarlyRenewals(_ context: MemberContext) -> [LinearizableReads.Read] {
+        guard linearizable.hasConfirmedRound, context.node.isLeader, context.hasAppliedOwnTerm else { return [] }
+        return linearizable.takeConfirmed { read in
+            guard case .lease(let request) = read.body, request.kind == .keepAlive else { return false }
+            // The lease may be granted, or the client's right be given, by one of those entries.
+            return context.applier.store.lease(request.lease) != nil
+                && (read.authorizedAt != nil || !context.applier.auth.isEnabled)
+        }
     }
 
     /// Takes out the bounded reads for which the state is new enough now, each with the state's age, and refuses those

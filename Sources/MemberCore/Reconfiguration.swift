@@ -226,7 +226,7 @@ struct Reconfiguration {
         if let proposed, context.proposals.pending.contains(proposed) { return }
         proposed = nil
         // A new leader drops changes until it has applied the entries of earlier terms.
-        guard context.applier.backend.consistentTerm == context.node.term else { return }
+        guard context.hasAppliedOwnTerm else { return }
         while let change = waiting.first {
             guard context.proposals.pending.contains(change.id) else {
                 waiting.removeFirst()

@@ -70,6 +70,10 @@ import Testing
                 lessor.revoked(LeaseID(id))
             case 7:
                 let remaining = Int64(random.next(below: 3)) * 5
+                // A reset is a renewal, unless the revocation has been proposed.
+                if remaining == 0, let lease = model.leases[id], lease.record.remaining > 0, handedOut[id] == nil {
+                    model.leases[id]?.end = lease.end.map { max($0, now + Double(lease.record.timeToLive)) }
+                }
                 model.leases[id]?.record.remaining = remaining
                 lessor.checkpointed(LeaseCheckpoint(id: LeaseID(id), remaining: remaining), at: .at(now))
             case 8 where random.chance(1, in: 4):

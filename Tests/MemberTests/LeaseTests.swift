@@ -237,6 +237,47 @@ import Testing
         #expect(try timeToLive(id, at: try #require(cluster.leader), cluster).ttl >= 19)
     }
 
+    /// The leader ends before the followers know that the renewal's entry is committed.
+    @Test func aRenewalThatResetsACheckpointOutlastsItsLeader() throws {
+        let cluster = try started(
+            configure: {
+                $0.checkpointsLeases = true
+                $0.leaseCheckpointInterval = .seconds(14)
+            })
+        let id = try grant(5, 20, at: 0, cluster)
+        try pass(.seconds(16), cluster)
+        let leader = try #require(cluster.leader)
+        cluster[leader].post([ClientRequest(callID: 9, body: .lease(LeaseRequest(.keepAlive, of: LeaseID(id))))])
+        let committed = cluster[leader].core.committedIndex
+        while cluster[leader].responses[9] == nil {
+            try cluster.step()
+            cluster[leader].iterate()
+        }
+        _ = try #require(cluster[leader].responses[9]).get()
+        cluster.crash(leader, .loseUnsynced)
+        #expect(cluster.members.allSatisfy { $0 == nil || $0?.core.committedIndex == committed })
+        #expect(try cluster.run { $0.leader != nil })
+        #expect(try timeToLive(id, at: try #require(cluster.leader), cluster).ttl >= 19)
+    }
+
+    @Test func aBacklogOfEntriesEndsNoLeaseThatIsRenewed() throws {
+        let cluster = try started(1, configure: { $0.applySlice = 2 })
+        for n in 0..<50 { try put("k\(n)", lease: 0, at: 0, cluster) }
+        let id = try grant(5, 2, at: 0, cluster)
+        let slow = Etcdserverpb_TxnRequest.with {
+            $0.compare = [.with { ($0.key, $0.rangeEnd, $0.result, $0.version) = (Data([0]), Data([0]), .greater, 0) }]
+            $0.success = [.with { $0.requestPut.key = Data("k0".utf8) }]
+        }
+        cluster[0].post(
+            try (100..<1100).map { ClientRequest(callID: $0, body: .txn(try slow.serializedBytes(), .write)) })
+        let revision = cluster[0].core.revision
+        for _ in 0..<5 {
+            try pass(.seconds(1), cluster)
+            #expect(try renew(id, at: 0, cluster) == 2)
+        }
+        #expect(cluster[0].core.revision < revision + 1000, "there was no backlog")
+    }
+
     /// Grants the leases 1 to 1200, for 3 seconds each.
     private func grantMany(_ cluster: SimulatedCluster) throws {
         for first in stride(from: 1, to: 1201, by: 100) {

@@ -91,7 +91,8 @@ public struct ClientRequest: Sendable {
     /// Distinguishes the clients of one sink, such as connections: long reads are scheduled round-robin among them.
     public var client: UInt32
     /// The caller's deadline; nil for the member's request timeout (5 s + 2 × election timeout), which is also the
-    /// longest; a change of the membership and a leadership transfer may take up to `MemberLimits.membershipWait`.
+    /// longest; a change of the membership and a leadership transfer may take up to `MemberLimits.membershipWait`, and
+    /// the slices of a read up to `MemberLimits.longestRead`.
     public var deadline: Instant?
     /// The maximum age of the state for a range or a read-only transaction; zero is linearizable. It takes precedence
     /// over the serializable flag. Other requests ignore it.

@@ -10,7 +10,10 @@ package struct LinearizableReads {
     package struct Read: Sendable {
         package var address: RequestToken
         package var body: ClientRequest.Body
+        /// For the read index and the entries up to it.
         package var deadline: Instant
+        /// For reading the keys then.
+        package var readLimit: Instant
         package var identity: ClientIdentity
         /// The revision of users and roles at which the client's permission was checked; nil if it must still be
         /// checked.
@@ -18,8 +21,9 @@ package struct LinearizableReads {
 
         package init(
             address: RequestToken, body: ClientRequest.Body, deadline: Instant, identity: ClientIdentity = .anonymous,
-            authorizedAt: UInt64? = nil
+            authorizedAt: UInt64? = nil, readLimit: Instant? = nil
         ) {
+            self.readLimit = readLimit ?? deadline
             self.authorizedAt = authorizedAt
             self.address = address
             self.body = body

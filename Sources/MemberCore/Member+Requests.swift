@@ -59,13 +59,13 @@ extension Member {
         case .range(let bytes):
             let command = try context.decode { () throws(WireError) in try RangeCommand(bytes) }
             if command.isSerializable {
-                ranges.answerRange(command, in: bytes, to: address, until: deadline, nil, context)
+                ranges.answerRange(command, in: bytes, to: address, until: readLimit(request), nil, context)
             } else {
                 try awaitReadIndex(request, address, deadline)
             }
         case .rangeStream(let bytes):
             if try context.decode({ () throws(WireError) in try RangeCommand(bytes) }).isSerializable {
-                answer(request.body, to: address, until: deadline)
+                answer(request.body, to: address, until: readLimit(request))
             } else {
                 try awaitReadIndex(request, address, deadline)
             }
@@ -73,7 +73,7 @@ extension Member {
             if request.requiresLeader { watches.reportLeaderLoss(to: address.sink) }
             answer(request.body, to: address, until: deadline)
         case .txn(_, .serializableRead), .rangePart, .memberList(false), .status, .leases:
-            answer(request.body, to: address, until: deadline)
+            answer(request.body, to: address, until: readLimit(request))
         case .txn(_, .linearizableRead), .memberList(true), .probe(true):
             try awaitReadIndex(request, address, deadline)
         case .put(let bytes): try propose(.put, bytes, request, address, deadline)
@@ -120,6 +120,12 @@ extension Member {
         }
     }
 
+    /// Until when the keys of a read may be read. The member's limit for a request is one for the quorum's answer.
+    private func readLimit(_ request: ClientRequest) -> Instant {
+        let limit = context.now + MemberLimits.longestRead
+        return request.deadline.map { min($0, limit) } ?? limit
+    }
+
     private func checkChangesUnderWay() throws(EtcdError) {
         let waiting = context.proposals.pending.count + reconfiguration.forwardedCount + transfers.count
         guard waiting < MemberLimits.pendingRequests else { throw .tooManyRequests }
@@ -144,7 +150,7 @@ extension Member {
         try rounds.enqueue(
             LinearizableReads.Read(
                 address: address, body: request.body, deadline: deadline, identity: request.identity,
-                authorizedAt: isChecked ? context.applier.auth.revision : nil))
+                authorizedAt: isChecked ? context.applier.auth.revision : nil, readLimit: readLimit(request)))
     }
 
     /// Answers a read from the state if that is new enough, or lets it wait for a confirmation.
@@ -178,7 +184,7 @@ extension Member {
                     var request = ClientRequest(callID: read.address.callID, body: body)
                     request.identity = read.identity
                     try dispatch(request, read.address, read.deadline)
-                default: answer(read.body, to: read.address, until: read.deadline)
+                default: answer(read.body, to: read.address, until: read.readLimit)
                 }
             } catch {
                 context.responses.refuse(read.address, error)

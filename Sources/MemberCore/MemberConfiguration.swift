@@ -181,6 +181,8 @@ public enum MemberLimits {
     /// How long the creation of a watch or the renewal of a lease waits for a member that does not serve it yet. Its
     /// stream ends then, and its client opens another one.
     public static let streamHold: Duration = .seconds(60)
+    /// How long a read may wait for its slices, if its client allows that.
+    public static let longestRead: Duration = .seconds(300)
     /// The longest deadline that a client may set for a change of the membership or a leadership transfer.
     public static let membershipWait: Duration = .seconds(60)
     /// Committed entries that may wait to be applied before proposals are refused (etcd's value).

@@ -62,6 +62,8 @@ package final class ServerTLS: Sendable {
             if settings.verifiesClients {
                 configuration.certificateVerification = .noHostnameVerification
                 configuration.trustRoots = .certificates(authorities)
+                // A client with several certificates chooses by these names. Go sends none for the system's.
+                configuration.sendCANameList = !settings.trustedCAFile.isEmpty
             }
             return Prepared(configuration: configuration, context: try NIOSSLContext.make(configuration))
         }
@@ -120,7 +122,14 @@ extension TLSConfiguration {
         let minimum = suites.needsTLS13 ? .tls13 : settings.minimumVersion
         minimumTLSVersion = minimum == .tls13 ? .tlsv13 : .tlsv12
         maximumTLSVersion = settings.maximumVersion == .tls12 ? .tlsv12 : .tlsv13
-        if let list = suites.tls12 { cipherSuites = list }
+        // Go's default has no suite without forward secrecy; NIOSSL's has.
+        cipherSuites = suites.tls12 ?? "ECDH+AESGCM:ECDH+CHACHA20:ECDH+AES256:ECDH+AES128"
+        // BoringSSL's default lacks P-521, which etcd's self-signed certificates have, and Ed25519.
+        curves = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]
+        verifySignatureAlgorithms = [
+            .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384,
+            .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha512, .rsaPkcs1Sha512, .rsaPkcs1Sha1,
+        ]
         shutdownTimeout = Self.closeNotifyTimeout
     }
 }

@@ -50,15 +50,18 @@ package struct TestAuthority: Sendable {
     ///   - file: the name of its files.
     ///   - names: in openssl's notation: `IP:127.0.0.1`, `DNS:localhost`; empty for none.
     ///   - days: validity from now; negative for an expired certificate.
+    ///   - key: a curve such as `P-521`, or openssl's name of another algorithm: `ed25519`, `rsa:2048`.
     package func issue(
-        _ file: String, commonName: String, names: [String] = ["IP:127.0.0.1", "DNS:localhost"], days: Int = 1
+        _ file: String, commonName: String, names: [String] = ["IP:127.0.0.1", "DNS:localhost"], days: Int = 1,
+        key: String = "P-256"
     ) async throws -> KeyPair {
         let pair = KeyPair(certificate: "\(directory)/\(file).pem", key: "\(directory)/\(file).key")
         let (request, extensions) = ("\(directory)/\(file).csr", "\(directory)/\(file).ext")
-        try await run([
-            "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=\(commonName)",
-            "-keyout", pair.key, "-out", request,
-        ])
+        let algorithm = key.hasPrefix("P-") ? ["ec", "-pkeyopt", "ec_paramgen_curve:\(key)"] : [key]
+        try await run(
+            ["req", "-newkey"] + algorithm + [
+                "-nodes", "-subj", "/CN=\(commonName)", "-keyout", pair.key, "-out", request,
+            ])
         var lines = "extendedKeyUsage=serverAuth,clientAuth\n"
         if !names.isEmpty { lines += "subjectAltName=\(names.joined(separator: ","))\n" }
         try Data(lines.utf8).write(to: URL(fileURLWithPath: extensions))

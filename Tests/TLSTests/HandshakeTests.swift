@@ -44,6 +44,35 @@ import Testing
         }
     }
 
+    @Test(arguments: ["P-384", "P-521", "ed25519", "rsa:2048"], [TLSProtocol.tls12, .tls13])
+    func everyKindOfKeyThatGoTakes(key: String, _ version: TLSProtocol) async throws {
+        try await TLSFiles.with("kinds of keys") { files in
+            var settings = files.settings(try await files.authority.issue("own", commonName: "alice", key: key))
+            settings.maximumVersion = version
+            let server = try await echoServer(settings)
+            #expect(try await talk(to: server.port, client(settings)) == "hello")
+            #expect(server.commonNames == ["alice"])
+            await server.close()
+        }
+    }
+
+    @Test func authoritiesAreNamedAndRSAKeyExchangeIsOff() async throws {
+        try await TLSFiles.with("what a server offers") { files in
+            let own = try await files.authority.issue("own", commonName: "alice", key: "rsa:2048")
+            let server = try await echoServer(files.settings(own))
+            func greeting(_ suite: String) async throws -> String {
+                let arguments = ["-tls1_2", "-cipher", suite, "-cert", own.certificate, "-key", own.key]
+                return try await Subprocess.run(
+                    "/usr/bin/openssl", ["s_client", "-connect", "127.0.0.1:\(server.port)"] + arguments
+                ).text
+            }
+            #expect(
+                try await greeting("ECDHE-RSA-AES128-GCM-SHA256").contains("Acceptable client certificate CA names"))
+            #expect(try await greeting("AES128-GCM-SHA256").contains("Cipher is (NONE)"))
+            await server.close()
+        }
+    }
+
     /// A process that is stopped, or a network that is gone.
     @Test func clientsThatSayNoGoodbyeAreNotWaitedFor() async throws {
         try await TLSFiles.with("a client without a goodbye") { files in

@@ -31,11 +31,8 @@ public final class DatagramSender: Sendable {
         let result = withUnsafeBytes(of: address) { [length] bytes in
             connect(probe, bytes.assumingMemoryBound(to: sockaddr.self).baseAddress, length)
         }
-        guard result == 0 else {
-            let error = lastError("connect", path)
-            close(descriptor)
-            throw error
-        }
+        // All properties are set, so `deinit` closes the descriptor.
+        guard result == 0 else { throw lastError("connect", path) }
     }
 
     deinit { close(descriptor) }

@@ -141,7 +141,11 @@ public struct MemberConfiguration: Sendable {
     public var memberDirectory: String { "\(dataDirectory)/member" }
     public var snapshotDirectory: String { "\(memberDirectory)/snap" }
     public var backendPath: String { "\(snapshotDirectory)/db" }
-    public var effectiveWALDirectory: String { walDirectory ?? "\(memberDirectory)/wal" }
+    public var effectiveWALDirectory: String {
+        guard var directory = walDirectory else { return "\(memberDirectory)/wal" }
+        while directory.count > 1, directory.hasSuffix("/") { directory.removeLast() }
+        return directory
+    }
 }
 
 /// A running cluster that a member is to join.

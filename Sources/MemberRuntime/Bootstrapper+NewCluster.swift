@@ -8,12 +8,14 @@ internal import WAL
 
 // `--force-new-cluster`: the last resort when most members of a cluster are permanently lost.
 extension Bootstrapper {
-    /// Truncates the log after the commit index, and adds changes that leave only this member in the configuration.
-    /// They count as committed, without a quorum.
+    /// Adds changes that leave only this member in the configuration. They count as committed, without a quorum, and so
+    /// do the entries behind the log's commit index: that is written late, and clients may have had their responses.
+    /// Only a change of the membership among them ends the log, since it could remove this member.
     mutating func leaveOthers(
         _ log: inout WriteAheadLog, _ contents: inout WALContents, _ hardState: inout HardState, _ applier: Applier
     ) throws(MemberError) {
-        let commit = hardState.commit
+        let known = hardState.commit
+        let commit = contents.entries.drop { $0.index <= known }.prefix { $0.type == .normal }.last?.index ?? known
         let uncommitted = contents.entries.count { $0.index > commit }
         contents.entries.removeAll { $0.index > commit }
         if uncommitted > 0 {

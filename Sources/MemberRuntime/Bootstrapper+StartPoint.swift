@@ -60,6 +60,13 @@ extension Bootstrapper {
                     + "\(consistent), but the log in \(walDirectory) begins at \(newest.index.next()); restore the file, "
                     + "or start from a snapshot")
         }
+        if let restore = valid.last(where: \.isRestore), restore.index > last.index {
+            throw MemberError(
+                .corruption,
+                "\(configuration.backendPath) holds the state up to entry \(consistent), but this member was restored "
+                    + "from a backup at entry \(restore.index), whose keys the log in \(walDirectory) never held; restore "
+                    + "the backup again, or replace this member by one that starts empty")
+        }
         if last != newest {
             lines.append(
                 LogLine(
@@ -90,8 +97,9 @@ extension Bootstrapper {
             loaded = try loadSnapshot(usable)
         }
         guard let loaded else {
-            // Without a file the membership is in the log, if that reaches back to the founding.
-            return usable.first?.index == .zero
+            // Without a file the membership is in the log, if that reaches back to the founding. Raft must
+            // not get the log of a restored member from its first entry: it would send a new member that log alone.
+            return usable.first?.index == .zero && !usable.contains(where: \.isRestore)
                 ? StartPoint(snapshot: usable[0], cluster: RaftCluster(id: ClusterID(0), localID: .none))
                 : StartPoint(snapshot: last)
         }
@@ -208,4 +216,10 @@ extension Bootstrapper {
             applier.backend.setConfState(state)
         }
     }
+}
+
+extension WALSnapshot {
+    /// A restore writes the founding entries and a snapshot behind them. A running member takes none before a leader
+    /// has been elected, whose term is above 1.
+    fileprivate var isRestore: Bool { index > .zero && term == Term(1) }
 }

@@ -67,7 +67,7 @@ package struct Bootstrapper {
         for directory in [
             configuration.dataDirectory, configuration.memberDirectory, configuration.snapshotDirectory,
         ] { try makeDirectory(directory) }
-        if let directory = configuration.walDirectory { try makeDirectory(parent(of: directory)) }
+        if configuration.walDirectory != nil { try makeDirectory(parent(of: walDirectory)) }
         let probe = "\(configuration.dataDirectory)/.touch"
         do {
             try disk.open(probe, .truncate).close()

@@ -12,15 +12,14 @@ extension WriteAheadLog {
         }
     }
 
-    /// Creates a log in `directory`, which must not exist or be empty; the directory above it must exist.
+    /// Creates a log in `directory`; the directory above it must exist.
     ///
     /// The first segment is written in `<directory>.tmp`, which is then renamed: a crash leaves the whole log or none.
-    /// Files of an earlier attempt in that directory are removed.
+    /// A directory that exists may be a mount point or hold other files, so it stays, and the segment is moved into it.
     public static func create(
         on disk: any Disk, clock: any Clock, directory: String, metadata: WALMetadata, options: Options = Options()
     ) throws(WALError) -> WriteAheadLog {
         if try exists(on: disk, directory: directory) { throw .exists(directory: directory) }
-        let temporary = directory + ".tmp"
         let name = SegmentName(sequence: 0, index: .zero)
         let data = metadata.encoded()
         assert((try? WALMetadata(decoding: data)) == metadata, "metadata that read back differently")
@@ -30,16 +29,23 @@ extension WriteAheadLog {
         encoder.append(WALSnapshot())
         precondition(Int64(encoder.buffer.count) < options.segmentSize, "a segment has room for more than its head")
         let segment = try onDisk { () throws(DiskError) in
-            try removeTree(on: disk, temporary)
+            let staysInPlace = try disk.exists(directory)
+            let temporary = staysInPlace ? join(directory, "first.tmp") : directory + ".tmp"
+            let first = join(temporary, name.description)
+            try removeAttempt(on: disk, temporary, first)
             do throws(DiskError) {
-                try writeFirstSegment(
-                    on: disk, temporary, join(temporary, name.description), encoder.buffer, options: options)
-                try disk.rename(temporary, to: directory)
+                try writeFirstSegment(on: disk, temporary, first, encoder.buffer, options: options)
+                if staysInPlace {
+                    try disk.rename(first, to: join(directory, name.description))
+                    try disk.remove(temporary)
+                } else {
+                    try disk.rename(temporary, to: directory)
+                }
             } catch {
-                try? removeTree(on: disk, temporary)
+                try? removeAttempt(on: disk, temporary, first)
                 throw error
             }
-            if options.syncs { try disk.syncDirectory(parent(of: directory)) }
+            if options.syncs { try disk.syncDirectory(staysInPlace ? directory : parent(of: directory)) }
             return try SegmentFile.openLocked(name, on: disk, at: join(directory, name.description))
         }
         return WriteAheadLog(
@@ -65,11 +71,11 @@ extension WriteAheadLog {
         try file.close()
     }
 
-    /// Removes a temporary directory and its files; does nothing if it does not exist.
-    private static func removeTree(on disk: any Disk, _ directory: String) throws(DiskError) {
+    /// Removes what an earlier attempt has left. Fails if the directory holds other files, which are not ours.
+    private static func removeAttempt(on disk: any Disk, _ directory: String, _ segment: String) throws(DiskError) {
         precondition(directory.hasSuffix(".tmp"), "\(directory) may hold a log")
         guard try disk.exists(directory) else { return }
-        for name in try disk.list(directory) { try disk.remove(join(directory, name)) }
+        if try disk.exists(segment) { try disk.remove(segment) }
         try disk.remove(directory)
     }
 

@@ -59,7 +59,13 @@ struct LeadershipTransfers {
     /// Ends the transfers that are complete or have expired.
     mutating func finish(_ context: MemberContext) {
         assert(!mayStop || stopDeadline == nil, "the member may be stopped while it transfers leadership")
-        if let deadline = stopDeadline, !context.node.isLeader || context.now >= deadline {
+        if let deadline = stopDeadline, !context.node.isLeader {
+            // What followers have forwarded to this member must still reach its successor.
+            let grace =
+                context.hasLeader ? context.configuration.heartbeatInterval : context.configuration.electionTimeout
+            stopDeadline = min(deadline, context.now + grace)
+        }
+        if let deadline = stopDeadline, context.now >= deadline {
             stopDeadline = nil
             mayStop = true
             context.log(

@@ -76,6 +76,7 @@ package final class Member {
             campaignEarly()
             versions.update(context)
             // 3. Proposals.
+            messages.heldProposals.submit(context)
             context.proposeQueued()
             reconfiguration.submitWaiting(context)
             leases.proposeDue(context)
@@ -160,6 +161,7 @@ package final class Member {
 
     /// What is done once a tick: deadlines, and compactions that are due.
     private func runTick() {
+        context.limitProposalsOfFormerTerms()
         expireProposals()
         context.proposals.dropAbandoned()
         reconfiguration.expire(context)

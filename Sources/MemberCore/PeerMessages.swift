@@ -7,6 +7,7 @@ internal import RaftCore
 /// Raft messages to and from the peers.
 struct PeerMessages {
     private var commitIndexes = CommitIndexCoalescer()
+    var heldProposals = HeldProposals()
     private var contention: HeartbeatContention
 
     init(_ configuration: MemberConfiguration) {
@@ -88,18 +89,14 @@ struct PeerMessages {
         if message.type == .propose || message.type == .readIndex {
             commitIndexes.asked(message.from, at: context.now)
         }
-        do throws(StepError) {
-            if let readable {
-                var proposal = message
-                proposal.entries = readable
-                try context.node.step(proposal)
-            } else {
-                try context.node.step(message)
-            }
-        } catch {
+        var message = message
+        if let readable { message.entries = readable }
+        do throws(StepError) { try context.node.step(message) } catch {
             switch error {
-            // The follower's client tries again, or its deadline ends the request.
-            case .proposal: context.log(.debug, "dropped a forwarded proposal", ["error": "\(error)"])
+            case .proposal(let reason):
+                if heldProposals.hold(message, refusedFor: reason, context) { return }
+                // The follower's client tries again, or its deadline ends the request.
+                context.log(.debug, "dropped a forwarded proposal", ["error": "\(error)"])
             // A member that was removed, or is not yet added, still responds.
             case .peerNotFound: break
             default:

@@ -79,6 +79,18 @@ package struct PendingRequests {
         byID.removeValue(forKey: id).map { ($0.waiter, $0.since) }
     }
 
+    /// Brings forward the deadlines of clients that wait for changes of the data, up to an ID. O(pending).
+    mutating func limitClients(through last: UInt64, to deadline: Instant) {
+        for (id, pending) in byID.filter({ $0.key <= last && $0.value.deadline > deadline }) {
+            switch pending.waiter {
+            case .client, .nestedTxn:
+                byID[id]?.deadline = deadline
+                earliestDeadline = min(earliestDeadline, deadline)
+            case .membership, .renewal, .downgrade, .own: break
+            }
+        }
+    }
+
     /// Removes and returns what is due, in the order of the IDs. O(1) while nothing is due, otherwise O(pending).
     package mutating func removeExpired(at now: Instant) -> [Expired] {
         guard earliestDeadline <= now else {

@@ -13,6 +13,10 @@ struct Proposals {
     private var entries: [[UInt8]] = []
     private var ids: [UInt64] = []
     var pending = PendingRequests()
+    /// The last request that raft has taken, and the term in which it did.
+    private var lastSubmitted: (id: UInt64, term: Term)?
+    /// The last one of former terms, until their deadlines have been shortened.
+    private var lastOfFormerTerms: UInt64?
 
     /// Entries that wait for a leader.
     var queuedCount: Int { entries.count }
@@ -30,7 +34,7 @@ struct Proposals {
     /// Hands all queued entries to `propose` in one step. They stay queued while there is no leader; their deadlines
     /// end them if none appears.
     /// - Throws: another reason for which raft refused them; they are dropped.
-    mutating func submit(_ propose: ([[UInt8]]) throws(ProposalError) -> Void) throws(ProposalError) {
+    mutating func submit(in term: Term, _ propose: ([[UInt8]]) throws(ProposalError) -> Void) throws(ProposalError) {
         assert(entries.count == ids.count, "\(entries.count) entries have \(ids.count) IDs")
         guard !entries.isEmpty else { return }
         do throws(ProposalError) { try propose(entries) } catch {
@@ -41,7 +45,21 @@ struct Proposals {
                 throw error
             }
         }
+        noteTerm(term)
+        lastSubmitted = ids.last.map { ($0, term) }
         removeAll()
+    }
+
+    private mutating func noteTerm(_ term: Term) {
+        guard let last = lastSubmitted, last.term != term else { return }
+        lastOfFormerTerms = last.id
+        lastSubmitted = nil
+    }
+
+    /// Lets the clients' changes that raft took before `term` expire at `deadline`, once. IDs increase.
+    mutating func limit(before term: Term, to deadline: Instant) {
+        noteTerm(term)
+        if let last = lastOfFormerTerms.take() { pending.limitClients(through: last, to: deadline) }
     }
 
     private mutating func removeAll() {
@@ -65,11 +83,18 @@ extension MemberContext {
     func proposeQueued() {
         let count = proposals.queuedCount
         do throws(ProposalError) {
-            try proposals.submit { entries throws(ProposalError) in try node.propose(entries) }
+            try proposals.submit(in: node.term) { entries throws(ProposalError) in try node.propose(entries) }
         } catch {
             log(.warn, "dropped proposals", ["reason": "\(error)", "count": "\(count)"])
             metrics.proposalsFailed += UInt64(count)
         }
+    }
+
+    /// A change that a former leader had and that is not applied with its successor's first entry is lost, unless a
+    /// member is still passing it on. Its client learns soon that the outcome is unknown, and can go on.
+    func limitProposalsOfFormerTerms() {
+        guard hasLeader, hasAppliedOwnTerm, node.applied == node.committed else { return }
+        proposals.limit(before: node.term, to: now + configuration.electionTimeout / 2)
     }
 
     /// Queues an entry of the member's own.

@@ -10,7 +10,8 @@ extension KeyValueStore {
     ///
     /// - Parameters:
     ///   - limit: size of the slice. A row counts 1 plus 1 for each KiB. The call ends with the row that reaches the
-    ///     limit.
+    ///     limit. One that begins inside a revision ends with it at the latest: otherwise no slice might leave the
+    ///     batch complete.
     ///   - includingCompacted: whether a first revision below the compacted one is allowed, because the caller delays
     ///     the removal of its rows.
     /// - Returns: whether the batch holds only complete revisions. If not, call again before using it.
@@ -31,9 +32,10 @@ extension KeyValueStore {
             swap(&events, &batch.events)
         }
         let (ranges, hasPrevious) = (batch.ranges, batch.hasPrevious)
+        let lastRevision = batch.next.sub > 0 ? batch.next.main : .max
         do throws(BackendError) {
             try backend.forEachRow(from: batch.next) { (row, value) throws(BackendError) -> Bool in
-                guard left > 0 else {
+                guard left > 0, row.revision.main <= lastRevision else {
                     stopped = row.revision
                     return false
                 }

@@ -42,11 +42,11 @@ extension TransportCore {
     func forward(_ forwarded: ForwardedLeaseRequest) {
         let request = forwarded.request
         let peer = peer(forwarded.leader)
-        SinglePeerRequest.send(
-            .POST, request.path, to: peer?.urls.current ?? "",
-            headers: ["Content-Type": "application/protobuf"], body: request.message, through: connector,
-            timeout: requestTimeout
-        ) { [weak self] result in
+        // The keys of a lease may fill the largest message that a client takes.
+        let post = PeerRequest(
+            method: .POST, path: request.path, headers: ["Content-Type": "application/protobuf"], body: request.message,
+            timeout: requestTimeout, responseLimit: Int(Int32.max))
+        leaseConnections.send(post, to: peer?.urls.current ?? "", through: connector) { [weak self] result in
             if case .failure = result { peer?.urls.moveOn() }
             self?.report(.leaseAnswered(number: forwarded.number, LeaseResponse(result, to: request)))
         }

@@ -11,6 +11,8 @@ struct PeerRequest {
     var body: [UInt8] = []
     /// For connecting, if there is no connection yet, and for the response.
     var timeout: TimeAmount
+    /// Bytes of the response's body.
+    var responseLimit = PeerLimits.responseBytes
 }
 
 /// The complete response to a request.
@@ -131,8 +133,8 @@ final class PersistentConnection {
     fileprivate func received(_ head: HTTPResponseHead) { exchange?.head = head }
 
     fileprivate func received(_ part: inout ByteBuffer) {
-        guard let count = exchange?.body.count else { return }
-        guard count + part.readableBytes <= PeerLimits.responseBytes else {
+        guard let count = exchange?.body.count, let limit = exchange?.request.responseLimit else { return }
+        guard count + part.readableBytes <= limit else {
             return end(.failure(PeerFailure.responseTooLarge))
         }
         exchange?.body.append(contentsOf: part.readableBytesView)

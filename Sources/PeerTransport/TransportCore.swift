@@ -40,6 +40,7 @@ final class TransportCore {
     private let unknownSenders = PeerMetrics(.none)
     private var databaseSyncs = NetworkStatistics().databaseSyncs
     private var probes: PeerProbes?
+    let leaseConnections = ConnectionPool()
     private var receivedDatabases = 0
     /// Posted messages, and envelopes of snapshots, that are not complete yet.
     var incoming = ByteBudget(limit: PeerLimits.incomingBytes)
@@ -98,6 +99,7 @@ final class TransportCore {
     func stop() {
         isStopped = true
         probes?.stop()
+        leaseConnections.close()
         for peer in peers { peer.stop() }
         peers = []
         for remote in remotes { remote.remote.pipeline.stop() }

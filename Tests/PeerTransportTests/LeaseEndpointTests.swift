@@ -1,4 +1,5 @@
 import Base
+import Foundation
 import MemberCore
 import MemberRuntime
 import PeerTransport
@@ -23,6 +24,31 @@ import Testing
         #expect(time.hasPrefix("HTTP/1.1 200 "))
         #expect(time.hasSuffix("\r\n\r\n\u{0a}\u{0b}\u{0a}\u{00}\u{10}9\u{18}\u{04}\u{20}\u{05}\u{2a}\u{01}k"))
         await peer.stop()
+    }
+
+    @Test func renewalsShareAConnection() async throws {
+        let (a, b) = (try await TestPeer(1), try await TestPeer(2))
+        a.know(b)
+        b.know(a)
+        // Closed connections stay in the kernel's table for a minute.
+        func connections() throws -> Int {
+            try String(contentsOfFile: "/proc/net/tcp", encoding: .utf8).ranges(of: String(format: ":%04X ", b.port))
+                .count
+        }
+        let before = try connections()
+        for number in 1...100 as ClosedRange<UInt64> {
+            var work = PeerWork()
+            let request = LeaseRequest(.keepAlive, of: LeaseID(56))
+            work.leaseRequests = [ForwardedLeaseRequest(number: number, request: request, leader: b.id)]
+            a.transport.send(work)
+            #expect(
+                await eventually {
+                    a.host.contains { if case .leaseAnswered(number, .alive(5)) = $0 { true } else { false } }
+                })
+        }
+        #expect(try connections() - before < 50)
+        await a.stop()
+        await b.stop()
     }
 
     @Test func theLeaderIsAsked() async throws {

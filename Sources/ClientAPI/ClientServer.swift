@@ -250,6 +250,8 @@ extension ClientServer.Configuration {
         let never = TimeAmount.hours(24 * 365 * 100)
         var http2 = HTTP2ServerConfiguration()
         http2.memory = memory
+        // The budget lets one client have as much as it leaves to the others.
+        http2.maxQueuedResponseBytes = max(http2.maxQueuedResponseBytes, memoryLimit / 2)
         http2.maxMessageBytes = maxRequestBytes + Self.messageOverhead
         http2.reusesPort = reusesPorts
         http2.tracesCalls = tracer != nil

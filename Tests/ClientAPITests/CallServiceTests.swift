@@ -242,7 +242,7 @@ import Testing
                 call(7, .status, metadata: CallMetadata(clientAPIVersion: [0xFF, 0xFE])),
             ])
         #expect(service.counters.versions.map(\.version) == ["unknown", "3.5"])
-        #expect(service.counters.versions.map(\.calls) == [1, 2])
+        #expect(service.counters.versions.map(\.unary) == [1, 2])
         #expect(a.events == [.fail(7, 3, "etcdserver: invalid client api version")])
         // What clients make up does not fill the memory.
         for i in 0..<200 {
@@ -250,7 +250,7 @@ import Testing
             receive(service, a, [call(Int32(2 * i + 9), .status, metadata: made)])
         }
         #expect(service.counters.versions.count == CallCounters.versionLimit)
-        #expect(service.counters.versions.map(\.calls).reduce(0, +) == 203)
+        #expect(service.counters.versions.map(\.unary).reduce(0, +) == 203)
     }
 
     @Test func passesAlarmRequestsOn() {

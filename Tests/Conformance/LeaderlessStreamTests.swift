@@ -41,6 +41,8 @@ import Testing
             for round in 0..<6 { try await cluster.moveLeadership(to: round % 3) }
             asking.cancel()
             #expect(before.map(\.status) == [nil, nil, nil])
+            let metrics = try await RawHTTP.ask("GET", "/metrics", port: cluster.members[0].options.clientPort)
+            #expect(metrics?.body.contains(#"_requests_total{type="stream",client_api_version="unknown"} 3"#) == true)
 
             for i in 1...2 { await cluster.crash(i) }
             try await cluster.wait("the end of the streams") { before.allSatisfy { $0.status != nil } }

@@ -33,7 +33,7 @@ package struct CallCounters: Sendable {
     /// Current gauges; see ``CallService/metrics``.
     package var watches = Watches()
     /// Calls by the client's version of the API, in order of first use.
-    package private(set) var versions: [(version: String, calls: UInt64)] = [("unknown", 0)]
+    package private(set) var versions: [(version: String, unary: UInt64, streams: UInt64)] = [("unknown", 0, 0)]
 
     package struct Watches: Sendable {
         package var streams = 0
@@ -53,7 +53,7 @@ package struct CallCounters: Sendable {
     package mutating func start(_ method: Method, bytes: Int, version: Int) {
         started[method.rawValue] += 1
         bytesReceived += UInt64(bytes)
-        versions[version].calls += 1
+        if method.isServerStream { versions[version].streams += 1 } else { versions[version].unary += 1 }
     }
 
     /// A call has ended, a unary one with a message of `bytes` bytes if it succeeded.
@@ -98,7 +98,7 @@ package struct CallCounters: Sendable {
     package mutating func version(_ text: String) -> Int {
         if let index = versions.firstIndex(where: { $0.version == text }) { return index }
         guard versions.count < Self.versionLimit else { return 0 }
-        versions.append((text, 0))
+        versions.append((text, 0, 0))
         return versions.count - 1
     }
 
@@ -121,6 +121,10 @@ package struct CallCounters: Sendable {
         watches.watchers += other.watches.watchers
         watches.behind += other.watches.behind
         watches.eventsSent += other.watches.eventsSent
-        for (text, calls) in other.versions { versions[version(text)].calls += calls }
+        for (text, unary, streams) in other.versions {
+            let index = version(text)
+            versions[index].unary += unary
+            versions[index].streams += streams
+        }
     }
 }

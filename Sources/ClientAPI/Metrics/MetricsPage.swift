@@ -213,10 +213,12 @@ package struct MetricsPage: Sendable {
             calls.bytesReceived)
         out.counter(
             "etcd_network_client_grpc_sent_bytes_total", "Bytes of messages sent to clients.", calls.bytesSent)
-        for (version, count) in calls.versions where count > 0 {
-            out.counter(
-                "etcd_server_client_requests_total", "Calls by the client's version of the API.", count,
-                [("type", "unary"), ("client_api_version", version)])
+        for (version, unary, streams) in calls.versions {
+            for (type, count) in [("unary", unary), ("stream", streams)] where count > 0 {
+                out.counter(
+                    "etcd_server_client_requests_total", "Calls by the client's version of the API.", count,
+                    [("type", type), ("client_api_version", version)])
+            }
         }
         addRequests(to: &out)
         for method in Method.allCases {

@@ -146,7 +146,7 @@ extension ServerConfiguration {
         settings.allowedCommonNames = options.allowedCNs
         settings.allowedHostNames = options.allowedHostnames
         settings.cipherSuites = cipherSuites
-        settings.minimumVersion = try TLSProtocol(named: tlsMinimumVersion)
+        settings.minimumVersion = tlsMinimumVersion.isEmpty ? .tls12 : try TLSProtocol(named: tlsMinimumVersion)
         settings.maximumVersion = tlsMaximumVersion.isEmpty ? nil : try TLSProtocol(named: tlsMaximumVersion)
         return settings
     }

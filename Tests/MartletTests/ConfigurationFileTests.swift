@@ -62,6 +62,7 @@ import martlet
         ]
         let text = keys.map { "\($0): ''\n" }.joined() + "log-outputs: []\n---\n"
         #expect(try configuration(text) == configuration(""))
+        #expect(refusal("tls-min-version: ''") == nil)
     }
 
     @Test(arguments: [

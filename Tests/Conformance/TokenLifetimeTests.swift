@@ -74,6 +74,19 @@ import Testing
         }
     }
 
+    /// As after the restart of a member.
+    @Test func allClientsMayLogInAtOnce() async throws {
+        guard let martlet = Programs.martlet(for: "many logins") else { return }
+        try await withServer(martlet, arguments: ["--bcrypt-cost=6"]) { server in
+            let client = try await AuthClient.connect(to: server)
+            _ = try await enableAuthentication(client)
+            try await withThrowingDiscardingTaskGroup { group in
+                for _ in 0..<500 { group.addTask { _ = try await client.logIn("root", "p") } }
+            }
+            await client.close()
+        }
+    }
+
     /// etcd has ended its tokens with another index since 3.5.3.
     @Test(arguments: ["3.5", "3.7"]) func simpleTokensCross(version: String) async throws {
         let purpose = "simple tokens beside etcd \(version)"

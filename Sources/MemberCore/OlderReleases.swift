@@ -24,7 +24,7 @@ extension MemberContext {
 
     /// Issues simple tokens in the form that the other members accept.
     func chooseTokenForm() {
-        // A Martlet passes for a new etcd until its first probe, so an old etcd has to decide by itself.
+        // Every Martlet accepts the older form.
         let oldest = applier.cluster.members.filter { !peers.isMartlet($0.id) }
             .compactMap { peers.version(of: $0.id).flatMap { try? SemanticVersion(parsing: $0) } }.min()
         let isNew = oldest.map { $0 >= SemanticVersion(major: 3, minor: 5, patch: 3) } ?? false

@@ -48,6 +48,20 @@ final class PeerProbes {
         probe(peer, headers: [:])
     }
 
+    /// Reports a peer's program now if no probe has yet. The standby connections stay free.
+    func identify(_ id: MemberID, then finish: @escaping () -> Void) {
+        guard reportedPrograms[id] == nil, let url = core.peer(id)?.urls.current else { return finish() }
+        SinglePeerRequest.send(
+            .GET, "/raft/probing", to: url, headers: [PeerHeader.checksums: ChecksumHeader.request],
+            through: core.connector, timeout: PeerLimits.probeTimeout
+        ) { [weak self] result in
+            if case .success(let response) = result, response.status == 200 {
+                self?.reportProgram(in: response, of: id)
+            }
+            finish()
+        }
+    }
+
     private func probeAll(headers: HTTPHeaders) {
         let known = Set(core.peers.map(\.id))
         reportedChecksums = reportedChecksums.filter { known.contains($0.key) }
@@ -73,10 +87,7 @@ final class PeerProbes {
         switch result {
         case .success(let response) where response.status == 200:
             reportChecksums(in: response, of: id)
-            let isMartlet = response.headers.contains(name: PeerHeader.checksums)
-            if reportedPrograms[id] != isMartlet, core.report(.program(of: id, isMartlet: isMartlet)) {
-                reportedPrograms[id] = isMartlet
-            }
+            reportProgram(in: response, of: id)
             peer.metrics.roundTrips.observe(response.roundTrip.inSeconds)
             guard let theirs = Self.milliseconds(of: response.body) else { return }
             // Its clock was read half a round trip ago.
@@ -89,6 +100,13 @@ final class PeerProbes {
             }
         case .success(let response): isUnhealthy(id, PeerFailure.status(response.status, ""))
         case .failure(let error): isUnhealthy(id, error)
+        }
+    }
+
+    private func reportProgram(in response: ReceivedResponse, of id: MemberID) {
+        let isMartlet: Bool = response.headers.contains(name: PeerHeader.checksums)
+        if reportedPrograms[id] != isMartlet, core.report(.program(of: id, isMartlet: isMartlet)) {
+            reportedPrograms[id] = isMartlet
         }
     }
 

@@ -321,7 +321,10 @@ final class TransportCore {
         for peer in peers {
             let id = peer.id
             PeerVersions.request(from: id, urls: peer.urls.urls, through: connector, timeout: requestTimeout) {
-                round.add($0)
+                [weak self] answer in
+                // A Martlet gives the version of etcd's API, so the member must first know who is speaking.
+                guard answer.server != nil, let probes = self?.probes else { return round.add(answer) }
+                probes.identify(id) { round.add(answer) }
             }
         }
     }

@@ -149,6 +149,8 @@ import Testing
                     return versions == [PeerVersions(member: b.id, server: "3.5.1", cluster: "3.5.0")]
                 }
             })
+        // A version decides the form of tokens only if it is an etcd's, so that must be known by now.
+        #expect(a.host.contains { if case .program(b.id, true) = $0 { true } else { false } })
         #expect(
             await eventually {
                 a.host.contains { if case .promoted(1, nil) = $0 { true } else { false } }

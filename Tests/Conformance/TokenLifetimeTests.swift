@@ -87,6 +87,23 @@ import Testing
         }
     }
 
+    @Test func onlyWrongCredentialsAreLoggedAsInvalid() async throws {
+        guard let martlet = Programs.martlet(for: "refused logins") else { return }
+        try await withServer(martlet, arguments: ["--bcrypt-cost=4"]) { server in
+            let client = try await AuthClient.connect(to: server)
+            func logIn(_ user: String) async throws {
+                let request = Etcdserverpb_AuthenticateRequest.with { $0.name = user }
+                _ = try await client.call("Auth/Authenticate", request, token: nil)
+            }
+            try await logIn("too-early")
+            _ = try await enableAuthentication(client)
+            try await logIn("no-such-user")
+            for _ in 0..<500 where !server.log.contains("no-such-user") { try await Task.sleep(for: .milliseconds(20)) }
+            #expect(server.log.contains("no-such-user") && !server.log.contains("too-early"))
+            await client.close()
+        }
+    }
+
     /// etcd has ended its tokens with another index since 3.5.3.
     @Test(arguments: ["3.5", "3.7"]) func simpleTokensCross(version: String) async throws {
         let purpose = "simple tokens beside etcd \(version)"

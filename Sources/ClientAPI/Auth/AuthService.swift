@@ -22,7 +22,10 @@ struct AuthService {
         while true {
             let revision: UInt64
             do { revision = try await check(request, bytes: message.count) } catch {
-                logger.warning("invalid authentication was requested", metadata: ["user": "\(request.name)"])
+                // Other failures, such as a timeout, say nothing about the credentials.
+                if let reason = error as? EtcdError, reason == .authFailed || reason == .noPasswordUser {
+                    logger.warning("invalid authentication was requested", metadata: ["user": "\(request.name)"])
+                }
                 throw error
             }
             var response = Etcdserverpb_AuthenticateResponse()

@@ -3,7 +3,7 @@ internal import RaftTestSupport
 internal import TestSupport
 
 // Runs raft transcripts and says how many passed: `martlet-transcripts [--rewrite | --write] [folder or file]…`.
-// Without a path: the folder that RAFT_TRANSCRIPTS names, or the fixtures beside the package, which may be missing.
+// Without a path: the folder that RAFT_TRANSCRIPTS names, or the fixtures beside the package.
 
 var paths: [String] = []
 var showsDifference = false
@@ -19,9 +19,10 @@ let root = URL(fileURLWithPath: PackageFiles.root)
 let places =
     paths.isEmpty ? [RaftInteractionRunner.transcriptFolder(packageRoot: root)] : paths.map { URL(fileURLWithPath: $0) }
 let files = places.flatMap { $0.pathExtension == "txt" ? [$0] : RaftInteractionRunner.files(under: $0) }
-// A folder that somebody named must hold some; without the fixtures there is nothing to run.
-let isAskedFor = !paths.isEmpty || ProcessInfo.processInfo.environment["RAFT_TRANSCRIPTS"]?.isEmpty == false
-if files.isEmpty { print("skipped: raft transcripts (none under \(places.map(\.path).joined(separator: ", ")))") }
+if files.isEmpty {
+    print("no transcripts under \(places.map(\.path).joined(separator: ", "))")
+    exit(1)
+}
 
 var passed = 0
 var failed = 0
@@ -42,4 +43,4 @@ for file in files {
     }
 }
 print("\(passed) passed, \(failed) failed")
-exit(failed == 0 && !(files.isEmpty && isAskedFor) || showsDifference || writes ? 0 : 1)
+exit(failed == 0 || showsDifference || writes ? 0 : 1)

@@ -1,4 +1,5 @@
 internal import Base
+internal import Connections
 internal import Membership
 package import NIOCore
 package import NIOHTTP1
@@ -66,7 +67,8 @@ struct PeerConnector: Sendable {
         let future: EventLoopFuture<any Channel> =
             switch address {
             case .tcp(let host, let port), .tls(let host, let port):
-                (source.map { bootstrap.bind(to: $0) } ?? bootstrap).connect(host: host, port: port)
+                HostLookups.system.connect(
+                    source.map { bootstrap.bind(to: $0) } ?? bootstrap, to: host, port: port, on: eventLoop)
             case .unix(let path): bootstrap.connect(unixDomainSocketPath: path)
             }
         future.whenComplete { done.value($0) }

@@ -16,6 +16,8 @@ enum CodeRules {
         "Sources/Base/CRC32C.swift",
         // The protocol's `base` is what a mapping is.
         "Sources/Platform/Disk.swift",
+        // The list that getaddrinfo returns.
+        "Sources/Connections/HostLookups.swift",
         // libyaml's parser and events.
         "Sources/martlet/Options/YAMLEvents.swift",
         // Decodes response headers with nghttp2's own table.

@@ -39,7 +39,7 @@ enum LayerRules {
             "Base", "Platform", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt", "Backend", "MVCC", "Integrity",
             "Auth", "Membership", "Apply", "MemberCore", "EtcdProto", "Logging", "Synchronization",
         ],
-        "Connections": sockets.union(["Glibc", "Logging", "Synchronization"]),
+        "Connections": sockets.union(["Dispatch", "Glibc", "Logging", "Synchronization"]),
         "TLS": sockets.union([
             "Base", "Platform", "Connections", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "Logging", "Synchronization",
         ]),

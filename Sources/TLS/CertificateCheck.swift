@@ -11,6 +11,8 @@ struct CertificateCheck: Sendable {
     private let revoked: Reloading<RevocationList>?
     /// Never treated as revoked: serial numbers are only compared for certificates that these have issued.
     private let authorities: [NIOSSLCertificate]
+    /// See ``TrustAnchors/pinned``.
+    private let pinned: [NIOSSLCertificate]
     /// nil when certificates need not match the address of the connection.
     private let names: (any HostNames)?
     /// Name or address for which the certificate must be valid; nil for any. NIOSSL's own comparison is laxer than
@@ -19,12 +21,13 @@ struct CertificateCheck: Sendable {
 
     init(
         _ settings: TLSSettings, revoked: Reloading<RevocationList>?, authorities: [NIOSSLCertificate],
-        names: (any HostNames)?
+        pinned: [NIOSSLCertificate], names: (any HostNames)?
     ) {
         commonNames = settings.allowedCommonNames
         hostNames = settings.allowedHostNames
         self.revoked = revoked
         self.authorities = authorities
+        self.pinned = pinned
         self.names = names
     }
 
@@ -40,11 +43,15 @@ struct CertificateCheck: Sendable {
                 throw TLSHandshakeError(
                     "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
             }
+            if chain.contains(where: { $0 != certificate && pinned.contains($0) }) {
+                throw TLSHandshakeError("x509: the issuer of the certificate is no authority")
+            }
             guard allows(found) else { throw TLSHandshakeError("client certificate authentication failed") }
             if let serial = revokedSerial([certificate] + chain.filter { !authorities.contains($0) }) {
                 throw TLSHandshakeError("transport: certificate serial \(serial) revoked")
             }
-            guard let names, let host = address?.ipAddress, !found.isValidEverywhere else {
+            guard let names, let host = address?.ipAddress.flatMap(CertificateNames.address), !found.isValidEverywhere
+            else {
                 return eventLoop.makeSucceededVoidFuture()
             }
             if found.match(host) { return eventLoop.makeSucceededVoidFuture() }

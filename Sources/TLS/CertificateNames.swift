@@ -11,7 +11,6 @@ package struct CertificateNames: Equatable {
     package var addresses: [String] = []
 
     private static let alternativeName: ASN1ObjectIdentifier = "2.5.29.17"
-    private static let extensionsTag: UInt = 3
     private static let dnsNameTag: UInt = 2
     private static let addressTag: UInt = 7
 
@@ -23,16 +22,8 @@ package struct CertificateNames: Equatable {
 
     init(_ certificate: NIOSSLCertificate) throws {
         commonName = certificate.subjectName.last { $0.type == .commonName }?.value ?? ""
-        guard let body = try DERTree(certificate.toDERBytes()).children.first,
-            let extensions = body.tagged(Self.extensionsTag)?.children.first
-        else { return }
-        for entry in extensions.children {
-            // Identifier, optional critical flag, value.
-            guard let identifier = entry.children.first, identifier.is(Self.alternativeName),
-                let value = entry.children.last
-            else { continue }
-            read(try DERTree(value.bytes))
-        }
+        let body: DERTree? = try DERTree(certificate.toDERBytes()).children.first
+        if let names = try body?.extensionValue(Self.alternativeName) { read(names) }
     }
 
     private mutating func read(_ names: DERTree) {

@@ -9,9 +9,9 @@ internal import Synchronization
 ///
 /// Usable from any thread.
 package final class ClientTLS: Sendable {
-    private let load: @Sendable () throws(TLSSetupError) -> Reloading<NIOSSLContext>
+    private let load: @Sendable () throws(TLSSetupError) -> Reloading<PreparedContext>
     /// nil until first use.
-    private let loaded = Mutex<Reloading<NIOSSLContext>?>(nil)
+    private let loaded = Mutex<Reloading<PreparedContext>?>(nil)
     private let check: CertificateCheck
     private let verifiesServers: Bool
     private let serverName: String
@@ -25,7 +25,7 @@ package final class ClientTLS: Sendable {
     /// - Throws: when settings or files cannot be used.
     package init(
         _ settings: TLSSettings, offering protocols: [String] = [], disk: any StampingDisk,
-        system: SystemAuthorities? = nil, logger: Logger
+        system: SystemAuthorities? = nil, logger: Logger, now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {
         try settings.validate()
         self.logger = logger
@@ -37,7 +37,11 @@ package final class ClientTLS: Sendable {
             // A configured file is read even where it is not used, so that mistakes are reported.
             let authorities =
                 settings.trustsAllServers && settings.trustedCAFile.isEmpty ? [] : try files.authorities(or: system)
-            return try Reloading(shown, disk: disk, logger: logger) { () throws(TLSSetupError) in
+            let anchors: TrustAnchors = TrustAnchors(authorities, now: now)
+            return try Reloading(
+                shown, disk: disk, logger: logger, period: { anchors.period }, renew: { $0.renewed(anchors) }
+            ) {
+                () throws(TLSSetupError) in
                 var configuration = TLSConfiguration.makeClientConfiguration()
                 configuration.set(settings, suites)
                 configuration.applicationProtocols = protocols
@@ -50,15 +54,15 @@ package final class ClientTLS: Sendable {
                     configuration.certificateVerification = .none
                 } else {
                     configuration.certificateVerification = .noHostnameVerification
-                    configuration.trustRoots = .certificates(authorities)
+                    configuration.trustRoots = .certificates(anchors.valid)
                 }
-                return try NIOSSLContext.make(configuration)
+                return try PreparedContext(configuration)
             }
         }
         serverName = settings.serverName
         verifiesServers = !settings.trustsAllServers
         // As in etcd, the names that members require of clients are also required of the servers that they dial.
-        check = CertificateCheck(settings, revoked: nil, authorities: [], names: nil)
+        check = CertificateCheck(settings, revoked: nil, authorities: [], pinned: [], names: nil)
         if !shown.isEmpty || !settings.trustedCAFile.isEmpty { _ = try context() }
     }
 
@@ -69,7 +73,7 @@ package final class ClientTLS: Sendable {
             loaded = made
             return made
         }
-        return source.current()
+        return source.current().context
     }
 
     /// Reads files that have not been read yet on another thread, so that `install` does not block. Fails with a

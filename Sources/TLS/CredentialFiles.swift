@@ -57,7 +57,7 @@ struct CredentialFiles: Sendable {
         let bytes = try read(key, flag: flags.key, limit: TLSLimits.fileBytes)
         let loaded: NIOSSLPrivateKey
         do {
-            loaded = try NIOSSLPrivateKey(bytes: bytes, format: .pem)
+            loaded = try NIOSSLPrivateKey(bytes: Array(PEMBlocks.all(in: bytes).joined().utf8), format: .pem)
         } catch {
             throw unusable(key, flags.key, "no private key in PEM, or one with a passphrase")
         }
@@ -78,7 +78,7 @@ struct CredentialFiles: Sendable {
     private func certificates(_ path: String, flag: String) throws(TLSSetupError) -> [NIOSSLCertificate] {
         let bytes = try read(path, flag: flag, limit: TLSLimits.fileBytes)
         do {
-            let all = try NIOSSLCertificate.fromPEMBytes(bytes)
+            let all = try NIOSSLCertificate.fromPEMBytes(Array(PEMBlocks.all(in: bytes).joined().utf8))
             if !all.isEmpty { return all }
         } catch {
             // The library's error says no more than that.

@@ -22,10 +22,20 @@ struct DERTree {
         return bytes
     }
 
+    var encoded: ArraySlice<UInt8> { node.encodedBytes }
+
     var isObjectIdentifier: Bool { identifier == .objectIdentifier }
 
     func `is`(_ identifier: ASN1ObjectIdentifier) -> Bool {
         (try? ASN1ObjectIdentifier(derEncoded: node)) == identifier
+    }
+
+    /// The value of an extension in the signed part of a certificate.
+    func extensionValue(_ identifier: ASN1ObjectIdentifier) throws -> DERTree? {
+        // Each has an identifier, an optional critical flag, and the value.
+        let extensions: [DERTree] = tagged(3)?.children.first?.children ?? []
+        let found: DERTree? = extensions.first { $0.children.first?.is(identifier) == true }
+        return try found?.children.last.map { try DERTree($0.bytes) }
     }
 
     /// The child with a context tag.

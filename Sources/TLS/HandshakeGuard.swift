@@ -109,7 +109,9 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
 
     /// `127.0.0.1:40000`, `[::1]:40000`; empty for a Unix socket.
     private static func text(_ address: SocketAddress?) -> String {
-        guard let host = address?.ipAddress, let port = address?.port else { return "" }
+        guard let host = address?.ipAddress.flatMap(CertificateNames.address), let port = address?.port else {
+            return ""
+        }
         return host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 

@@ -14,12 +14,7 @@ internal import Synchronization
 ///
 /// Usable from any thread.
 package final class ServerTLS: Sendable {
-    private struct Prepared: Sendable {
-        var configuration: TLSConfiguration
-        var context: NIOSSLContext
-    }
-
-    private let prepared: Reloading<Prepared>
+    private let prepared: Reloading<PreparedContext>
     /// nil where clients are not verified.
     private let check: CertificateCheck?
     private let side: HandshakeGuard.Side
@@ -33,7 +28,8 @@ package final class ServerTLS: Sendable {
     /// - Throws: when settings or files cannot be used.
     package init(
         _ settings: TLSSettings, offering protocols: [String], disk: any StampingDisk,
-        system: SystemAuthorities? = nil, names: any HostNames, logger: Logger
+        system: SystemAuthorities? = nil, names: any HostNames, logger: Logger,
+        now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {
         try settings.validate()
         self.logger = logger
@@ -51,8 +47,10 @@ package final class ServerTLS: Sendable {
                 "left out cipher suites that are not supported",
                 metadata: ["cipher-suites": .array(suites.missing.map { .string($0) })])
         }
+        let anchors: TrustAnchors = TrustAnchors(authorities, now: now)
         prepared = try Reloading(
-            [settings.certificateFile, settings.keyFile], disk: disk, logger: logger
+            [settings.certificateFile, settings.keyFile], disk: disk, logger: logger, period: { anchors.period },
+            renew: { $0.renewed(anchors) }
         ) { () throws(TLSSetupError) in
             let pair = try files.serverKeyPair()
             var configuration = TLSConfiguration.makeServerConfiguration(
@@ -61,11 +59,11 @@ package final class ServerTLS: Sendable {
             configuration.applicationProtocols = protocols
             if settings.verifiesClients {
                 configuration.certificateVerification = .noHostnameVerification
-                configuration.trustRoots = .certificates(authorities)
+                configuration.trustRoots = .certificates(anchors.valid)
                 // A client with several certificates chooses by these names. Go sends none for the system's.
                 configuration.sendCANameList = !settings.trustedCAFile.isEmpty
             }
-            return Prepared(configuration: configuration, context: try NIOSSLContext.make(configuration))
+            return try PreparedContext(configuration)
         }
         if settings.verifiesClients {
             let list =
@@ -75,7 +73,7 @@ package final class ServerTLS: Sendable {
                     () throws(TLSSetupError) in try files.revocationList()
                 }
             check = CertificateCheck(
-                settings, revoked: list, authorities: authorities,
+                settings, revoked: list, authorities: authorities, pinned: anchors.pinned,
                 names: settings.checksClientAddress ? names : nil)
         } else {
             check = nil

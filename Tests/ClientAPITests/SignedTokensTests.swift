@@ -74,6 +74,17 @@ import Testing
     }
 
     /// etcd's own tests, and who follows them, give the server's certificate.
+    @Test("A key may stand among other text")
+    func surroundedKeys() throws {
+        let before = "Bag Attributes\n-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"
+        for pair in Self.pairs {
+            let signer = try tokens(pair.method, privateKey: before + pair.privateKey + "\n\nremark")
+            let token = try signer.sign(user: "alice", revision: 42, now: now)
+            let verifier = try tokens(pair.method, publicKey: before + pair.publicKey)
+            #expect(verifier.verify(token, now: now)?.identity == identity)
+        }
+    }
+
     @Test("The public key may be in a certificate")
     func certificate() throws {
         let made = try SelfSignedCertificate.make(

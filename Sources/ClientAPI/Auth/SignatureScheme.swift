@@ -131,7 +131,7 @@ private struct Keys {
     private func read<Key>(
         _ pem: Data, _ option: String, _ body: (String) throws -> Key
     ) throws(SignatureSetupError) -> Key {
-        do { return try body(String(decoding: pem, as: UTF8.self)) } catch {
+        do { return try body(PEMBlocks.first(in: Array(pem)) ?? "") } catch {
             throw SignatureSetupError("\(option) holds no key for \(name): \(error)")
         }
     }

@@ -1,0 +1,38 @@
+/// Finds the blocks of a PEM file as Go does: whatever stands between them is ignored, and so is white space in them.
+package enum PEMBlocks {
+    private static let lineLength: Int = 64
+
+    /// Each block in the strict form of RFC 7468. One without an end keeps its first line only, so that no reader takes
+    /// a file that is half written.
+    package static func all(in bytes: [UInt8]) -> [String] {
+        var blocks: [String] = []
+        var open: (begin: String, body: [UInt8])?
+        for line in bytes.split(separator: UInt8(ascii: "\n")) {
+            if line.starts(with: "-----BEGIN ".utf8) {
+                if let open { blocks.append(open.begin) }
+                open = (boundary(line), [])
+            } else if line.starts(with: "-----END ".utf8), let (begin, body) = open.take() {
+                // One with headers is an encrypted key, which nothing here reads.
+                if body.contains(UInt8(ascii: ":")) { continue }
+                let lines: [String] = stride(from: 0, to: body.count, by: lineLength).map {
+                    String(decoding: body[$0...].prefix(lineLength), as: UTF8.self) + "\n"
+                }
+                blocks.append(begin + lines.joined() + boundary(line))
+            } else {
+                open?.body += line.filter { !isSpace($0) }
+            }
+        }
+        return blocks + (open.map { [$0.begin] } ?? [])
+    }
+
+    /// The first block that holds a key or a certificate; `openssl ecparam` writes its parameters before the key.
+    package static func first(in bytes: [UInt8]) -> String? {
+        all(in: bytes).first { !$0.hasPrefix("-----BEGIN EC PARAMETERS-----") }
+    }
+
+    private static func boundary(_ line: ArraySlice<UInt8>) -> String {
+        String(decoding: line.dropLast(line.reversed().prefix(while: isSpace).count), as: UTF8.self) + "\n"
+    }
+
+    private static func isSpace(_ byte: UInt8) -> Bool { " \t\r".utf8.contains(byte) }
+}

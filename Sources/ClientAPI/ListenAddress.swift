@@ -7,7 +7,7 @@ public enum ListenAddress: Sendable, Equatable, CustomStringConvertible {
     case unix(path: String)
 
     /// `localhost` needs no lookup: it is the IPv4 loopback, as for Go's listeners.
-    static func numeric(_ host: String) -> String { host == "localhost" ? "127.0.0.1" : host }
+    static func numeric(_ host: String) -> String { Listener.address(of: host) }
 
     public var description: String {
         switch self {

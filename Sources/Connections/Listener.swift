@@ -18,6 +18,17 @@ public struct Listener: Sendable {
         self.limit = limit
     }
 
+    /// The address to bind for the host of a URL. As in Go, either wildcard stands for all addresses of both families,
+    /// or of IPv4 where the kernel has no IPv6.
+    package static func address(of host: String) -> String {
+        if host == "localhost" { return "127.0.0.1" }
+        guard host == "0.0.0.0" || host == "::" else { return host }
+        let probe: CInt = socket(AF_INET6, CInt(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        guard probe >= 0 else { return "0.0.0.0" }
+        close(probe)
+        return "::"
+    }
+
     /// Binds and starts to accept connections.
     /// - Parameters:
     ///   - reusesPort: whether other processes may listen on the same port (SO_REUSEPORT).

@@ -166,24 +166,24 @@ extension ServerConfiguration {
         member.advancesInitialElectionTicks = initialElectionTickAdvance
         member.preVote = preVote
         // Zero stands for the default in these.
-        if snapshotCount > 0 { member.snapshotCount = snapshotCount }
+        if snapshotCount > 0 { member.snapshotCount = UInt64(snapshotCount.asLimit) }
         if quotaBackendBytes != 0 { member.quotaBytes = quotaBackendBytes < 0 ? nil : quotaBackendBytes }
         if backendBatchInterval > .zero { member.backendBatchInterval = backendBatchInterval }
-        if backendBatchLimit > 0 { member.backendBatchLimit = Int(backendBatchLimit) }
-        member.maxWALs = Int(maxWALs)
-        member.maxSnapshots = Int(maxSnapshots)
-        member.maxRequestBytes = Int(maxRequestBytes)
+        if backendBatchLimit > 0 { member.backendBatchLimit = backendBatchLimit.asLimit }
+        member.maxWALs = maxWALs.asLimit
+        member.maxSnapshots = maxSnapshots.asLimit
+        member.maxRequestBytes = maxRequestBytes.asLimit
         member.warningApplyDuration = warningApplyDuration
         member.slowRequest = slowRequest
         member.reportsStages = tracing.isEnabled
         member.unsafeNoSync = unsafeNoFsync
-        if authTokenTTL > 0 { member.tokenTimeToLive = .seconds(Int64(authTokenTTL)) }
+        if authTokenTTL > 0 { member.tokenTimeToLive = .seconds(authTokenTTL.asLimit) }
         member.forcesNewCluster = forceNewCluster
         member.raisesClusterVersion = raiseClusterVersion
         member.downgradeCheckInterval = downgradeCheckTime > .zero ? downgradeCheckTime : nil
         member.clearsNoSpaceAlarm = !manualNoSpaceDisarm
         member.learnerLimit = Int(clamping: maxLearners)
-        if snapshotCatchUpEntries > 0 { member.snapshotCatchUpEntries = snapshotCatchUpEntries }
+        if snapshotCatchUpEntries > 0 { member.snapshotCatchUpEntries = UInt64(snapshotCatchUpEntries.asLimit) }
         member.historyRetention = try? historyRetention
         if compactionBatchLimit > 0 {
             member.compactionSlice = min(Int(compactionBatchLimit), MemberLimits.compactionSlice)

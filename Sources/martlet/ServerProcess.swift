@@ -326,11 +326,11 @@ extension ServerConfiguration {
     /// The part that concerns clients. Sizes fit: validation has bounded them.
     var clientServer: ClientServer.Configuration {
         var client = ClientServer.Configuration()
-        client.maxRequestBytes = Int(maxRequestBytes)
+        client.maxRequestBytes = maxRequestBytes.asLimit
         client.maxConcurrentStreams = UInt32(maxConcurrentStreams)
         client.hasGateway = grpcGateway
         client.reusesPorts = socketReusePort
-        client.maxTxnOperations = Int(maxTxnOperations)
+        client.maxTxnOperations = maxTxnOperations.asLimit
         client.clientMemory = Int(clamping: clientMemoryBytes)
         // etcd raises a shorter interval to this one.
         if watchProgressNotifyInterval > .zero {

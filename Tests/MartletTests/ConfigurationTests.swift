@@ -265,7 +265,7 @@ import martlet
             ["--listen-metrics-urls=https://127.0.0.1:1"],
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
         ),
-        (["--compaction-batch-limit=-1"], "--compaction-batch-limit must be between 0 and 2147483647 (set to -1)"),
+        (["--compaction-batch-limit=-1"], "--compaction-batch-limit must not be negative"),
         (["--compaction-sleep-interval=-1s"], "--compaction-sleep-interval must not be negative"),
         (["--initial-cluster=a=http://h:1", "--discovery-srv=d"], severalWays),
         (["--discovery-srv=d", "--discovery-token=t", "--discovery-endpoints=h:1"], severalWays),

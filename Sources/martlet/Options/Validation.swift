@@ -141,14 +141,7 @@ extension ServerConfiguration {
         }
     }
 
-    /// The upper bounds prevent integer overflow in sums of these values.
     private func validateLimits() throws(ValueError) {
-        for (flag, value) in [
-            ("--max-txn-ops", maxTxnOperations), ("--max-request-bytes", maxRequestBytes),
-            ("--max-snapshots", maxSnapshots), ("--max-wals", maxWALs), ("--auth-token-ttl", authTokenTTL),
-        ] where value > UInt64(Int32.max) {
-            throw ValueError("\(flag) must be at most \(Int32.max) (set to \(value))")
-        }
         let slowest: UInt64 = 16 << 10
         if snapshotSendBytesPerSecond > 0 && snapshotSendBytesPerSecond < slowest {
             throw ValueError(
@@ -156,10 +149,7 @@ extension ServerConfiguration {
                     + "(set to \(snapshotSendBytesPerSecond))")
         }
         _ = try historyRetention
-        if compactionBatchLimit < 0 || compactionBatchLimit > Int64(Int32.max) {
-            throw ValueError(
-                "--compaction-batch-limit must be between 0 and \(Int32.max) (set to \(compactionBatchLimit))")
-        }
+        if compactionBatchLimit < 0 { throw ValueError("--compaction-batch-limit must not be negative") }
         if compactionSleepInterval < .zero { throw ValueError("--compaction-sleep-interval must not be negative") }
         if corruptCheckTime < .zero { throw ValueError("--corrupt-check-time must not be negative") }
         if compactHashCheckTime <= .zero { throw ValueError("--compact-hash-check-time must be >0") }
@@ -170,8 +160,11 @@ extension ServerConfiguration {
         if backendBatchInterval < .zero {
             throw ValueError("--backend-batch-interval must not be negative")
         }
-        if backendBatchLimit < 0 || backendBatchLimit > Int64(Int32.max) {
-            throw ValueError("--backend-batch-limit must be between 0 and \(Int32.max) (set to \(backendBatchLimit))")
-        }
+        if backendBatchLimit < 0 { throw ValueError("--backend-batch-limit must not be negative") }
     }
+}
+
+extension BinaryInteger {
+    /// The value as a limit that can be added to others without overflow. Nothing reaches 2^31 - 1 of any of them.
+    var asLimit: Int { Int(Int32(clamping: self)) }
 }

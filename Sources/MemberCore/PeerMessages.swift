@@ -8,6 +8,7 @@ internal import RaftCore
 struct PeerMessages {
     private var commitIndexes = CommitIndexCoalescer()
     var heldProposals = HeldProposals()
+    private var lostLog: LostLogCheck = LostLogCheck()
     private var contention: HeartbeatContention
 
     init(_ configuration: MemberConfiguration) {
@@ -91,8 +92,13 @@ struct PeerMessages {
         }
         var message = message
         if let readable { message.entries = readable }
-        do throws(StepError) { try context.node.step(message) } catch {
+        do throws(StepError) {
+            try context.node.step(message)
+            if message.type == .heartbeat { lostLog.heartbeatAccepted() }
+        } catch {
             switch error {
+            case .commitOutOfRange(let commit, let last):
+                lostLog.heartbeatRefused(commit: commit, lastIndex: last, context)
             case .proposal(let reason):
                 if heldProposals.hold(message, refusedFor: reason, context) { return }
                 // The follower's client tries again, or its deadline ends the request.

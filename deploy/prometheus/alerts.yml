@@ -1,8 +1,28 @@
-# Alerts for conditions that etcd's own rules do not cover. Load both: etcd's rules work with Martlet unchanged, except
-# for the advice to defragment, which is never needed.
+# The alerts of docs/guides/operations.md. etcd's own rules work with Martlet unchanged, except for the advice to
+# defragment.
 groups:
   - name: martlet
     rules:
+      - alert: MartletNoLeader
+        expr: etcd_server_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A member has no leader, and accepts no changes.
+          description: Check whether a majority of the members run, and whether {{ $labels.instance }} reaches them.
+      - alert: MartletLeaderChangesOften
+        expr: increase(etcd_server_leader_changes_seen_total[1h]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: The leader has changed more than three times in an hour.
+          description: Check the disks and the network of the cluster of {{ $labels.instance }}.
+      - alert: MartletSlowDisk
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: One in a hundred syncs of the log takes more than 10 ms.
+          description: The disk of {{ $labels.instance }} is too slow, or other programs use it.
       - alert: MartletMemberQuarantined
         expr: martlet_server_quarantined == 1
         labels: {severity: critical}

@@ -60,9 +60,12 @@ struct TerminationSignals {
         for source in sources { source.cancel() }
         if getpid() != 1 {
             Foundation.signal(signal.number, SIG_DFL)
-            kill(getpid(), signal.number)
-            // The signal is being delivered to a thread of this process.
-            sleep(1)
+            // To this thread: sources are cancelled asynchronously, and may still consume a signal to the process.
+            var only: sigset_t = sigset_t()
+            sigemptyset(&only)
+            sigaddset(&only, signal.number)
+            pthread_sigmask(SIG_UNBLOCK, &only, nil)
+            raise(signal.number)
         }
         exit(0)
     }

@@ -205,10 +205,11 @@ import Testing
             .channelOption(.autoRead, value: false)
             .connect(host: "127.0.0.1", port: try #require(listening.localAddress?.port)).get()
         client.writeAndFlush(Self.requests(4000), promise: nil)
-        for _ in 0..<500 where answered.value < 4000 {
+        // On a busy machine a short pause does not mean that the server has stopped.
+        for _ in 0..<60 where answered.value < 4000 {
             let before = answered.value
-            try await Task.sleep(for: .milliseconds(20))
-            if before > 0 && answered.value == before { break }
+            try await Task.sleep(for: .milliseconds(500))
+            if throttled && before > 0 && answered.value == before { break }
         }
         // The control: without the throttle the server holds all 250 MiB.
         if throttled { #expect((1...500).contains(answered.value)) } else { #expect(answered.value == 4000) }

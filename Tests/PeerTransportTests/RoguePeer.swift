@@ -22,6 +22,8 @@ final class RoguePeer {
     init(_ reaction: @escaping @Sendable (String) -> Reaction) async throws {
         let requests = requests
         channel = try await ServerBootstrap(group: TestPeer.group)
+            // Closed connections of a suite that has just ended may still hold the port.
+            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(Handler(requests, reaction))

@@ -144,7 +144,7 @@ public final class ClientServer: Sendable {
             switch address {
             case .tcp(let host, let port):
                 return try await grpc.bind(
-                    host: ListenAddress.numeric(host), port: port, security: security, servesHTTP: servesHTTP
+                    host: Listener.address(of: host), port: port, security: security, servesHTTP: servesHTTP
                 ).get().localAddress
             case .unix(let path):
                 return try await grpc.bind(unixPath: path, security: security, servesHTTP: servesHTTP).get()
@@ -192,7 +192,7 @@ public final class ClientServer: Sendable {
                 }
             ) { bootstrap in
                 switch address {
-                case .tcp(let host, let port): bootstrap.bind(host: ListenAddress.numeric(host), port: port)
+                case .tcp(let host, let port): bootstrap.bind(host: Listener.address(of: host), port: port)
                 case .unix(let path): bootstrap.bind(unixDomainSocketPath: path, cleanupExistingSocketFile: true)
                 }
             }.get()

@@ -6,9 +6,6 @@ public enum ListenAddress: Sendable, Equatable, CustomStringConvertible {
     case tcp(host: String, port: Int)
     case unix(path: String)
 
-    /// `localhost` needs no lookup: it is the IPv4 loopback, as for Go's listeners.
-    static func numeric(_ host: String) -> String { Listener.address(of: host) }
-
     public var description: String {
         switch self {
         case .tcp(let host, let port): host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
@@ -30,7 +27,9 @@ public struct ListenError: Error, Sendable, Equatable, CustomStringConvertible {
         switch address {
         case .tcp(let host, let port):
             network = "tcp"
-            text = ListenAddress.tcp(host: ListenAddress.numeric(host), port: port).description
+            // A wildcard is named as the operator wrote it.
+            let shown: String = host == "localhost" ? Listener.address(of: host) : host
+            text = ListenAddress.tcp(host: shown, port: port).description
         case .unix(let path):
             network = "unix"
             text = path

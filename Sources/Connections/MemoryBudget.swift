@@ -18,6 +18,8 @@ public final class MemoryBudget: Sendable {
     private struct Relief {
         var handlers: [ObjectIdentifier: @Sendable () -> Void] = [:]
         var last = NIODeadline.uptimeNanoseconds(0)
+        /// Until when a client that holds little counts as waiting for the memory of others.
+        var awaitedUntil = NIODeadline.uptimeNanoseconds(0)
     }
 
     public init(limit: Int) {
@@ -29,10 +31,13 @@ public final class MemoryBudget: Sendable {
         relief.withLock { $0.handlers[share] = handler }
     }
 
+    fileprivate var isAwaited: Bool { relief.withLock { NIODeadline.now() < $0.awaitedUntil } }
+
     /// Calls the handlers, unless that has been done just now.
-    fileprivate func requestRelief() {
+    fileprivate func requestRelief(isAwaited: Bool = false) {
         let handlers = relief.withLock { relief -> [@Sendable () -> Void] in
             let now = NIODeadline.now()
+            if isAwaited { relief.awaitedUntil = now + Self.reliefInterval }
             guard now - relief.last >= Self.reliefInterval else { return [] }
             relief.last = now
             return Array(relief.handlers.values)
@@ -80,7 +85,7 @@ public final class MemoryShare {
     private var left: Int { budget.limit - budget.used.load(ordering: .relaxed) - (used - published) }
 
     /// Whether memory is short enough to disconnect clients that do not read.
-    public var isShort: Bool { left < budget.limit / 4 }
+    public var isShort: Bool { left < budget.limit / 4 || budget.isAwaited }
 
     /// Whether one client may hold `share` bytes, of which `more` are not counted yet: at most as much as then remains
     /// for the others. So one client may have half of the limit, a hundred greedy ones a hundredth each, and small
@@ -89,5 +94,16 @@ public final class MemoryShare {
         let left = left - more
         if left < budget.limit / 4 { budget.requestRelief() }
         return share <= max(left, budget.limit / Self.guaranteedParts)
+    }
+
+    /// Like ``hasRoom(for:adding:)``, for output that can wait. It is stricter, so that what cannot wait still finds
+    /// room. True for an amount that no waiting would make room for: it is refused when it is queued.
+    public func hasRoomToSpare(for share: Int, adding more: Int) -> Bool {
+        let (left, limit) = (left - more, budget.limit)
+        if share <= max(left - limit / 8, left / 16, limit / Self.guaranteedParts / 2) || more > limit / 8 * 3 {
+            return true
+        }
+        if left < limit / 4 || share / 2 < more { budget.requestRelief(isAwaited: true) }
+        return false
     }
 }

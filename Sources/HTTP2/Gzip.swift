@@ -54,10 +54,11 @@ package enum Gzip {
     }
 
     /// - Returns: one gzip member that holds `input`.
-    package static func compress(_ input: [UInt8]) -> [UInt8] {
+    package static func compress(_ input: [UInt8], isFast: Bool = false) -> [UInt8] {
         var stream = z_stream()
         let started = deflateInit2_(
-            &stream, Z_DEFAULT_COMPRESSION, Z_DEFLATED, windowBits, 8, Z_DEFAULT_STRATEGY, ZLIB_VERSION,
+            &stream, isFast ? Z_BEST_SPEED : Z_DEFAULT_COMPRESSION, Z_DEFLATED, windowBits, 8, Z_DEFAULT_STRATEGY,
+            ZLIB_VERSION,
             Int32(MemoryLayout<z_stream>.size))
         precondition(started == Z_OK, "zlib: out of memory")
         defer { deflateEnd(&stream) }
@@ -74,8 +75,7 @@ package enum Gzip {
                 return target.count - Int(stream.avail_out)
             }
         }
-        output.removeLast(output.count - count)
-        return output
+        return Array(output[..<count])
     }
 
     /// ISIZE: the last four bytes, little-endian, of the last member.

@@ -11,12 +11,14 @@ package struct MessageWriter {
     /// The initial value of `sent`: behind the prefix when none is sent.
     private let start: Int
     private var sent: Int
+    private let isCompressed: Bool
 
     package init(message: ArraySlice<UInt8>) { self.init(piece: message, ofMessage: message.count) }
 
     /// - Parameter bytes: the length of the message that the piece begins; nil sends no prefix, for a piece that
     ///   continues a message or a body that is not gRPC's.
-    init(piece: ArraySlice<UInt8>, ofMessage bytes: Int?) {
+    init(piece: ArraySlice<UInt8>, ofMessage bytes: Int?, isCompressed: Bool = false) {
+        self.isCompressed = isCompressed
         message = piece
         messageBytes = bytes ?? 0
         start = bytes == nil ? MessageReader.prefixBytes : 0
@@ -43,11 +45,11 @@ package struct MessageWriter {
         var left = count
         while left > 0 && sent < MessageReader.prefixBytes {
             if sent == 0 && left >= MessageReader.prefixBytes {
-                output.writeMultipleIntegers(UInt8(0), UInt32(messageBytes))
+                output.writeMultipleIntegers(UInt8(isCompressed ? 1 : 0), UInt32(messageBytes))
                 sent = MessageReader.prefixBytes
                 left -= MessageReader.prefixBytes
             } else {
-                let prefix = UInt64(messageBytes)
+                let prefix = UInt64(messageBytes) | (isCompressed ? 1 << 32 : 0)
                 output.writeInteger(UInt8(truncatingIfNeeded: prefix >> UInt64(8 * (4 - sent))))
                 sent += 1
                 left -= 1
@@ -58,5 +60,20 @@ package struct MessageWriter {
             output.writeBytes(message[start..<start + left])
             sent += left
         }
+    }
+}
+
+/// A response message, in the encoding of its request where that is worth the event loop's time. gRPC lets a server
+/// leave any message uncompressed.
+struct OutgoingPayload {
+    /// Bytes. Smaller messages gain nothing; a larger one would hold up the loop's other calls for over 100 ms.
+    private static let compressedSizes: ClosedRange<Int> = 256...(4 << 20)
+
+    let bytes: ArraySlice<UInt8>
+    let isCompressed: Bool
+
+    init(_ message: ArraySlice<UInt8>, encoding: MessageEncoding) {
+        isCompressed = encoding == .gzip && Self.compressedSizes.contains(message.count)
+        bytes = isCompressed ? Gzip.compress(Array(message), isFast: true)[...] : message
     }
 }

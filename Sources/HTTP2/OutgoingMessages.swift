@@ -32,12 +32,13 @@ struct OutgoingMessages {
     mutating func begin() { hasBegun = true }
 
     /// Queues a message, or a piece of a message of which `left` bytes follow.
-    mutating func append(_ piece: ArraySlice<UInt8>, left: Int = 0) {
+    mutating func append(_ piece: ArraySlice<UInt8>, left: Int = 0, isCompressed: Bool = false) {
         precondition(status == nil, "a message after the end")
         precondition(missing == 0 || missing == piece.count + left, "a piece of another message")
         let waits = queued > 0 && piece.count <= Self.largestCopied
         let writer = MessageWriter(
-            piece: waits ? Array(piece)[...] : piece, ofMessage: isGRPC && missing == 0 ? piece.count + left : nil)
+            piece: waits ? Array(piece)[...] : piece, ofMessage: isGRPC && missing == 0 ? piece.count + left : nil,
+            isCompressed: isCompressed)
         hasBegun = true
         missing = left
         queued += writer.remaining

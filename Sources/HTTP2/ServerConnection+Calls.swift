@@ -170,6 +170,7 @@ extension ServerConnection {
         if error != ErrorCode.noError, !isAnswered, !resets.take(now: now) { goAway("too_many_resets") }
         guard let slot else { return }
         if headSlot == slot { headSlot = -1 }
+        endReservation(slot)
         if streams[slot].close(held: &heldRequestBytes, queued: &queuedResponseBytes) { cancellations.append(stream) }
         openStreams -= 1
         freeSlots.append(slot)

@@ -8,6 +8,7 @@ extension ServerConnection {
     public func begin(_ stream: StreamID, status: HTTPResponseStatus, headers: HTTPHeaders) {
         guard let slot = streamingSlot(stream), streams[slot].isHandedOver, !streams[slot].isGRPC else { return }
         streams[slot].beginResponse()
+        session.takeTurns(stream)
         if !session.submitResponse(stream, slot: slot, status: status, headers) {
             session.submitReset(stream, error: ErrorCode.cancel)
         }
@@ -25,12 +26,15 @@ extension ServerConnection {
     ///   previous `left`.
     public func send(_ stream: StreamID, piece: ArraySlice<UInt8>, left: Int) {
         guard let slot = streamingSlot(stream) else { return }
-        guard queue(piece, hasPrefix: streams[slot].isGRPC && !streams[slot].isInsideMessage) else {
+        let hasPrefix = streams[slot].isGRPC && !streams[slot].isInsideMessage
+        // The prefix has the length of the whole message, so one in pieces cannot be compressed.
+        let piece = OutgoingPayload(piece, encoding: hasPrefix && left == 0 ? streams[slot].encoding : .identity)
+        guard queue(piece.bytes, in: slot, hasPrefix: hasPrefix) else {
             cancellations.append(stream)
             return respond(to: slot, with: .tooManyQueuedBytes)
         }
         if streams[slot].send(piece, left: left) {
-            if !session.submitResponse(stream, slot: slot) { session.submitReset(stream, error: ErrorCode.cancel) }
+            beginBody(slot, isLong: true)
         } else if streams[slot].takeDeferral() {
             session.resumeBody(stream)
         }

@@ -8,8 +8,8 @@ public import NIOCore
 ///
 /// Invariants:
 /// 1. A slot in `streams` is open exactly while nghttp2 knows its stream (from `didBeginRequest` to `didCloseStream`).
-/// 2. `heldRequestBytes` and `queuedResponseBytes` are the sums over all open slots, and counted with the loop's
-///   memory.
+/// 2. `heldRequestBytes`, `queuedResponseBytes` and `reservedBytes` are the sums over all open slots, and counted with
+///   the loop's memory.
 /// 3. The service receives a call once, and its cancellation at most once and only before it has responded.
 public final class ServerConnection {
     /// Identifies the connection on its event loop; not reused for the next 2^32 connections.
@@ -22,6 +22,7 @@ public final class ServerConnection {
     /// also serves HTTP. Clients and proxies are set up for that; a flood is ended as one of idle frames.
     private let limitsPings: Bool
     let session: Session
+    private var longHeaders = LongHeaderFilter()
     var streams: [ServerStream] = []
     var freeSlots: [Int] = []
     var openStreams = 0 {
@@ -32,6 +33,10 @@ public final class ServerConnection {
     }
     var queuedResponseBytes = 0 {
         didSet { loop.memory.add(queuedResponseBytes - oldValue) }
+    }
+    /// Bytes kept free for responses that are being produced.
+    var reservedBytes = 0 {
+        didSet { loop.memory.add(reservedBytes - oldValue) }
     }
     /// Bytes written to the channel that the socket has not accepted.
     private var bufferedBytes = 0 {
@@ -108,6 +113,8 @@ public final class ServerConnection {
                 (Setting.maxConcurrentStreams, min(configuration.maxConcurrentStreams, UInt32(Int32.max))),
                 (Setting.initialWindowSize, UInt32(configuration.streamWindow)),
                 (Setting.maxHeaderListSize, UInt32(configuration.maxHeaderListBytes)),
+                // Without it nghttp2 ignores `takeTurns(_:)`.
+                (Setting.noRFC7540Priorities, 1),
             ], window: configuration.connectionWindow)
     }
 
@@ -123,18 +130,54 @@ public final class ServerConnection {
     /// - Parameter message: the encoded response message; its storage is shared until it has been sent.
     public func respond(_ stream: StreamID, message: ArraySlice<UInt8>) {
         guard let slot = handedOverSlot(stream) else { return }
-        guard queue(message) else { return respond(to: slot, with: .tooManyQueuedBytes) }
+        let message = OutgoingPayload(message, encoding: streams[slot].encoding)
+        guard queue(message.bytes, in: slot) else { return respond(to: slot, with: .tooManyQueuedBytes) }
         streams[slot].respond(message)
         unsentResponses.append(slot)
-        if !session.submitResponse(stream, slot: slot) { session.submitReset(stream, error: ErrorCode.cancel) }
+        beginBody(slot, isLong: message.bytes.count > Self.shortResponseBytes)
+    }
+
+    /// A response of this size is one frame, and is sent before those that take turns.
+    private static let shortResponseBytes = 16 << 10
+
+    func beginBody(_ slot: Int, isLong: Bool) {
+        let stream = streams[slot].id
+        if isLong { session.takeTurns(stream) }
+        if !session.submitResponse(stream, slot: slot, isGzip: streams[slot].encoding == .gzip) {
+            session.submitReset(stream, error: ErrorCode.cancel)
+        }
+    }
+
+    /// Keeps `bytes` of the client's share of the memory free for the call's next messages, in place of what was kept
+    /// before. A service asks before it produces output that can wait. Queuing a message ends the reservation.
+    /// - Returns: false when there is no room now; nothing has changed then.
+    public func reserve(_ bytes: Int, for stream: StreamID) -> Bool {
+        guard let slot = streamingSlot(stream) else { return true }
+        let more = bytes - streams[slot].reservedBytes
+        if more > 0 {
+            let others = queuedResponseBytes + reservedBytes - streams[slot].reservedBytes
+            guard others == 0 || others + bytes <= configuration.maxQueuedResponseBytes / 8 * 7,
+                loop.memory.hasRoomToSpare(for: heldBytes + more, adding: more)
+            else { return false }
+        }
+        streams[slot].reservedBytes = bytes
+        reservedBytes += more
+        return true
+    }
+
+    func endReservation(_ slot: Int) {
+        guard streams[slot].reservedBytes > 0 else { return }
+        reservedBytes -= streams[slot].reservedBytes
+        streams[slot].reservedBytes = 0
     }
 
     /// Bytes that the server holds in memory for the client.
-    var heldBytes: Int { heldRequestBytes + queuedResponseBytes + bufferedBytes }
+    var heldBytes: Int { heldRequestBytes + queuedResponseBytes + reservedBytes + bufferedBytes }
 
     /// Counts a message that is about to be queued.
     /// - Returns: false when there is no room for it.
-    func queue(_ message: ArraySlice<UInt8>, hasPrefix: Bool = true) -> Bool {
+    func queue(_ message: ArraySlice<UInt8>, in slot: Int, hasPrefix: Bool = true) -> Bool {
+        endReservation(slot)
         let bytes = message.count + (hasPrefix ? MessageReader.prefixBytes : 0)
         let share = queuedResponseBytes + bytes
         guard message.count <= UInt32.max, share <= configuration.maxQueuedResponseBytes,
@@ -188,11 +231,15 @@ public final class ServerConnection {
         now = context.eventLoop.now
         lastRead = now
         keepalivePingSent = nil
+        let heldBefore = longHeaders.heldBytes
+        let input = longHeaders.filter(buffer) { didReceiveIdleFrame() }
+        if longHeaders.heldBytes != heldBefore { heldRequestBytes += longHeaders.heldBytes - heldBefore }
         do {
-            try session.receive(buffer)
+            try session.receive(input)
         } catch {
             close()
         }
+        if longHeaders.holdsBlock, holdsTooMuch { goAway("too_many_header_bytes") }
     }
 
     func endOfRead() {
@@ -293,6 +340,7 @@ public final class ServerConnection {
         openStreams = 0
         heldRequestBytes = 0
         queuedResponseBytes = 0
+        reservedBytes = 0
         bufferedBytes = 0
         blockedSince = nil
         unsentResponses = []

@@ -37,6 +37,8 @@ struct ServerStream {
     var metadata: CallMetadata?
     /// Counted on the connection as long as the stream is open.
     private var metadataBytes = 0
+    /// See ``ServerConnection/reserve(_:for:)``.
+    var reservedBytes = 0
     /// Set with the client's END_STREAM.
     var requestEnded = false
 
@@ -159,10 +161,11 @@ struct ServerStream {
     }
 
     /// The service's response.
-    mutating func respond(_ message: ArraySlice<UInt8>) {
+    mutating func respond(_ message: OutgoingPayload) {
         guard case .handedOver = state else { preconditionFailure("a response in \(state)") }
         metadata = nil
-        state = .responding(MessageWriter(message: message))
+        state = .responding(
+            MessageWriter(piece: message.bytes, ofMessage: message.bytes.count, isCompressed: message.isCompressed))
     }
 
     /// Copies the response into its own memory, if it has not been sent.
@@ -173,12 +176,12 @@ struct ServerStream {
 
     /// Queues the next message of a streamed response, or a piece of a message of which `left` bytes follow.
     /// - Returns: true when it is the first.
-    mutating func send(_ piece: ArraySlice<UInt8>, left: Int) -> Bool {
+    mutating func send(_ piece: OutgoingPayload, left: Int) -> Bool {
         metadata = nil
         if case .handedOver = state { state = .streaming(OutgoingMessages()) }
         return withStreamedResponse { response in
             let isFirst = !response.hasBegun
-            response.append(piece, left: left)
+            response.append(piece.bytes, left: left, isCompressed: piece.isCompressed)
             return isFirst
         }
     }

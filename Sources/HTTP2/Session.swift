@@ -42,6 +42,9 @@ final class Session {
             nghttp2_option_set_no_http_messaging(option, 1)
             // Resets are counted by the connection, which names the reason when it ends.
             nghttp2_option_set_stream_reset_rate_limit(option, 1 << 40, 1 << 30)
+            // Likewise. nghttp2 1.67 also counts the DATA frames that are in flight for a refused request.
+            martlet_nghttp2_set_glitch_rate_limit(option, 1 << 40, 1 << 30)
+            martlet_nghttp2_set_max_continuations(option, LongHeaderFilter.frameLimit)
             registerServerCallbacks(callbacks)
             result = nghttp2_session_server_new2(&session, callbacks, nil, option)
         case .client:
@@ -112,18 +115,19 @@ final class Session {
     var lastProcessedStream: StreamID { nghttp2_session_get_last_proc_stream_id(pointer) }
 
     /// Submits the headers of a successful response, the body in `slot`, and the trailers.
-    func submitResponse(_ stream: StreamID, slot: Int) -> Bool {
+    func submitResponse(_ stream: StreamID, slot: Int, isGzip: Bool) -> Bool {
         var provider = nghttp2_data_provider()
         provider.source.fd = Int32(truncatingIfNeeded: slot)
         provider.read_callback = readServerBody
         var headers = (
-            Self.field(":status", "200"), Self.field("content-type", "application/grpc")
+            Self.field(":status", "200"), Self.field("content-type", "application/grpc"),
+            Self.field("grpc-encoding", "gzip")
         )
-        // SAFETY: a tuple of two equal types is laid out like an array of two; nghttp2 copies the array, and the
+        // SAFETY: a tuple of equal types is laid out like an array; nghttp2 copies the array, and the
         // names and values are static.
         return withUnsafePointer(to: &headers) { tuple in
-            tuple.withMemoryRebound(to: nghttp2_nv.self, capacity: 2) {
-                nghttp2_submit_response(pointer, stream, $0, 2, &provider)
+            tuple.withMemoryRebound(to: nghttp2_nv.self, capacity: 3) {
+                nghttp2_submit_response(pointer, stream, $0, isGzip ? 3 : 2, &provider)
             } == 0
         }
     }
@@ -136,6 +140,13 @@ final class Session {
         var fields = [(Array(":status".utf8), Array("\(status.code)".utf8))]
         for (name, value) in headers { fields.append((Array(name.lowercased().utf8), Array(value.utf8))) }
         return Self.withFields(fields) { nghttp2_submit_response(pointer, stream, $0, $1, &provider) } == 0
+    }
+
+    /// Lets the stream's body share the connection with others, frame by frame (RFC 9218's `incremental`). By default
+    /// nghttp2 sends the oldest response to its end.
+    func takeTurns(_ stream: StreamID) {
+        var priority = nghttp2_extpri(urgency: UInt32(NGHTTP2_EXTPRI_DEFAULT_URGENCY), inc: 1)
+        nghttp2_session_change_extpri_stream_priority(pointer, stream, &priority, 1)
     }
 
     /// Resumes a body that had nothing to send when nghttp2 last read from it.
@@ -288,4 +299,6 @@ enum Setting {
     static let maxConcurrentStreams: UInt32 = 3
     static let initialWindowSize: UInt32 = 4
     static let maxHeaderListSize: UInt32 = 6
+    /// RFC 9218 section 2.1.
+    static let noRFC7540Priorities: UInt32 = 9
 }

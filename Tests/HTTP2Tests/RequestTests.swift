@@ -258,7 +258,11 @@ private let cases: [RequestCase] = [
                 + Frame.data(stream, Call.message(packed, compressed: 1), end: true)
             let answer = CallResult(try connection.send(bytes), stream: stream)
             #expect(answer.grpc == code)
-            if code == "0" { #expect(answer.body == Call.message([UInt8](repeating: 0x61, count: size))) }
+            if code == "0" {
+                let message = Array(answer.body.dropFirst(5))
+                let plain = answer.body.first == 1 ? try Gzip.decompress(message, limit: size) : message
+                #expect(plain == [UInt8](repeating: 0x61, count: size))
+            }
             if code == "8" {
                 #expect(answer.text == "grpc: received message larger than max (\(size) vs. 10000)")
             }

@@ -11,7 +11,7 @@ public struct EntryRefusal: Error, Equatable, CustomStringConvertible {
 }
 
 // Every member applies the whole log, also after each restart. So an entry that would stop any of them, Martlet or
-// etcd, must be refused before it is appended. docs/decisions/183-what-peers-may-send.md
+// etcd, must be refused before it is appended. docs/internals/consensus.md
 extension Applier {
     /// Checks an entry that another member forwards as a proposal.
     /// - Returns: the data to append instead of the entry's own if an older etcd could not decode those; otherwise nil.

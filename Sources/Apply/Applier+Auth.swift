@@ -12,7 +12,7 @@ extension Applier {
         _ request: InternalRequest, _ kind: InternalRequest.Kind, in bytes: [UInt8], at range: Range<Int>
     ) throws(StoreError) {
         let identity = ClientIdentity(user: Array(bytes[request.user]), revision: request.authRevision)
-        let leased = { [store] (id: LeaseID) in store.keys(ofLease: id) }
+        let leased = store.areKeys(ofLease:within:)
         do throws(EtcdError) {
             switch kind {
             case .put:
@@ -53,7 +53,7 @@ extension Applier {
     /// Applies a change of users and roles.
     ///
     /// For an entry with a clear-text password, each member derives the same salt, which is unique among all entries of
-    /// all clusters, so that the members' files stay equal (docs/decisions/090-passwords-in-old-entries.md).
+    /// all clusters, so that the members' files stay equal.
     func changeAuth(_ kind: AuthRequest.Kind, _ entry: Entry, at range: Range<Int>) throws(StoreError) {
         let request = try decoding { () throws(WireError) in try AuthRequest(kind, entry.data, at: range) }
         do throws(EtcdError) {

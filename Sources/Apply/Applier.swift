@@ -245,7 +245,7 @@ public final class Applier {
     }
 
     /// etcd 3.4 to 3.6 interprets a present but empty `range_end` as "to the end", 3.7 as "this key". No etcd logs such
-    /// an entry, but older versions of Martlet did (docs/decisions/176-canonical-entries.md). The cluster version,
+    /// an entry, but older versions of Martlet did (docs/internals/compatibility.md). The cluster version,
     /// which is the same on every member, determines the interpretation.
     private func openingRangeEnds(_ form: WireForm, _ bytes: [UInt8], _ open: (Range<Int>) -> Void) -> [UInt8] {
         guard form != .canonical, let version = cluster.version, version < SemanticVersion(major: 3, minor: 7) else {

@@ -5,7 +5,7 @@ public import Membership
 public import RaftCore
 
 /// Computes the membership from a snapshot and the log, without the rest of the state, for data directories whose
-/// backend file has an unreliable membership (docs/decisions/093-which-membership-counts.md).
+/// backend file has an unreliable membership (docs/internals/storage.md).
 public struct MembershipReplay {
     public private(set) var cluster: RaftCluster
     /// Number of v2 API requests so far.

@@ -75,15 +75,21 @@ extension AuthStore {
         try checkRead(identity, KeyRange(bytes, command.key, command.rangeEnd))
     }
 
-    /// - Parameter leased: the keys attached to a lease: a user who attaches a key to a lease can cause all of these to
-    ///   be deleted, so needs write permission for each.
+    /// Whether all keys of a lease lie in these ranges, which are disjoint and ascending.
+    public typealias LeasedKeys = (LeaseID, [KeyRange]) -> Bool
+
+    /// - Parameter leased: a user who attaches a key to a lease can cause all its keys to be deleted, so needs write
+    ///   permission for each.
     public mutating func check(
-        _ command: PutCommand, in bytes: [UInt8], _ identity: ClientIdentity, leased: (LeaseID) -> [[UInt8]]
+        _ command: PutCommand, in bytes: [UInt8], _ identity: ClientIdentity, leased: LeasedKeys
     ) throws(EtcdError) {
         guard isEnabled else { return }
         let key = bytes[command.key]
         try checkWrite(identity, key: key)
-        if command.lease != 0 { try check(leased(LeaseID(command.lease)), identity) }
+        if command.lease != 0 {
+            let rights = rights(of: identity.user)
+            guard rights.isRoot || leased(LeaseID(command.lease), rights.writes) else { throw .permissionDenied }
+        }
         if command.returnsPrevious { try checkRead(identity, key: key) }
     }
 
@@ -115,7 +121,7 @@ extension AuthStore {
 
     /// Compares count as reads. Both branches are checked, whichever is executed, including nested transactions.
     public mutating func check(
-        _ command: TxnCommand, in bytes: [UInt8], _ identity: ClientIdentity, leased: (LeaseID) -> [[UInt8]]
+        _ command: TxnCommand, in bytes: [UInt8], _ identity: ClientIdentity, leased: LeasedKeys
     ) throws(EtcdError) {
         guard isEnabled else { return }
         try checkIdentity(identity)

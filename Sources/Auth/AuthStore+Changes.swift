@@ -135,8 +135,7 @@ extension AuthStore {
         {
             role.permissions[held].kind = permission.kind
         } else {
-            let position = role.permissions.firstIndex { precedes(permission.key, $0.key) } ?? role.permissions.count
-            role.permissions.insert(permission, at: position)
+            role.permissions = PermissionOrder.sorted(role.permissions + [permission])
         }
         store(role, in: backend)
         raiseRevision(backend)

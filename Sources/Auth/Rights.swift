@@ -6,7 +6,7 @@ struct Rights: Sendable {
     /// The role `root`: everything.
     var isRoot = false
     private var reads: [KeyRange] = []
-    private var writes: [KeyRange] = []
+    private(set) var writes: [KeyRange] = []
 
     init() {}
 

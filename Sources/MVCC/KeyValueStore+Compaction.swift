@@ -26,8 +26,7 @@ extension KeyValueStore {
     /// before its first step.
     public var compactingRevision: Int64? { compaction.running?.revision }
 
-    /// Default size of a slice: about 0.1 ms of work, less than 1 ms even on slow machines (docs/benchmarks.md,
-    /// "Store").
+    /// Default size of a slice: about 0.1 ms of work, less than 1 ms even on slow machines.
     public static let compactionSlice = 100
 
     /// Removes the next slice of compacted history.

@@ -175,4 +175,10 @@ extension KeyValueStore {
 
     /// The keys attached to a lease, ascending.
     public func keys(ofLease id: LeaseID) -> [[UInt8]] { leases.keys(of: id) }
+
+    /// Whether each key of a lease lies in one of the ranges, which are disjoint and ascending. O(keys) the first time,
+    /// and O(ranges) after that as long as the answer is yes.
+    public func areKeys(ofLease id: LeaseID, within ranges: [KeyRange]) -> Bool {
+        leases.areKeys(of: id, within: ranges)
+    }
 }

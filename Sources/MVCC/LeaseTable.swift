@@ -45,6 +45,11 @@ struct LeaseTable: Sendable {
     private(set) var records: [LeaseID: LeaseRecord] = [:]
     private var keysOfLease: [LeaseID: Set<[UInt8]>] = [:]
     private var leaseOfKey: [[UInt8]: LeaseID] = [:]
+    /// For leases with many keys: lists of ranges that are known to hold them all, such as users' permissions.
+    private var covers: [LeaseID: [[KeyRange]]] = [:]
+
+    private static let manyKeys = 64
+    private static let coversOfLease = 8
 
     subscript(id: LeaseID) -> LeaseRecord? {
         get { records[id] }
@@ -65,10 +70,27 @@ struct LeaseTable: Sendable {
     /// The keys attached to a lease, ascending. O(n log n).
     func keys(of id: LeaseID) -> [[UInt8]] { (keysOfLease[id] ?? []).sorted(by: precedes) }
 
+    mutating func areKeys(of id: LeaseID, within ranges: [KeyRange]) -> Bool {
+        guard let keys = keysOfLease[id], covers[id]?.contains(ranges) != true else { return true }
+        guard keys.allSatisfy({ Self.holds(ranges, $0) }) else { return false }
+        if keys.count >= Self.manyKeys { covers[id] = (covers[id] ?? []).suffix(Self.coversOfLease - 1) + [ranges] }
+        return true
+    }
+
+    private static func holds(_ ranges: [KeyRange], _ key: [UInt8]) -> Bool {
+        var (low, high) = (0, ranges.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if precedes(key, ranges[middle].start) { high = middle } else { low = middle + 1 }
+        }
+        return low > 0 && ranges[low - 1].contains(key[...])
+    }
+
     /// Removes a lease and detaches its keys. O(keys).
     /// - Returns: the keys, in any order.
     mutating func remove(_ id: LeaseID) -> Set<[UInt8]> {
         records[id] = nil
+        covers[id] = nil
         let keys = keysOfLease.removeValue(forKey: id) ?? []
         assert(keys.allSatisfy { leaseOfKey[$0] == id }, "a key of lease \(id) is attached to another one")
         for key in keys { leaseOfKey[key] = nil }
@@ -82,6 +104,7 @@ struct LeaseTable: Sendable {
         detach(key)
         leaseOfKey[key] = id
         keysOfLease[id, default: []].insert(key)
+        if !covers.isEmpty { covers[id]?.removeAll { !Self.holds($0, key) } }
     }
 
     mutating func detach(_ key: [UInt8]) {

@@ -41,13 +41,13 @@ extension MemberContext {
             try applier.auth.check(command, in: bytes, identity)
         case .put(let bytes):
             let command = try decode { () throws(WireError) in try PutCommand(bytes) }
-            try applier.auth.check(command, in: bytes, identity, leased: applier.store.keys(ofLease:))
+            try applier.auth.check(command, in: bytes, identity, leased: applier.store.areKeys(ofLease:within:))
         case .deleteRange(let bytes):
             let command = try decode { () throws(WireError) in try DeleteRangeCommand(bytes) }
             try applier.auth.check(command, in: bytes, identity)
         case .txn(let bytes, _):
             let command = try decode { () throws(WireError) in try TxnCommand(bytes) }
-            try applier.auth.check(command, in: bytes, identity, leased: applier.store.keys(ofLease:))
+            try applier.auth.check(command, in: bytes, identity, leased: applier.store.areKeys(ofLease:within:))
         case .alarm(let bytes):
             if try decode({ () throws(WireError) in try AlarmCommand(bytes) }).action == .get {
                 try applier.auth.checkUser(identity)

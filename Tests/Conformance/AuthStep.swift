@@ -34,7 +34,10 @@ struct AuthStepGenerator {
     private let isWithin35: Bool
     private var count = 0
 
-    init(seed: UInt64, isWithin35: Bool) {
+    private let usesLeases: Bool
+
+    init(seed: UInt64, isWithin35: Bool, usesLeases: Bool = false) {
+        self.usesLeases = usesLeases
         random = SeededGenerator(seed: seed)
         self.isWithin35 = isWithin35
     }
@@ -84,7 +87,7 @@ struct AuthStepGenerator {
         if chance(15) { return Self.login(pick(AuthStep.users), pick(Self.passwords)) }
         let administers = chance(40)
         let user = administers && chance(90) ? 0 : chance(5) ? nil : pick(Array(AuthStep.users.indices))
-        let (path, request) = administers ? change() : access()
+        let (path, request) = administers ? change() : usesLeases && chance(35) ? leasing() : access()
         return AuthStep(user: user, path: path, request: request)
     }
 
@@ -151,6 +154,27 @@ struct AuthStepGenerator {
                     $0.rangeEnd = end
                 }
             )
+        }
+    }
+
+    private mutating func leasing() -> (String, any Message & Sendable) {
+        let (id, key) = (Int64(1 + random.next(below: 3)), Data(pick(Self.keys).utf8))
+        let put = Etcdserverpb_PutRequest.with {
+            $0.key = key
+            $0.lease = id
+        }
+        switch random.next(below: isWithin35 ? 5 : 6) {
+        case 0...1:
+            return (
+                "Lease/LeaseGrant",
+                Etcdserverpb_LeaseGrantRequest.with {
+                    $0.id = id
+                    $0.ttl = 3600
+                }
+            )
+        case 2: return ("Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.with { $0.id = id })
+        case 3...4: return ("KV/Put", put)
+        default: return ("KV/Txn", Etcdserverpb_TxnRequest.with { $0.success = [.with { $0.requestPut = put }] })
         }
     }
 

@@ -1,0 +1,121 @@
+import Base
+import EtcdProto
+import Foundation
+import SwiftProtobuf
+import TestSupport
+import Testing
+
+/// Random sessions with users, roles, tokens and leases, whose calls go to any member of a mixed cluster.
+@Suite struct MixedAuthTests {
+    @Test(arguments: [false, true]) func membersAgreeWithEtcd35(signsTokens: Bool) async throws {
+        guard let etcd = Programs.etcd35(for: "users in a mixed cluster") else { return }
+        try await run(beside: etcd, signsTokens: signsTokens, isWithin35: true)
+    }
+
+    @Test(arguments: [false, true]) func membersAgreeWithEtcd37(signsTokens: Bool) async throws {
+        guard let etcd = Programs.etcd37(for: "users in a mixed cluster") else { return }
+        try await run(beside: etcd, signsTokens: signsTokens, isWithin35: false)
+    }
+
+    private func run(beside etcd: ServerProgram, signsTokens: Bool, isWithin35: Bool) async throws {
+        guard let martlet = Programs.martlet(for: "users in a mixed cluster") else { return }
+        let directory = try PackageFiles.temporaryDirectory("tokens")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        try "a secret of all".write(toFile: directory + "/key", atomically: true, encoding: .utf8)
+        let signing = "--auth-token=jwt,sign-method=HS256,priv-key=\(directory)/key,pub-key=\(directory)/key,ttl=1h"
+        let arguments = ["--bcrypt-cost=4", "--unsafe-no-fsync"] + (signsTokens ? [signing] : [])
+        try await ClusterUnderTest.with([martlet, etcd, martlet], arguments: arguments) { cluster in
+            var clients: [AuthClient] = []
+            for member in cluster.members { clients.append(try await .connect(to: #require(member.server))) }
+            var random = SeededGenerator(seed: signsTokens ? 1 : 2)
+            var generator = AuthStepGenerator(seed: random.next(), isWithin35: isWithin35, usesLeases: true)
+            var tokens: [Int: String] = [:]
+            var served: [String: Int] = [:]
+            let steps = DifferentialTests.isSoak ? 25_000 : 500
+            for number in 0..<steps {
+                if number % (steps / 4) == steps / 8 {
+                    try await logInAsRoot(cluster, clients[0])
+                    try await cluster.moveLeadership(to: number / (steps / 4) % 3)
+                }
+                let opening = AuthStepGenerator.opening
+                let step = number < opening.count ? opening[number] : generator.next()
+                let client = clients[number < opening.count ? 0 : random.next(below: clients.count)]
+                // A signed token ends with each change of the users. etcd 3.5.1 refuses root's revocation with such a
+                // token, where later releases apply it.
+                if signsTokens, let user = step.user, isWithin35 || random.chance(4, in: 5) {
+                    for password in ["one", "two"] {
+                        tokens[user] = (try? await client.logIn(AuthStep.users[user], password)) ?? tokens[user]
+                    }
+                }
+                let answer = try await client.call(step.path, step.request, token: step.user.flatMap { tokens[$0] })
+                guard case .message(let bytes) = answer else { continue }
+                served[step.path, default: 0] += 1
+                if let request = step.request as? Etcdserverpb_AuthenticateRequest,
+                    let user = AuthStep.users.firstIndex(of: request.name)
+                {
+                    tokens[user] = try Etcdserverpb_AuthenticateResponse(serializedBytes: bytes).token
+                }
+            }
+            for path in ["KV/Put", "Auth/RoleGrantPermission", "Lease/LeaseGrant", "Lease/LeaseRevoke"] {
+                #expect(served[path, default: 0] > 0, "\(served)")
+            }
+            let root = try await logInAsRoot(cluster, clients[0])
+            try await cluster.expectEqualHashes("after \(steps) calls")
+            var states: Set<[String]> = []
+            for client in clients { states.insert(try await state(at: client, root)) }
+            #expect(states.count == 1)
+            for client in clients { await client.close() }
+        }
+    }
+
+    @discardableResult
+    private func logInAsRoot(_ cluster: ClusterUnderTest, _ client: AuthClient) async throws -> String {
+        cluster.rootPassword = (try? await client.logIn("root", "one")) == nil ? "two" : "one"
+        return try await client.logIn("root", cluster.rootPassword ?? "")
+    }
+
+    /// What the hash of the keys does not cover.
+    private func state(at client: AuthClient, _ token: String) async throws -> [String] {
+        var reads: [(String, any Message & Sendable)] = [("Auth/AuthStatus", Etcdserverpb_AuthStatusRequest())]
+        reads += AuthStep.users.map { user in ("Auth/UserGet", Etcdserverpb_AuthUserGetRequest.with { $0.name = user })
+        }
+        reads += ["reader", "writer"].map { role in
+            ("Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = role })
+        }
+        var state: [String] = []
+        for (path, request) in reads {
+            let step = AuthStep(path: path, request: request)
+            state.append("\(try step.comparable(await client.call(path, request, token: token)))")
+        }
+        let leases: Etcdserverpb_LeaseLeasesResponse = try await client.expect(
+            "Lease/LeaseLeases", Etcdserverpb_LeaseLeasesRequest(), token: token)
+        return state + leases.leases.map { "\($0.id)" }.sorted()
+    }
+
+    @Test(arguments: UInt64(1)...3) func largeRolesAreOrderedAsInEtcd37(seed: UInt64) async throws {
+        let purpose = "large roles"
+        guard let martlet = Programs.martlet(for: purpose), let etcd = Programs.etcd37(for: purpose) else { return }
+        try await ClusterUnderTest.with([martlet, etcd], arguments: ["--unsafe-no-fsync"]) { cluster in
+            var clients: [AuthClient] = []
+            for member in cluster.members { clients.append(try await .connect(to: #require(member.server))) }
+            try await clients[0].addRole("r", prefix: "k")
+            var random = SeededGenerator(seed: seed)
+            for number in 0..<200 {
+                let grant = Etcdserverpb_AuthRoleGrantPermissionRequest.with {
+                    $0.name = "r"
+                    $0.perm.key = Data("k\(random.next(below: 1 << (2 * Int(seed))))".utf8)
+                    $0.perm.rangeEnd = Data("l\(random.next(below: 50))".utf8)
+                }
+                try await clients[0].expect(
+                    "Auth/RoleGrantPermission", grant, as: Etcdserverpb_AuthRoleGrantPermissionResponse.self)
+                var roles: [Etcdserverpb_AuthRoleGetResponse] = []
+                for client in clients {
+                    roles.append(
+                        try await client.expect("Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = "r" }))
+                }
+                try #require(roles[0].perm == roles[1].perm, "grant \(number)")
+            }
+            for client in clients { await client.close() }
+        }
+    }
+}

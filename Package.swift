@@ -83,7 +83,9 @@ var targets: [Target] = [
             "Auth", "Membership", "Apply", "MemberCore", "EtcdProto", logging,
         ]),
     layer("Connections", [nioCore, nioPosix, nioHTTP1, logging]),
-    layer("TLS", ["Base", "Platform", "Connections", crypto, asn1, nioCore, nioPosix, nioTLS, nioSSL, logging]),
+    layer(
+        "TLS",
+        ["Base", "Platform", "Connections", crypto, cryptoExtras, asn1, nioCore, nioPosix, nioTLS, nioSSL, logging]),
     layer(
         "PeerTransport",
         [

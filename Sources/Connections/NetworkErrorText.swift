@@ -1,5 +1,5 @@
 internal import Glibc
-internal import NIOCore
+package import NIOCore
 internal import NIOPosix
 
 /// Describes NIO's errors as Go's `net` package does, which operators and tools know from etcd's log.
@@ -15,6 +15,13 @@ package enum NetworkErrorText {
             return "use of closed network connection"
         default: return "\(error)"
         }
+    }
+
+    /// `127.0.0.1:40000`, `[::1]:40000`; empty for a Unix socket.
+    package static func text(_ address: SocketAddress?) -> String {
+        guard var host = address?.ipAddress, let port = address?.port else { return "" }
+        if host.hasPrefix("::ffff:"), host.contains(".") { host.removeFirst(7) }
+        return host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 
     /// The system's text for an error number, starting in lower case.

@@ -1,8 +1,9 @@
 internal import Base
+internal import Dispatch
 internal import NIOCore
-internal import NIOPosix
 internal import NIOSSL
 package import Platform
+internal import Synchronization
 
 /// Further checks of the peer's certificate after it has been verified. The rules are etcd's.
 struct CertificateCheck: Sendable {
@@ -11,8 +12,6 @@ struct CertificateCheck: Sendable {
     private let revoked: Reloading<RevocationList>?
     /// Never treated as revoked: serial numbers are only compared for certificates that these have issued.
     private let authorities: [NIOSSLCertificate]
-    /// See ``TrustAnchors/pinned``.
-    private let pinned: [NIOSSLCertificate]
     /// nil when certificates need not match the address of the connection.
     private let names: (any HostNames)?
     /// Name or address for which the certificate must be valid; nil for any. NIOSSL's own comparison is laxer than
@@ -21,17 +20,16 @@ struct CertificateCheck: Sendable {
 
     init(
         _ settings: TLSSettings, revoked: Reloading<RevocationList>?, authorities: [NIOSSLCertificate],
-        pinned: [NIOSSLCertificate], names: (any HostNames)?
+        names: (any HostNames)?
     ) {
         commonNames = settings.allowedCommonNames
         hostNames = settings.allowedHostNames
         self.revoked = revoked
         self.authorities = authorities
-        self.pinned = pinned
         self.names = names
     }
 
-    /// - Parameter chain: the certificates with which it was verified.
+    /// - Parameter chain: the certificates that the peer has sent.
     /// - Returns: fails with the reason when the certificate is refused.
     func run(
         _ certificate: NIOSSLCertificate, _ chain: [NIOSSLCertificate], from address: SocketAddress?,
@@ -42,9 +40,6 @@ struct CertificateCheck: Sendable {
             if let host, !found.match(host) {
                 throw TLSHandshakeError(
                     "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
-            }
-            if chain.contains(where: { $0 != certificate && pinned.contains($0) }) {
-                throw TLSHandshakeError("x509: the issuer of the certificate is no authority")
             }
             guard allows(found) else { throw TLSHandshakeError("client certificate authentication failed") }
             if let serial = revokedSerial([certificate] + chain.filter { !authorities.contains($0) }) {
@@ -59,8 +54,7 @@ struct CertificateCheck: Sendable {
                 throw TLSHandshakeError(
                     "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
             }
-            // A DNS lookup may block.
-            return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) {
+            return Self.lookUp(on: eventLoop) {
                 guard found.belongs(to: host, by: names) else {
                     throw TLSHandshakeError("tls: \"\(host)\" does not match any of DNSNames \(found.dnsNames)")
                 }
@@ -68,6 +62,27 @@ struct CertificateCheck: Sendable {
         } catch {
             return eventLoop.makeFailedFuture(error)
         }
+    }
+
+    /// DNS lookups that block at once, each on a thread of its own: one peer's slow name must not delay another's.
+    private static let lookupLimit = 64
+    private static let lookups = Atomic(0)
+
+    private static func lookUp(
+        on eventLoop: any EventLoop, _ body: @escaping @Sendable () throws -> Void
+    ) -> EventLoopFuture<Void> {
+        let done = eventLoop.makePromise(of: Void.self)
+        guard lookups.add(1, ordering: .relaxed).newValue <= lookupLimit else {
+            lookups.subtract(1, ordering: .relaxed)
+            done.fail(TLSHandshakeError("tls: too many certificates wait for DNS"))
+            return done.futureResult
+        }
+        DispatchQueue(label: "lookup").async {
+            let result = Result(catching: body)
+            lookups.subtract(1, ordering: .relaxed)
+            done.completeWith(result)
+        }
+        return done.futureResult
     }
 
     /// The serial number, in hexadecimal, of the first of the certificates that the list names.

@@ -9,9 +9,11 @@ internal import Synchronization
 ///
 /// Usable from any thread.
 package final class ClientTLS: Sendable {
-    private let load: @Sendable () throws(TLSSetupError) -> Reloading<PreparedContext>
+    private typealias Loaded = (context: Reloading<PreparedContext>, verifier: ChainVerifier)
+
+    private let load: @Sendable () throws(TLSSetupError) -> Loaded
     /// nil until first use.
-    private let loaded = Mutex<Reloading<PreparedContext>?>(nil)
+    private let loaded = Mutex<Loaded?>(nil)
     private let check: CertificateCheck
     private let verifiesServers: Bool
     private let serverName: String
@@ -37,10 +39,7 @@ package final class ClientTLS: Sendable {
             // A configured file is read even where it is not used, so that mistakes are reported.
             let authorities =
                 settings.trustsAllServers && settings.trustedCAFile.isEmpty ? [] : try files.authorities(or: system)
-            let anchors: TrustAnchors = TrustAnchors(authorities, now: now)
-            return try Reloading(
-                shown, disk: disk, logger: logger, period: { anchors.period }, renew: { $0.renewed(anchors) }
-            ) {
+            let context = try Reloading(shown, disk: disk, logger: logger) {
                 () throws(TLSSetupError) in
                 var configuration = TLSConfiguration.makeClientConfiguration()
                 configuration.set(settings, suites)
@@ -54,33 +53,33 @@ package final class ClientTLS: Sendable {
                     configuration.certificateVerification = .none
                 } else {
                     configuration.certificateVerification = .noHostnameVerification
-                    configuration.trustRoots = .certificates(anchors.valid)
+                    configuration.trustRoots = .certificates([])
                 }
                 return try PreparedContext(configuration)
             }
+            return (context, ChainVerifier(authorities, for: .server, now: now))
         }
         serverName = settings.serverName
         verifiesServers = !settings.trustsAllServers
         // As in etcd, the names that members require of clients are also required of the servers that they dial.
-        check = CertificateCheck(settings, revoked: nil, authorities: [], pinned: [], names: nil)
-        if !shown.isEmpty || !settings.trustedCAFile.isEmpty { _ = try context() }
+        check = CertificateCheck(settings, revoked: nil, authorities: [], names: nil)
+        if !shown.isEmpty || !settings.trustedCAFile.isEmpty { _ = try self.files() }
     }
 
-    private func context() throws(TLSSetupError) -> NIOSSLContext {
-        let source = try loaded.withLock { loaded throws(TLSSetupError) in
+    private func files() throws(TLSSetupError) -> Loaded {
+        try loaded.withLock { loaded throws(TLSSetupError) in
             if let loaded { return loaded }
             let made = try load()
             loaded = made
             return made
         }
-        return source.current().context
     }
 
     /// Reads files that have not been read yet on another thread, so that `install` does not block. Fails with a
     /// `TLSSetupError`.
     package func ready(on eventLoop: any EventLoop) -> EventLoopFuture<Void> {
         if loaded.withLock({ $0 != nil }) { return eventLoop.makeSucceededVoidFuture() }
-        return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { _ = try self.context() }
+        return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { _ = try self.files() }
     }
 
     /// Adds the handlers to a channel that is about to connect. Blocks on the disk the first time, unless it is
@@ -93,8 +92,16 @@ package final class ClientTLS: Sendable {
         // An address is not sent as a name (RFC 6066 section 3).
         let name = CertificateNames.address(host) == nil ? host : nil
         var check = check
-        if verifiesServers { check.host = host }
-        try pipeline.addHandler(NIOSSLClientHandler(context: context(), serverHostname: name))
-        try pipeline.addHandler(HandshakeGuard(side: .client, check: check, logger: logger))
+        let (context, verifier) = try files()
+        guard verifiesServers else {
+            try pipeline.addHandler(NIOSSLClientHandler(context: context.current().context, serverHostname: name))
+            return try pipeline.addHandler(HandshakeGuard(side: .client, check: check, logger: logger))
+        }
+        check.host = host
+        let chain = VerifiedChain(verifier)
+        try pipeline.addHandler(
+            NIOSSLClientHandler(
+                context: context.current().context, serverHostname: name, customVerificationCallback: chain.verify))
+        try pipeline.addHandler(HandshakeGuard(side: .client, check: check, chain: chain, logger: logger))
     }
 }

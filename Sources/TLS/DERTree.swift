@@ -1,7 +1,7 @@
 internal import SwiftASN1
 
 /// Walks through DER by position, for the few fields of certificates and revocation lists that are needed here.
-struct DERTree {
+struct DERTree: Sendable {
     private let node: ASN1Node
 
     /// - Throws: `ASN1Error` when the bytes are no DER.

@@ -35,7 +35,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
     private var wantsRead = false
     private var timer: Scheduled<Void>?
 
-    /// - Parameter chain: records the certificates of the verification, if that is checked.
+    /// - Parameter chain: the verification of the peer, if there is one.
     init(side: Side, check: CertificateCheck?, chain: VerifiedChain? = nil, logger: Logger) {
         self.side = side
         self.check = check
@@ -68,7 +68,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         guard let check else { return open(context, with: []) }
         guard let certificate = handler?.peerCertificate else { return fail("tls: no certificate to check", context) }
         // The last safeguard: an unverified client is refused even if its first message was misread.
-        if let chain, chain.certificates.isEmpty { return fail("tls: a session was resumed", context) }
+        if let chain, (try? chain.verdict?.get()) == nil { return fail("tls: a session was resumed", context) }
         state = .checking([])
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         check.run(
@@ -98,21 +98,30 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         case .open, .refused: return
         }
         timer?.cancel()
-        if case .server(let endpoint) = side {
-            logger.warning(
-                "rejected connection on \(endpoint) endpoint",
-                metadata: ["remote-addr": "\(Self.text(context.remoteAddress))", "error": "\(reason)"])
+        var fields: Logger.Metadata = [
+            "remote-addr": "\(NetworkErrorText.text(context.remoteAddress))", "error": "\(reason)",
+        ]
+        var text = reason
+        if let shown = chain?.certificates.first {
+            let (subject, issuer) = (Self.text(shown.subjectName), Self.text(shown.issuerName))
+            (fields["subject"], fields["issuer"]) = ("\(subject)", "\(issuer)")
+            text += " (subject \"\(subject)\", issuer \"\(issuer)\")"
         }
-        context.fireErrorCaught(TLSHandshakeError(reason))
+        if case .server(let endpoint) = side {
+            logger.warning("rejected connection on \(endpoint) endpoint", metadata: fields)
+        }
+        context.fireErrorCaught(TLSHandshakeError(text))
         context.close(promise: nil)
     }
 
-    /// `127.0.0.1:40000`, `[::1]:40000`; empty for a Unix socket.
-    private static func text(_ address: SocketAddress?) -> String {
-        guard let host = address?.ipAddress.flatMap(CertificateNames.address), let port = address?.port else {
-            return ""
+    /// The parts of a name that tell certificates apart, such as `O=etcd,CN=member`.
+    private static func text(_ name: [SSLCertificateName]) -> String {
+        let labels: [(SSLCertificateNameType, String)] = [
+            (.commonName, "CN"), (.organization, "O"), (.organizationalUnit, "OU"),
+        ]
+        return name.compactMap { part in labels.first { $0.0 == part.type }.map { "\($0.1)=\(part.value.prefix(128))" }
         }
-        return host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+        .prefix(8).joined(separator: ",")
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -139,6 +148,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if case .failure(let refusal) = chain?.verdict { return fail(refusal.description, context) }
         fail(HandshakeFailure.text(error), context)
     }
 
@@ -172,6 +182,11 @@ package enum HandshakeFailure {
         ("CERTIFICATE_VERIFY_FAILED", "tls: failed to verify certificate"),
         ("UNSUPPORTED_PROTOCOL", "tls: client offered only unsupported versions"),
         ("NO_SHARED_CIPHER", "tls: no cipher suite supported by both client and server"),
+        (
+            "KEY_USAGE_BIT_INCORRECT",
+            "tls: the certificate's key usage lacks digitalSignature; issue it again with that"
+        ),
+        ("ALERT_CERTIFICATE_UNKNOWN", "remote error: tls: unknown certificate"),
         ("UNKNOWN_CA", "remote error: tls: unknown certificate authority"),
         ("ALERT_BAD_CERTIFICATE", "remote error: tls: bad certificate"),
         ("ALERT_CERTIFICATE_EXPIRED", "remote error: tls: expired certificate"),

@@ -7,11 +7,8 @@ internal import Synchronization
 /// A replacement that cannot be used is logged once and the former value kept: certificate and key are two files, which
 /// are replaced one after the other.
 final class Reloading<Value: Sendable>: Sendable {
-    private struct Stamps: Equatable {
-        /// nil for a missing file.
-        var files: [FileStamp?]
-        var period: Int
-    }
+    /// nil for a missing file.
+    private typealias Stamps = [FileStamp?]
 
     private struct State {
         /// Those of the last attempt.
@@ -22,37 +19,29 @@ final class Reloading<Value: Sendable>: Sendable {
     private let paths: [String]
     private let disk: any StampingDisk
     private let logger: Logger
-    private let period: @Sendable () -> Int
-    private let renew: @Sendable (Value) -> Value
     private let load: @Sendable () throws(TLSSetupError) -> Value
     private let state: Mutex<State>
     /// Locked while the files are read.
     private let reading = Mutex(())
 
-    /// - Parameters:
-    ///   - period: changes when time has outdated the value.
-    ///   - renew: brings the former value up to date, if the files cannot be used.
     /// - Throws: when the files cannot be used as they are now.
     init(
-        _ paths: [String], disk: any StampingDisk, logger: Logger, period: @escaping @Sendable () -> Int = { 0 },
-        renew: @escaping @Sendable (Value) -> Value = { $0 },
+        _ paths: [String], disk: any StampingDisk, logger: Logger,
         load: @escaping @Sendable () throws(TLSSetupError) -> Value
     ) throws(TLSSetupError) {
         self.paths = paths
         self.disk = disk
         self.logger = logger
-        self.period = period
-        self.renew = renew
         self.load = load
         // Taken before the content is read: a change during the read is noticed later.
-        let stamps = Self.stamps(paths, disk, period())
+        let stamps = Self.stamps(paths, disk)
         state = Mutex(State(stamps: stamps, value: try load()))
     }
 
     /// The newest value; reads the files' stamps from disk. While one caller reads files that have been replaced,
     /// others get the former value and do not wait.
     func current() -> Value {
-        let stamps = Self.stamps(paths, disk, period())
+        let stamps = Self.stamps(paths, disk)
         let known = state.withLock { $0 }
         if stamps == known.stamps { return known.value }
         return reading.withLockIfAvailable { _ in self.reload(stamps) } ?? known.value
@@ -67,7 +56,6 @@ final class Reloading<Value: Sendable>: Sendable {
             known.value = try load()
             logger.info("reloaded TLS files", metadata: ["files": .array(paths.map { .string($0) })])
         } catch {
-            known.value = renew(known.value)
             logger.warning(
                 "cannot reload TLS files; the former ones stay in use",
                 metadata: ["files": .array(paths.map { .string($0) }), "error": "\(error)"])
@@ -76,7 +64,7 @@ final class Reloading<Value: Sendable>: Sendable {
         return known.value
     }
 
-    private static func stamps(_ paths: [String], _ disk: any StampingDisk, _ period: Int) -> Stamps {
-        Stamps(files: paths.map { try? disk.stamp($0) }, period: period)
+    private static func stamps(_ paths: [String], _ disk: any StampingDisk) -> Stamps {
+        paths.map { try? disk.stamp($0) }
     }
 }

@@ -17,6 +17,7 @@ package final class ServerTLS: Sendable {
     private let prepared: Reloading<PreparedContext>
     /// nil where clients are not verified.
     private let check: CertificateCheck?
+    private let verifier: ChainVerifier
     private let side: HandshakeGuard.Side
     private let logger: Logger
     private let ownContexts = Atomic(0)
@@ -47,11 +48,9 @@ package final class ServerTLS: Sendable {
                 "left out cipher suites that are not supported",
                 metadata: ["cipher-suites": .array(suites.missing.map { .string($0) })])
         }
-        let anchors: TrustAnchors = TrustAnchors(authorities, now: now)
-        prepared = try Reloading(
-            [settings.certificateFile, settings.keyFile], disk: disk, logger: logger, period: { anchors.period },
-            renew: { $0.renewed(anchors) }
-        ) { () throws(TLSSetupError) in
+        verifier = ChainVerifier(authorities, for: .client, now: now)
+        prepared = try Reloading([settings.certificateFile, settings.keyFile], disk: disk, logger: logger) {
+            () throws(TLSSetupError) in
             let pair = try files.serverKeyPair()
             var configuration = TLSConfiguration.makeServerConfiguration(
                 certificateChain: pair.chain.map { .certificate($0) }, privateKey: .privateKey(pair.key))
@@ -59,9 +58,9 @@ package final class ServerTLS: Sendable {
             configuration.applicationProtocols = protocols
             if settings.verifiesClients {
                 configuration.certificateVerification = .noHostnameVerification
-                configuration.trustRoots = .certificates(anchors.valid)
                 // A client with several certificates chooses by these names. Go sends none for the system's.
                 configuration.sendCANameList = !settings.trustedCAFile.isEmpty
+                configuration.trustRoots = .certificates(configuration.sendCANameList ? authorities : [])
             }
             return try PreparedContext(configuration)
         }
@@ -73,7 +72,7 @@ package final class ServerTLS: Sendable {
                     () throws(TLSSetupError) in try files.revocationList()
                 }
             check = CertificateCheck(
-                settings, revoked: list, authorities: authorities, pinned: anchors.pinned,
+                settings, revoked: list, authorities: authorities,
                 names: settings.checksClientAddress ? names : nil)
         } else {
             check = nil
@@ -92,12 +91,13 @@ package final class ServerTLS: Sendable {
         // A resumed session is not verified again: a certificate may have expired meanwhile, or an intermediate one may
         // have been revoked. Sessions belong to a context, so a client that offers one gets a new context without any.
         // Creating a context takes longer with more authorities, so all other clients share one.
-        let chain = VerifiedChain()
+        let chain = VerifiedChain(verifier)
         let allowsTLS13 = prepared.configuration.maximumTLSVersion == .tlsv13
         let reader = ClientHelloInspector(allowsTLS13: allowsTLS13) { [self] hello in
-            if hello == .new { return try chain.makeHandler(prepared.context) }
-            ownContexts.add(1, ordering: .relaxed)
-            return try chain.makeHandler(NIOSSLContext.make(prepared.configuration))
+            if hello != .new { ownContexts.add(1, ordering: .relaxed) }
+            return NIOSSLServerHandler(
+                context: hello == .new ? prepared.context : try NIOSSLContext.make(prepared.configuration),
+                customVerificationCallback: chain.verify)
         }
         try pipeline.addHandler(reader)
         try pipeline.addHandler(HandshakeGuard(side: side, check: check, chain: chain, logger: logger))

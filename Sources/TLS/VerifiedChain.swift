@@ -1,34 +1,37 @@
+internal import NIOCore
 internal import NIOSSL
 
-/// The certificates with which BoringSSL has verified a client, recorded during the verification. Used on the
-/// connection's event loop only.
+/// The verification of one connection's peer. Used on the connection's event loop only.
 final class VerifiedChain {
-    /// Includes the authority's and the client's own. Empty before the handshake, and when nothing was verified.
+    private let verifier: ChainVerifier
+    /// What the peer has sent, its own certificate first.
     private(set) var certificates: [NIOSSLCertificate] = []
+    /// Nil before the verification, which a resumed session leaves out.
+    private(set) var verdict: Result<Void, TLSHandshakeError>?
 
-    /// A handler for the server side of a connection whose client's chain is recorded here.
-    func makeHandler(_ context: NIOSSLContext) throws -> NIOSSLServerHandler {
-        let handlers: any ObservingHandlers.Type = ServerHandlers.self
-        return try handlers.make(context) { result, certificate in
-            if case .certificateVerified = result { self.certificates.append(certificate) }
-            return result
+    init(_ verifier: ChainVerifier) { self.verifier = verifier }
+
+    /// NIOSSL's callback, in place of BoringSSL's verifier.
+    func verify(_ certificates: [NIOSSLCertificate], _ promise: EventLoopPromise<NIOSSLVerificationResult>) {
+        self.certificates = certificates
+        do throws(TLSHandshakeError) {
+            try verifier.verify(certificates)
+            verdict = .success(())
+            promise.succeed(.certificateVerified)
+        } catch {
+            verdict = .failure(error)
+            promise.succeed(.failed)
         }
     }
 }
 
-// NIOSSL deprecates the callback that BoringSSL calls for each certificate that it verifies, in favour of one that
-// replaces the whole verification. This code only observes; the call through a protocol avoids the warning.
-private protocol ObservingHandlers {
-    static func make(
-        _ context: NIOSSLContext, observer: @escaping NIOSSLVerificationCallback
-    ) throws -> NIOSSLServerHandler
-}
+/// A context, and what it was made of.
+struct PreparedContext: Sendable {
+    let configuration: TLSConfiguration
+    let context: NIOSSLContext
 
-private enum ServerHandlers: ObservingHandlers {
-    @available(*, deprecated, message: "call it through the protocol")
-    static func make(
-        _ context: NIOSSLContext, observer: @escaping NIOSSLVerificationCallback
-    ) throws -> NIOSSLServerHandler {
-        try NIOSSLServerHandler(context: context, verificationCallback: observer)
+    init(_ configuration: TLSConfiguration) throws(TLSSetupError) {
+        self.configuration = configuration
+        context = try NIOSSLContext.make(configuration)
     }
 }

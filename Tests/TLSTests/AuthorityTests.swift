@@ -17,7 +17,7 @@ import Testing
             printf "$3" > ext
             if [ $1 = $2 ]; then by="-key $1.key"; else by="-CA $2.pem -CAkey $2.key"; fi
             openssl req -new -key $1.key -subj /CN=${5:-$1} |
-                openssl x509 -req $by -days ${4:-30} -extfile ext -out $1.pem
+                openssl x509 -req $by -days ${4:-30} $SIGNING -extfile ext -out $1.pem
         }
         cert root root "$CA"; cert middle root "$CA" 2; cert sibling root "$CA"; cert lower middle "$CA"
         cert forged forged "$CA" 30 middle; cert expired root "$CA" -1
@@ -30,6 +30,28 @@ import Testing
         done
         cert of-named named 'subjectAltName=IP:127.0.0.1,DNS:example.net\n'
         cert late middle "$LEAF" -1; cert deep of-middle "$LEAF"; cert own own "$LEAF"; cert of-own own "$LEAF"
+        NOID='authorityKeyIdentifier=none\nsubjectKeyIdentifier=none\n'
+        cert alone alone "$LEAF${NOID}basicConstraints=CA:FALSE\nkeyUsage=digitalSignature,keyEncipherment\n"
+        cert namesake root "$LEAF$NOID" 30 root; cert impostor impostor "$LEAF$NOID" 30 root
+        cert local local "${CA}nameConstraints=critical,permitted;IP:127.0.0.0/255.0.0.0\n"
+        cert remote remote "${CA}nameConstraints=critical,permitted;IP:10.0.0.0/255.0.0.0\n"
+        cert barred barred "${CA}nameConstraints=critical,excluded;IP:127.0.0.0/255.0.0.0\n"
+        cert but but "${CA}nameConstraints=critical,excluded;DNS:a.example.org,excluded;URI:example.net\n"
+        cert short short 'basicConstraints=CA:TRUE,pathlen:0\n'; cert below short "$CA"
+        cert post post "${CA}extendedKeyUsage=emailProtection\n"; cert lists lists "${CA}keyUsage=cRLSign\n"
+        cert odd root "${CA}1.2.3.4=critical,DER:0500\n"
+        openssl genpkey -algorithm RSA > rsa.key; cert rsa rsa "$CA"
+        openssl genpkey -algorithm ed25519 > ed.key; cert ed ed "$CA"
+        openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-521 > wide.key; cert wide wide "$CA"
+        for issuer in local remote barred but short below post lists odd rsa ed wide; do cert of-$issuer $issuer "$LEAF"; done
+        named() { cert $1 $2 "subjectAltName=IP:127.0.0.1,$3\n"; }
+        named inside named DNS:A.Example.org; named alike named DNS:notexample.org; named star but 'DNS:*.example.org'
+        named other but DNS:b.example.org,URI:spiffe://example.org/a; named uri but URI:spiffe://u@a.example.net:1/b
+        cert strange root "${LEAF}1.2.3.4=critical,DER:0500\n"; cert noted root "${LEAF}1.2.3.4=DER:0500\n"
+        cert any root 'subjectAltName=IP:127.0.0.1\nextendedKeyUsage=anyExtendedKeyUsage\n'
+        cert code root 'subjectAltName=IP:127.0.0.1\nextendedKeyUsage=codeSigning\n'
+        SIGNING='-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest'; cert pss rsa "$LEAF"
+        SIGNING=-sha512; cert sha512 root "$LEAF"; SIGNING=-sha1; cert sha1 rsa "$LEAF"
         """#
 
     private static let chains: [(trusted: String, shown: String, isAccepted: Bool)] = [
@@ -43,6 +65,17 @@ import Testing
         ("leaf", "of-leaf", false), ("denied", "of-denied", false), ("root", "of-leaf leaf", false),
         ("leaf root", "of-leaf", false), ("denied root", "of-denied", false), ("of-middle middle", "deep", false),
         ("mail root", "of-mail", false), ("of-middle middle", "of-middle", true), ("own", "own", true),
+        ("own", "of-own", false), ("alone", "alone", true), ("root", "alone", false), ("leaf", "leaf", true),
+        ("root", "namesake", true), ("root", "impostor", false), ("local", "of-local", true),
+        ("remote", "of-remote", false), ("barred", "of-barred", false), ("but", "of-but", true),
+        ("named", "inside", true), ("root", "inside named", true), ("root", "alike named", false),
+        ("but", "star", false),
+        ("but", "other", true), ("but", "uri", false), ("short", "of-short", true), ("short", "of-below below", false),
+        ("below", "of-below", true), ("post", "of-post", false), ("lists", "of-lists", false),
+        ("root", "of-odd odd", false), ("root", "strange", false), ("root", "noted", true), ("root", "any", true),
+        ("root", "code", false), ("rsa", "of-rsa", true), ("rsa", "pss", true), ("rsa", "sha1", false),
+        ("root", "sha512", true), ("ed", "of-ed", true), ("wide", "of-wide", true),
+        ("root", "of-lower sibling middle lower", true),
     ]
 
     private func withCertificates(_ body: (TLSFiles) async throws -> Void) async throws {
@@ -81,10 +114,13 @@ import Testing
         }
     }
 
-    @Test func aClientWhoseOwnCertificateIsTrustedIssuesNoOther() async throws {
+    @Test func aRefusalNamesSubjectIssuerAndReason() async throws {
         try await withCertificates { files in
-            let server = try await echoServer(files.settings(authority: try joined("own", files)))
-            #expect((try? await talk(to: server.port, client(files.settings(pair("of-own", files))))) == nil)
+            let server = try await echoServer(files.settings(try pair("late", files)))
+            let error = await #expect(throws: TLSHandshakeError.self) {
+                try await talk(to: server.port, client(files.settings(authority: joined("middle", files))))
+            }
+            #expect(error?.description.hasSuffix(#"not yet valid (subject "CN=late", issuer "CN=middle")"#) == true)
             await server.close()
         }
     }

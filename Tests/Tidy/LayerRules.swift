@@ -41,8 +41,8 @@ enum LayerRules {
         ],
         "Connections": sockets.union(["Dispatch", "Glibc", "Logging", "Synchronization"]),
         "TLS": sockets.union([
-            "Base", "Platform", "Connections", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "Glibc", "Logging",
-            "Synchronization",
+            "Base", "Platform", "Connections", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "CryptoExtras", "Dispatch",
+            "Glibc", "Logging", "Synchronization",
         ]),
         "PeerTransport": sockets.union([
             "Base", "Platform", "RaftCore", "RaftProto", "Backend", "Integrity", "Membership", "MemberCore",

@@ -1,0 +1,166 @@
+internal import Base
+internal import Crypto
+internal import CryptoExtras
+internal import SwiftASN1
+
+/// The fields of a certificate that its verification needs: RFC 5280 section 4.
+struct X509Certificate: Sendable {
+    struct Malformed: Error {}
+
+    /// The extensions that may be critical: key usage, alternative names, basic and name constraints, distribution
+    /// points, the four about policies, and extended key usage.
+    private static let known: [ASN1ObjectIdentifier] = [15, 17, 19, 30, 31, 32, 33, 36, 54, 37].map { [2, 5, 29, $0] }
+    private static let anyPurpose: ASN1ObjectIdentifier = "2.5.29.37.0"
+
+    let encoded: [UInt8]
+    let issuer: ArraySlice<UInt8>
+    let subject: ArraySlice<UInt8>
+    /// Seconds since 1970.
+    let validity: (start: Int, end: Int)
+    let maySign: Bool
+    /// Version 1 has no extensions to say that it may sign. Only a trusted one counts as an authority.
+    let isMarkedAsAuthority: Bool
+    /// How many intermediate authorities may follow.
+    let pathLength: Int?
+    let alternativeNames: [GeneralName]
+    let constraints: NameConstraints?
+    let hasUnknownCriticalExtension: Bool
+    /// Empty for any.
+    private let purposes: [ASN1ObjectIdentifier]
+    private let body: DERTree
+    private let algorithm: DERTree
+    private let signature: ArraySlice<UInt8>
+    private let key: DERTree
+
+    init(_ encoded: [UInt8]) throws {
+        self.encoded = encoded
+        let parts: [DERTree] = try DERTree(encoded).children
+        guard parts.count == 3, parts[2].identifier == .bitString, parts[2].bytes.first == 0 else { throw Malformed() }
+        (body, algorithm, signature) = (parts[0], parts[1], parts[2].bytes.dropFirst())
+        // The algorithm, the issuer, the validity, the subject and the key.
+        let fields: [DERTree] = body.children.filter { $0.identifier == .sequence }
+        guard fields.count == 5, fields[0].encoded == algorithm.encoded, fields[2].children.count == 2 else {
+            throw Malformed()
+        }
+        (issuer, subject, key) = (fields[1].encoded, fields[3].encoded, fields[4])
+        validity = (try fields[2].children[0].secondsSince1970, try fields[2].children[1].secondsSince1970)
+
+        let isVersion3: Bool = body.tagged(0)?.children.first?.bytes == [2]
+        let extensions: [[DERTree]] = body.tagged(3)?.children.first?.children.map(\.children) ?? []
+        guard isVersion3 || extensions.isEmpty, extensions.allSatisfy({ (2...3).contains($0.count) }),
+            Set(extensions.map { $0[0].encoded }).count == extensions.count
+        else { throw Malformed() }
+        let critical: [DERTree] = extensions.filter { $0.count == 3 && $0[1].bytes != [0] }.map { $0[0] }
+
+        let basic: [DERTree] = try body.extensionValue("2.5.29.19")?.children ?? []
+        isMarkedAsAuthority = basic.first.map { $0.identifier == .boolean && $0.bytes == [0xff] } ?? false
+        pathLength = try basic.first { $0.identifier == .integer }.map { try Int(derEncoded: $0.encoded) }
+        let usage: ArraySlice<UInt8> = try body.extensionValue("2.5.29.15")?.bytes.dropFirst() ?? []
+        let signsCertificates: Bool = usage.allSatisfy { $0 == 0 } || (usage.first ?? 0) & 0x04 != 0
+        maySign = (isMarkedAsAuthority || !isVersion3) && signsCertificates
+        purposes = try body.extensionValue("2.5.29.37")?.children.map { try .init(derEncoded: $0.encoded) } ?? []
+        alternativeNames = try body.extensionValue("2.5.29.17")?.children.compactMap(GeneralName.init) ?? []
+        // Other letters could fold to those of an excluded name.
+        guard alternativeNames.allSatisfy({ $0.kind == .address || $0.bytes.allSatisfy { $0 < 0x80 } }) else {
+            throw Malformed()
+        }
+        constraints = try body.extensionValue("2.5.29.30").map(NameConstraints.init)
+        let hasUnknownConstraint: Bool = constraints?.hasUnknownKind ?? false
+        hasUnknownCriticalExtension = critical.contains { name in
+            !Self.known.contains(where: name.is) || hasUnknownConstraint && name.is("2.5.29.30")
+        }
+    }
+
+    func allows(_ purpose: ASN1ObjectIdentifier) -> Bool {
+        purposes.isEmpty || purposes.contains(purpose) || purposes.contains(Self.anyPurpose)
+    }
+
+    /// Whether both stand for the same authority, as a certificate and its renewal do.
+    func hasIdentity(of other: X509Certificate) -> Bool {
+        subject == other.subject && key.encoded == other.key.encoded && alternativeNames == other.alternativeNames
+    }
+
+    // MARK: Signatures
+
+    private enum Scheme: Equatable {
+        case pkcs1, pss, ecdsa
+    }
+
+    /// With the bits of their SHA-2 digests. Go refuses SHA-1 and MD5.
+    private static let schemes: [(name: ASN1ObjectIdentifier, scheme: Scheme, bits: Int)] = [
+        ("1.2.840.113549.1.1.11", .pkcs1, 256), ("1.2.840.113549.1.1.12", .pkcs1, 384),
+        ("1.2.840.113549.1.1.13", .pkcs1, 512), ("1.2.840.10045.4.3.2", .ecdsa, 256),
+        ("1.2.840.10045.4.3.3", .ecdsa, 384), ("1.2.840.10045.4.3.4", .ecdsa, 512),
+        // For RSASSA-PSS the digest is a parameter.
+        ("2.16.840.1.101.3.4.2.1", .pss, 256), ("2.16.840.1.101.3.4.2.2", .pss, 384),
+        ("2.16.840.1.101.3.4.2.3", .pss, 512),
+    ]
+
+    var hasAcceptedAlgorithm: Bool { isEd25519 || scheme != nil }
+
+    private var isEd25519: Bool { algorithm.children.first?.is("1.3.101.112") ?? false }
+
+    private var scheme: (scheme: Scheme, bits: Int)? {
+        let isPSS: Bool = algorithm.children.first?.is("1.2.840.113549.1.1.10") ?? false
+        let name: DERTree? = (isPSS ? algorithm.children.last?.tagged(0)?.children.first : algorithm)?.children.first
+        return Self.schemes.first { ($0.scheme == .pss) == isPSS && name?.is($0.name) == true }.map { ($1, $2) }
+    }
+
+    func isSigned(by parent: X509Certificate) -> Bool {
+        if isEd25519 {
+            guard parent.key.children.first?.children.first?.is("1.3.101.112") == true,
+                let bytes = parent.key.children.last?.bytes.dropFirst(),
+                let key = try? Curve25519.Signing.PublicKey(rawRepresentation: bytes)
+            else { return false }
+            return key.isValidSignature(signature, for: body.encoded)
+        }
+        guard let (scheme, bits) = scheme else { return false }
+        return switch bits {
+        case 256: isSigned(SHA256.hash(data: body.encoded), scheme, by: parent.key.encoded)
+        case 384: isSigned(SHA384.hash(data: body.encoded), scheme, by: parent.key.encoded)
+        default: isSigned(SHA512.hash(data: body.encoded), scheme, by: parent.key.encoded)
+        }
+    }
+
+    private func isSigned(_ digest: some Digest, _ scheme: Scheme, by key: ArraySlice<UInt8>) -> Bool {
+        guard scheme == .ecdsa else {
+            // The limit keeps a client's own large key from occupying the event loop.
+            guard key.count < 1100, let key = try? _RSA.Signing.PublicKey(unsafeDERRepresentation: Array(key)) else {
+                return false
+            }
+            return key.isValidSignature(
+                .init(rawRepresentation: signature), for: digest, padding: scheme == .pss ? .PSS : .insecurePKCS1v1_5)
+        }
+        do {
+            if let key = try? P256.Signing.PublicKey(derRepresentation: key) {
+                return key.isValidSignature(try .init(derRepresentation: signature), for: digest)
+            }
+            if let key = try? P384.Signing.PublicKey(derRepresentation: key) {
+                return key.isValidSignature(try .init(derRepresentation: signature), for: digest)
+            }
+            return try P521.Signing.PublicKey(derRepresentation: key)
+                .isValidSignature(.init(derRepresentation: signature), for: digest)
+        } catch {
+            return false
+        }
+    }
+}
+
+extension DERTree {
+    /// Of a UTCTime or a GeneralizedTime.
+    fileprivate var secondsSince1970: Int {
+        get throws {
+            let (date, seconds): (CivilDate, Int)
+            if identifier == .utcTime {
+                let time: UTCTime = try UTCTime(derEncoded: encoded)
+                date = CivilDate(year: .init(time.year), month: .init(time.month), day: .init(time.day))
+                seconds = time.hours * 3600 + time.minutes * 60 + time.seconds
+            } else {
+                let time: GeneralizedTime = try GeneralizedTime(derEncoded: encoded)
+                date = CivilDate(year: .init(time.year), month: .init(time.month), day: .init(time.day))
+                seconds = time.hours * 3600 + time.minutes * 60 + time.seconds
+            }
+            return Int(date.daysSince1970) * 86_400 + seconds
+        }
+    }
+}

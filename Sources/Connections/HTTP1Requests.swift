@@ -8,19 +8,36 @@ extension ChannelPipeline.SynchronousOperations {
     /// - Parameter limitsRate: true limits the requests of all connections of an event loop together, to some 5,000 a
     ///   second, for a loop with more important work. False limits only pipelined requests, which would keep the loop
     ///   from reading anything else.
-    /// - Parameter upgrade: the protocols to which a connection's first request may switch. The completion handler has
-    ///   to call ``removeHTTP1Requests()``.
-    public func addHTTP1Requests(limitsRate: Bool, upgrade: NIOHTTPServerUpgradeConfiguration? = nil) throws {
-        try addHandler(ReadAhead())
-        try configureHTTPServerPipeline(withServerUpgrade: upgrade, withErrorHandling: true)
-        try addHandler(HalfClosure())
-        try addHandler(RequestThrottle(limitsRate: limitsRate))
+    /// - Parameter switchesProtocol: whether a request ends HTTP on its connection. A handler behind then calls
+    ///   ``replaceHTTP1Requests(and:by:)``.
+    public func addHTTP1Requests(
+        limitsRate: Bool, switchesProtocol: @escaping (HTTPRequestHead) -> Bool = { _ in false }
+    ) throws {
+        try addHandlers(
+            ReadAhead(), HTTPResponseEncoder(), HTTP1RequestDecoder(switchesProtocol: switchesProtocol),
+            HTTPServerPipelineHandler(), NIOHTTPResponseHeadersValidator(), HTTPServerProtocolErrorHandler(),
+            HalfClosure(), RequestThrottle(limitsRate: limitsRate))
     }
 
-    /// Removes the handlers that NIO leaves in place when a connection changes its protocol.
-    public func removeHTTP1Requests() {
-        if let handler = try? handler(type: ReadAhead.self) { removeHandler(handler, promise: nil) }
-        if let handler = try? handler(type: HalfClosure.self) { removeHandler(handler, promise: nil) }
-        if let handler = try? handler(type: RequestThrottle.self) { removeHandler(handler, promise: nil) }
+    /// Removes these handlers and the caller's, once the present read has been handled.
+    /// - Parameter install: adds the handlers of the next protocol, which then get the bytes behind the request.
+    public func replaceHTTP1Requests(
+        and last: ChannelHandlerContext, by install: @escaping () -> EventLoopFuture<Void>
+    ) -> EventLoopFuture<Void> {
+        func remove(_ type: (some RemovableChannelHandler).Type) {
+            if let handler = try? handler(type: type) { removeHandler(handler, promise: nil) }
+        }
+        return eventLoop.assumeIsolated().submit {
+            remove(ReadAhead.self)
+            remove(HTTPResponseEncoder.self)
+            remove(HTTPServerPipelineHandler.self)
+            remove(NIOHTTPResponseHeadersValidator.self)
+            remove(HTTPServerProtocolErrorHandler.self)
+            remove(HalfClosure.self)
+            remove(RequestThrottle.self)
+        }.assumeIsolated().flatMap(install).map {
+            removeHandler(context: last, promise: nil)
+            remove(HTTP1RequestDecoder.self)
+        }.nonisolated()
     }
 }

@@ -6,8 +6,8 @@ internal import Synchronization
 
 /// Sends spans to an OpenTelemetry collector over gRPC without TLS, many at a time.
 ///
-/// Spans are collected for a second. If the collector does not accept them and the queue is full, new spans are
-/// dropped, and the log reports how many.
+/// Spans are collected for a second, or until they fill a request. If the collector does not accept them and the queue
+/// is full, new spans are dropped, and the log reports how many.
 package final class SpanExporter: Sendable {
     /// Identifies the process to the collector, as attributes of the resource.
     package struct Service: Sendable {
@@ -60,15 +60,16 @@ package final class SpanExporter: Sendable {
     }
 
     func take(_ span: OTLPSpan.Record) {
-        let isFirst = state.withLock { state in
+        let (isFirst, fillsBatch) = state.withLock { state in
             guard state.waiting.count < Self.waitingLimit else {
                 state.dropped += 1
-                return false
+                return (false, false)
             }
             state.waiting.append(span)
             defer { state.isSending = true }
-            return !state.isSending
+            return (!state.isSending, state.waiting.count == Self.batchLimit && state.requestsUnderWay == 0)
         }
+        if fillsBatch { flush() }
         if isFirst { _ = eventLoop.scheduleTask(in: Self.interval) { self.send() } }
     }
 
@@ -115,7 +116,7 @@ package final class SpanExporter: Sendable {
 
     /// Spans of a failed request are not sent again: the collector may have received them.
     private func sent(_ count: Int, _ result: Result<[UInt8], any Error>) {
-        let (isClosing, hasMore, dropped) = state.withLock { state in
+        let (sendsAtOnce, hasMore, dropped) = state.withLock { state in
             state.requestsUnderWay -= 1
             if case .failure = result {
                 _ = state.connection?.close()
@@ -124,7 +125,8 @@ package final class SpanExporter: Sendable {
             }
             defer { state.dropped = 0 }
             state.isSending = !state.waiting.isEmpty
-            return (state.closing != nil, state.isSending, state.dropped)
+            let hasBatch = state.waiting.count >= Self.batchLimit && state.connection != nil
+            return (state.closing != nil || hasBatch, state.isSending, state.dropped)
         }
         if dropped > 0 {
             var fields: Logger.Metadata = [
@@ -133,7 +135,7 @@ package final class SpanExporter: Sendable {
             if case .failure(let error) = result { fields["error"] = "\(NetworkErrorText.text(error))" }
             logger.warning("cannot export all spans", metadata: fields)
         }
-        if isClosing { return send() }
+        if sendsAtOnce { return send() }
         if hasMore { _ = eventLoop.scheduleTask(in: Self.interval) { self.send() } }
     }
 }

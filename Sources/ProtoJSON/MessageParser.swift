@@ -5,7 +5,8 @@ internal import EtcdProto
 ///
 /// It follows <https://protobuf.dev/programming-guides/json>: both spellings of a field's name, 64-bit integers as
 /// strings or numbers, bytes in either alphabet of Base64, enums by name or number, `null` for a field that is not
-/// given. Unknown fields are ignored. A field that is given twice, or two members of a oneof, are refused.
+/// given. Unknown fields and names of values are ignored. A field that is given twice, or two members of a oneof, are
+/// refused.
 ///
 /// Fields are written in the order of the JSON text, and not at all when they have their default value.
 package struct MessageParser {
@@ -78,9 +79,9 @@ package struct MessageParser {
         let end = out.count
         let start = beginField(field.number)
         while try cursor.hasNext(before: UInt8(ascii: "]"), &isFirst, in: json) {
-            Wire.appendVarint(try readVarint(field.kind, json), to: &out)
+            if let value = try readVarint(field.kind, json) { Wire.appendVarint(value, to: &out) }
         }
-        if isFirst { out.removeSubrange(end...) } else { endField(start) }
+        if out.count == start { out.removeSubrange(end...) } else { endField(start) }
     }
 
     private mutating func readValue(_ field: Field, depth: Int, _ json: Span<UInt8>) throws(JSONError) {
@@ -91,7 +92,7 @@ package struct MessageParser {
             endField(start)
         case .string, .bytes: try readText(field, json)
         case .bool, .int32, .int64, .uint32, .uint64, .enumeration:
-            let value = try readVarint(field.kind, json)
+            guard let value = try readVarint(field.kind, json) else { return }
             if value != 0 || field.isMember { Wire.appendVarintField(field.number, value, to: &out) }
         }
     }
@@ -140,9 +141,10 @@ package struct MessageParser {
 
     // MARK: Numbers
 
+    /// - Returns: nil for a name that its enum does not have.
     private mutating func readVarint(
         _ kind: MessageCatalog.Kind, _ json: Span<UInt8>
-    ) throws(JSONError) -> UInt64 {
+    ) throws(JSONError) -> UInt64? {
         switch kind {
         case .bool:
             if cursor.take(word: "true", in: json) { return 1 }
@@ -150,10 +152,8 @@ package struct MessageParser {
             return 0
         case .enumeration(let type) where cursor.peek(in: json) == UInt8(ascii: "\""):
             let name = try cursor.string(in: json)
-            guard !name.hasEscapes, let value = catalog.value(json.extracting(name.range), of: type) else {
-                throw cursor.error("no value of \(catalog.name(of: type))")
-            }
-            return UInt64(bitPattern: Int64(value))
+            let plain = JSONCursor.unescape(name, in: json).utf8
+            return catalog.value(plain.span, of: type).map { UInt64(bitPattern: Int64($0)) }
         case .int32, .enumeration: return try readInteger(negative: 1 << 31, positive: 1 << 31 - 1, json)
         case .int64: return try readInteger(negative: 1 << 63, positive: 1 << 63 - 1, json)
         case .uint32: return try readInteger(negative: 0, positive: 1 << 32 - 1, json)
@@ -184,9 +184,6 @@ package struct MessageParser {
         return isNegative ? 0 &- magnitude : magnitude
     }
 
-    /// Whole numbers below this one are exact in `Double`.
-    private static let exactLimit = 9_007_199_254_740_992.0
-
     /// - Parameter number: without a sign; with a fraction or an exponent it must be whole all the same.
     private static func magnitude(_ number: Span<UInt8>) -> UInt64? {
         var value: UInt64 = 0
@@ -194,8 +191,7 @@ package struct MessageParser {
             let digit = number[index] &- UInt8(ascii: "0")
             guard digit < 10 else {
                 let text = String(decoding: number.indices.map { number[$0] }, as: UTF8.self)
-                guard let whole = Double(text), whole < exactLimit else { return nil }
-                return UInt64(exactly: whole)
+                return scaled(text)
             }
             let (product, overflows) = value.multipliedReportingOverflow(by: 10)
             let (sum, overflowsToo) = product.addingReportingOverflow(UInt64(digit))
@@ -203,5 +199,20 @@ package struct MessageParser {
             value = sum
         }
         return value
+    }
+
+    /// The exact value of a number with a fraction or an exponent, if it is whole.
+    private static func scaled(_ text: String) -> UInt64? {
+        let parts = text.lowercased().split(separator: "e")
+        let mantissa = parts[0].split(separator: ".")
+        var digits = mantissa.joined().drop { $0 == "0" }
+        if digits.isEmpty { return 0 }
+        guard var shift = parts.count > 1 ? Int32(parts[1]).map(Int.init) : 0 else { return nil }
+        shift -= mantissa.count > 1 ? mantissa[1].count : 0
+        while digits.last == "0" {
+            digits.removeLast()
+            shift += 1
+        }
+        return (0..<20).contains(shift) ? UInt64(digits + String(repeating: "0", count: shift)) : nil
     }
 }

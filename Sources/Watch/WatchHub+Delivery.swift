@@ -4,7 +4,7 @@ internal import MVCC
 // Delivers changes to the watches.
 extension WatchHub {
     /// Handles a publication or an answer of the member.
-    public mutating func receive(_ report: FeedMessage) {
+    public mutating func receive(_ report: FeedMessage, reserve: Reserve = { _, _ in true }) {
         switch report {
         case .answer(let answer, let request, let header):
             self.header = header
@@ -12,14 +12,14 @@ extension WatchHub {
         case .leaderLost, .ended: break
         case .published(let batch, let header):
             self.header = header
-            publish(batch)
+            publish(batch, reserve)
         case .changes(let batch): read(batch)
         case .compacted(let revision): readFailed(compacted: revision)
         }
     }
 
     /// Handles new changes. Changes that are already in the log are ignored.
-    private mutating func publish(_ batch: EventBatch) {
+    private mutating func publish(_ batch: EventBatch, _ reserve: Reserve) {
         guard isSubscribed, batch.last > log.last else { return }
         let former = log.last
         guard log.append(batch) else { return unsyncAll(from: former + 1) }
@@ -32,14 +32,14 @@ extension WatchHub {
                 groups[group].matches.append(position)
             }
         }
-        for group in touched { deliver(batch, to: group, from: former + 1) }
+        for group in touched { deliver(batch, to: group, from: former + 1, reserve) }
         touched.removeAll(keepingCapacity: true)
         wakeFuture()
         notifyAwaitedProgress()
     }
 
     /// Delivers the events of a batch to the synced watches of a group. They are encoded once.
-    private mutating func deliver(_ batch: EventBatch, to group: Int, from cursor: Int64) {
+    private mutating func deliver(_ batch: EventBatch, to group: Int, from cursor: Int64, _ reserve: Reserve) {
         let subject = groups[group].subject
         if subject.hasPrevious, !batch.hasPrevious {
             // Published before the member learned that previous values are required.
@@ -51,12 +51,12 @@ extension WatchHub {
         groups[group].matches.removeAll(keepingCapacity: true)
         var header = header
         header.revision = batch.last
-        let count = encoder.count
+        let (count, bytes) = (encoder.count, encoder.byteCount)
         let responses = encoder.finish(header)
         var blocked: [Int] = []
         for number in groups[group].synced {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
-            if streams[watcher.stream]?.isBlocked(limits) ?? true {
+            if streams[watcher.stream]?.isBlocked(limits) ?? true || !hasRoom(bytes, watcher.stream, reserve) {
                 blocked.append(number)
             } else {
                 send(responses, to: number, watcher)
@@ -64,6 +64,12 @@ extension WatchHub {
         }
         eventsSent += UInt64(count * (groups[group].synced.count - blocked.count))
         if !blocked.isEmpty { unsync(blocked, from: cursor) }
+    }
+
+    private mutating func hasRoom(_ bytes: Int, _ stream: Int, _ reserve: Reserve) -> Bool {
+        if reserve(bytes, stream) { return true }
+        streams[stream]?.awaitsRoom = true
+        return false
     }
 
     private mutating func send(_ responses: [[UInt8]], to number: Int, _ watcher: Watcher) {
@@ -104,23 +110,23 @@ extension WatchHub {
 
     /// Lets unsynced watches catch up, one after the other.
     /// - Parameter limit: approximate number of events to examine.
-    public mutating func work(limit: Int = 10_000) {
+    public mutating func work(limit: Int = 10_000, reserve: Reserve = { _, _ in true }) {
         var left = limit
         while left > 0, let number = lagging.popFirst() {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
             let hasPrevious = groups[watcher.group].subject.hasPrevious
-            if watcher.cursor > log.last {
+            if watcher.cursor > log.last || streams[watcher.stream]?.isBlocked(limits) ?? true {
                 place(number)
             } else if watcher.cursor != compacted,
                 let position = log.position(of: watcher.cursor, withPrevious: hasPrevious)
             {
                 // Only the store can tell which changes of the compacted revision itself remain.
-                left -= readLog(number, watcher, from: position)
+                left -= readLog(number, watcher, from: position, reserve)
             } else if let history = history?.batch, serves(history, watcher) {
                 var encoder = EventEncoder(groups[watcher.group].subject, limits)
                 encoder.append(history, for: groups[watcher.group].subject, from: watcher.cursor)
                 left -= 1 + history.events.count
-                advance(number, watcher, to: history.last + 1, encoder)
+                advance(number, watcher, to: history.last + 1, encoder, reserve)
             } else {
                 watchers[number]?.place = .unread(position: unread.append(number))
             }
@@ -138,7 +144,7 @@ extension WatchHub {
 
     /// Delivers the matching events of the next batches to a watch, up to the size of one response.
     /// - Returns: number of events examined.
-    private mutating func readLog(_ number: Int, _ watcher: Watcher, from position: Int) -> Int {
+    private mutating func readLog(_ number: Int, _ watcher: Watcher, from position: Int, _ reserve: Reserve) -> Int {
         let subject = groups[watcher.group].subject
         var encoder = EventEncoder(subject, limits)
         var seen = 1
@@ -150,14 +156,17 @@ extension WatchHub {
             cursor = batch.last + 1
             if encoder.byteCount >= limits.responseBytes { break }
         }
-        advance(number, watcher, to: cursor, encoder)
+        advance(number, watcher, to: cursor, encoder, reserve)
         return seen
     }
 
     /// Sends the events that a watch has read, and moves the watch to its next place.
-    private mutating func advance(_ number: Int, _ watcher: Watcher, to cursor: Int64, _ encoder: EventEncoder) {
+    private mutating func advance(
+        _ number: Int, _ watcher: Watcher, to cursor: Int64, _ encoder: EventEncoder, _ reserve: Reserve
+    ) {
         precondition(cursor >= watcher.cursor, "a watch goes back from \(watcher.cursor) to \(cursor)")
         if !encoder.isEmpty {
+            guard hasRoom(encoder.byteCount, watcher.stream, reserve) else { return place(number) }
             var header = header
             header.revision = cursor - 1
             eventsSent += UInt64(encoder.count)

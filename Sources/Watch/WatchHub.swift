@@ -76,7 +76,7 @@ public struct WatchHub: Sendable {
     public var streamCount: Int { streams.count - freeStreams.count }
     /// Number of unsynced watches.
     public var unsyncedCount: Int { watcherCount - groups.reduce(0) { $0 + $1.synced.count } }
-    /// Whether ``work(limit:)`` has work.
+    /// Whether ``work(limit:reserve:)`` has work.
     public var hasWork: Bool { !lagging.isEmpty || history != nil }
 
     // MARK: Streams
@@ -111,6 +111,16 @@ public struct WatchHub: Sendable {
         guard isBlocked, let parked = streams[stream]?.parked.removeAll() else { return false }
         for watcher in parked { place(watcher) }
         return true
+    }
+
+    /// Asks the owner for room for responses with events: their bytes and the stream. After a refusal the stream's
+    /// watches stay where they are until ``resume(_:)``.
+    public typealias Reserve = (_ bytes: Int, _ stream: Int) -> Bool
+
+    /// Reports that there is room for the response that was refused.
+    public mutating func resume(_ stream: Int) {
+        streams[stream]?.awaitsRoom = false
+        for watcher in streams[stream]?.parked.removeAll() ?? [] { place(watcher) }
     }
 
     /// Back-pressure: whether a stream accepts further requests. If not, check again after its output has been sent or

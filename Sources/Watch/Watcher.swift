@@ -86,13 +86,15 @@ struct WatchStream: Sendable {
     var parked = WatcherQueue()
     /// Bytes of output since the last report that all output was sent.
     var unsentBytes = 0
+    /// The owner has had no room for a response.
+    var awaitsRoom = false
     /// The revision at which a requested progress notification for the whole stream is sent.
     var awaitedProgress: Int64?
     private var bytes: [UInt8] = []
     private var messages: [Range<Int>] = []
     private var nextID: Int64 = 0
 
-    func isBlocked(_ limits: WatchLimits) -> Bool { unsentBytes > limits.unsentBytes }
+    func isBlocked(_ limits: WatchLimits) -> Bool { awaitsRoom || unsentBytes > limits.unsentBytes }
 
     func isFree(_ id: Int64) -> Bool { watchers[id] == nil && !compacted.contains(id) }
 

@@ -95,11 +95,13 @@ final class FakeConnection: CallConnection {
     let id: UInt32
     let remoteAddress: SocketAddress? = nil
     var workBytes = 0
+    var room = Int.max
     var events: [Event] = []
 
     init(id: UInt32) { self.id = id }
 
     func client(of stream: StreamID) -> UInt32 { id }
+    func reserve(_ bytes: Int, for stream: StreamID) -> Bool { bytes <= room }
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>) { events.append(.respond(stream, Array(message))) }
     func send(_ stream: StreamID, message: ArraySlice<UInt8>) { events.append(.send(stream, Array(message))) }
     func send(_ stream: StreamID, piece: ArraySlice<UInt8>, left: Int) {

@@ -372,3 +372,17 @@ import Testing
         #expect(lines[count - 1].contains("le=\"\(last)\""))
     }
 }
+
+@Suite struct HTTPPathTests {
+    @Test(arguments: [
+        ("//version", "/version"), ("/a/../version?x=//", "/version?x=//"), ("/v3/./kv//", "/v3/kv/"), ("/../..", "/"),
+        ("//\\host", "/%5Chost"), ("/version", nil), ("/.well-known/", nil), ("/a?//", nil),
+    ])
+    func untidyPathsAreRedirected(target: String, location: String?) {
+        #expect(HTTPRequest(method: "GET", target: target).cleanTarget == location)
+    }
+
+    @Test func escapedLettersAreResolved() {
+        #expect(HTTPRequest(method: "GET", target: "/%76ersion%2f%3F?%76").target == "/version%2f%3F?%76")
+    }
+}

@@ -75,14 +75,16 @@ import Testing
             outputPath: directory + "/log", errorPath: directory + "/log")
     }
 
-    /// Java's HttpClient and `curl --http2` offer h2c. A connection that stayed open would never answer again.
-    @Test func aDeclinedUpgradeIsAnsweredAndEndsItsConnection() async throws {
+    /// Java's HttpClient and `curl --http2` offer h2c.
+    @Test func aConnectionServesOnAfterADeclinedUpgrade() async throws {
         guard let martlet = Programs.martlet(for: "a declined upgrade") else { return }
         try await withServer(martlet) { server in
             let socket = try await HTTPSocket(port: server.options.clientPort)
-            try await socket.post("/v3/kv/range", #"{"key":"aw=="}"#, "Connection: Upgrade\r\nUpgrade: h2c\r\n")
-            let response = try await socket.waitForEnd()
-            #expect(response.hasPrefix("HTTP/1.1 200") && response.lowercased().contains("connection: close"))
+            for count in 1...2 {
+                try await socket.post("/v3/kv/range", #"{"key":"aw=="}"#, "Connection: Upgrade\r\nUpgrade: h2c\r\n")
+                try await socket.wait { $0.ranges(of: "HTTP/1.1 200").count == count }
+            }
+            await socket.close()
         }
     }
 }

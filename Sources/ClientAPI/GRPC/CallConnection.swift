@@ -11,6 +11,8 @@ package protocol CallConnection: AnyObject, SendableMetatype {
     /// The client behind a stream, as ``ClientRequest/client`` names it.
     func client(of stream: StreamID) -> UInt32
     var remoteAddress: SocketAddress? { get }
+    /// See ``ServerConnection/reserve(_:for:)``.
+    func reserve(_ bytes: Int, for stream: StreamID) -> Bool
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>)
     func send(_ stream: StreamID, message: ArraySlice<UInt8>)
     func send(_ stream: StreamID, piece: ArraySlice<UInt8>, left: Int)
@@ -40,6 +42,8 @@ package struct CallLimits: Sendable {
     /// Responses that may be computed on other threads at a time, each of which may read the whole backend; more are
     /// refused as too many requests.
     package var workUnderWay = 4
+    /// Reads that may wait for room for their responses; the responses of further ones are queued or refused.
+    package var postponedReads = 16_384
     /// Operations in one list of a transaction. etcd: `--max-txn-ops`.
     package var txnOperations = 128
     /// Slower calls are logged. etcd: `--warning-unary-request-duration`.

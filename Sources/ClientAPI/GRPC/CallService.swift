@@ -40,6 +40,11 @@ package final class CallService<Connection: CallConnection> {
         var isSortedStream = false
         /// Bytes sent so far of a long response, which is sent in parts.
         var sentBytes = 0
+        /// For the log, and to be read again.
+        var message: [UInt8] = []
+        var metadata: CallMetadata?
+        /// Whether its response may be dropped, and read again when there is room for it.
+        var mayBePostponed = false
 
         /// Memory for the request while it is in progress: a change is in the WAL's buffer, in the backend's batch, in
         /// the events for watchers and in the messages to the peers. The constant covers the call's stream, its entries
@@ -76,6 +81,9 @@ package final class CallService<Connection: CallConnection> {
     var workUnderWay = 0
     /// Ranges whose clients are being sent a part.
     var rangeStreams: [CallKey: RangeStream] = [:]
+    /// Reads that wait for room for their responses.
+    var postponed: [CallKey: Call] = [:]
+    let waitingOutput: WaitingOutput<Connection>
     private var txnCheck: TxnCheck
     package internal(set) var counters: CallCounters
     var keepAlives = KeepAliveStreams<Connection>()
@@ -90,6 +98,7 @@ package final class CallService<Connection: CallConnection> {
     private var watchStreams: WatchStreams<Connection>?
     /// The metadata that was parsed last, as most calls of a connection share theirs.
     private var lastMetadata: (value: CallMetadata, terms: Terms)?
+    private var logsEachCall = false
     private var batches: [ResponseBatch] = []
     var requests: [ClientRequest] = []
 
@@ -106,12 +115,14 @@ package final class CallService<Connection: CallConnection> {
         self.siblings = siblings
         pendingCalls = PendingCalls(limit: limits.callsUnderWay)
         memory = MemoryShare(of: limits.memory)
+        waitingOutput = WaitingOutput(eventLoop: eventLoop)
         counters = CallCounters(measuresCalls: limits.measuresCalls)
         txnCheck = TxnCheck(operationLimit: limits.txnOperations)
         let bound = NIOLoopBound(Weak(self), eventLoop: eventLoop)
         sink = LoopSink(eventLoop: eventLoop) { bound.value.service?.processResponses() }
         watchStreams = WatchStreams(
-            eventLoop: eventLoop, limits: limits, submit: { [unowned self] in submit($0) },
+            eventLoop: eventLoop, limits: limits, waitingOutput: waitingOutput,
+            submit: { [unowned self] in submit($0) },
             report: { [unowned self] in count($0) })
     }
 
@@ -160,7 +171,8 @@ extension CallService {
 
     package func cancelled(_ stream: StreamID, on connection: Connection) {
         let key = CallKey(connection: connection.id, stream: stream)
-        if cancelledStream(key) { return }
+        waitingOutput.remove(key)
+        if cancelledStream(key) || cancelPostponed(key) { return }
         guard let snapshot = snapshots.removeValue(forKey: key) else {
             cancellations.insert(key)
             return cancelAtMember(key)
@@ -183,45 +195,50 @@ extension CallService {
         let now = NIODeadline.now()
         let mayBeHeld = !member.servesClients
         requests.removeAll(keepingCapacity: true)
-        for call in calls {
-            guard let method = Method(rawValue: call.method) else { preconditionFailure("method \(call.method)") }
-            let requestBytes = call.message.count
-            do throws(EtcdError) {
-                let terms = try terms(of: call.metadata)
-                counters.start(method, bytes: requestBytes, version: terms.version)
-                let credentials = credentials(terms, call.metadata, on: connection)
-                if method.isComposed {
-                    compose(call, method, credentials, on: connection)
-                    continue
-                }
-                if method.isHealth {
-                    try serveHealth(call, method, on: connection)
-                    continue
-                }
-                let body = try requestBody(method, call.message)
-                var handed = Call(
-                    connection: connection, stream: call.stream, method: method, requestBytes: requestBytes,
-                    start: now, deadline: call.deadline)
-                if method == .rangeStream, case .range = body { handed.isSortedStream = true }
-                if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
-                let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
-                let callID = try register(handed)
-                if readsMany || mayBeHeld {
-                    cancellable[CallKey(connection: connection.id, stream: call.stream)] = ClientRequest(
-                        callID: callID, client: connection.client(of: call.stream), body: .cancel)
-                }
-                requests.append(
-                    ClientRequest(
-                        callID: callID, client: connection.client(of: call.stream), body: body,
-                        deadline: call.deadline.map { Instant(nanoseconds: UInt64($0.uptimeNanoseconds)) },
-                        requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials.current,
-                        maxStaleness: maxStaleness))
-            } catch {
-                connection.fail(call.stream, code: error.code.rawValue, message: error.message)
-                counters.finish(method, error.code)
-            }
-        }
+        for call in calls { accept(call, on: connection, start: now, mayBeHeld: mayBeHeld, isNew: true) }
         submit()
+    }
+
+    /// Checks a call and adds it to `requests`.
+    func accept(_ call: UnaryCall, on connection: Connection, start: NIODeadline, mayBeHeld: Bool, isNew: Bool) {
+        guard let method = Method(rawValue: call.method) else { preconditionFailure("method \(call.method)") }
+        let requestBytes = call.message.count
+        do throws(EtcdError) {
+            let terms = try terms(of: call.metadata)
+            if isNew { counters.start(method, bytes: requestBytes, version: terms.version) }
+            let credentials = credentials(terms, call.metadata, on: connection)
+            if method.isComposed {
+                compose(call, method, credentials, on: connection)
+                return
+            }
+            if method.isHealth {
+                try serveHealth(call, method, on: connection)
+                return
+            }
+            let body = try requestBody(method, call.message)
+            var handed = Call(
+                connection: connection, stream: call.stream, method: method, requestBytes: requestBytes,
+                start: start, deadline: call.deadline)
+            if method == .rangeStream, case .range = body { handed.isSortedStream = true }
+            (handed.message, handed.metadata) = (call.message, call.metadata)
+            handed.mayBePostponed = requestBytes <= Self.largestPostponedRequest && body.readsKeys
+            if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
+            let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
+            let callID = try register(handed)
+            if readsMany || mayBeHeld {
+                cancellable[CallKey(connection: connection.id, stream: call.stream)] = ClientRequest(
+                    callID: callID, client: connection.client(of: call.stream), body: .cancel)
+            }
+            requests.append(
+                ClientRequest(
+                    callID: callID, client: connection.client(of: call.stream), body: body,
+                    deadline: call.deadline.map { Instant(nanoseconds: UInt64($0.uptimeNanoseconds)) },
+                    requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials.current,
+                    maxStaleness: maxStaleness))
+        } catch {
+            connection.fail(call.stream, code: error.code.rawValue, message: error.message)
+            counters.finish(method, error.code)
+        }
     }
 
     /// Assigns an ID to a call, if its request fits into memory and into its client's share of it.
@@ -353,6 +370,7 @@ extension CallService {
         responseSink.drain(into: &batches)
         if batches.isEmpty { return }
         let now = NIODeadline.now()
+        logsEachCall = logger.logLevel <= .debug
         for batch in batches {
             var stages = batch.stages[...]
             for response in batch.responses {
@@ -393,6 +411,8 @@ extension CallService {
                 if isDraining, error == .canceled { error = .stopped }
                 call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
                 counters.finish(call.method, error.code, after: now - call.start)
+            } else if response.range.count > Self.smallResponse, postpone(call, responseBytes: response.range.count) {
+                return
             } else if let snapshot = response.snapshot {
                 stream(snapshot, to: call)
                 return
@@ -413,7 +433,9 @@ extension CallService {
             }
             call.connection.flush()
             if response.next != nil { return }
-            if now - call.start > limits.slowCall { logSlow(call, response, stages, now - call.start) }
+            if now - call.start > limits.slowCall || logsEachCall {
+                logStatistics(call, bytes[response.range], stages, now - call.start)
+            }
             limits.tracer?.record(call.method, from: call.start, to: now, stages, response.error, call.traceParent)
         }
     }
@@ -469,23 +491,28 @@ extension CallService {
         return true
     }
 
-    private func logSlow(
-        _ call: Call, _ response: ResponseBatch.Response, _ stages: RequestStages?, _ time: TimeAmount
+    private func logStatistics(
+        _ call: Call, _ response: ArraySlice<UInt8>, _ stages: RequestStages?, _ time: TimeAmount
     ) {
+        let summary = RequestSummary(call.method, request: call.message, response: call.sentBytes > 0 ? [] : response)
         var fields: Logger.Metadata = [
             "time spent": "\(Double(time.nanoseconds) / 1e6)ms",
-            "remote": "\(call.connection.remoteAddress.map { "\($0)" } ?? "")",
+            "remote": "\(NetworkErrorText.text(call.connection.remoteAddress))",
             "response type": "\(call.method.path)",
+            "request count": .stringConvertible(summary.requestCount),
             "request size": .stringConvertible(call.requestBytes),
-            "response size": .stringConvertible(call.sentBytes + response.range.count),
+            "response count": .stringConvertible(summary.responseCount),
+            "response size": .stringConvertible(call.sentBytes + response.count),
+            "request content": .string(summary.content),
         ]
         if let stages {
             let times = CallStage.all(stages, from: call.start, to: call.start + time)
             fields["stages"] = .dictionary(
-                Dictionary(uniqueKeysWithValues: times.map { ($0.name, "\($0.duration.inSeconds * 1000)ms") }))
+                Dictionary(
+                    uniqueKeysWithValues: times.map { ($0.name, "\(Double($0.duration.inNanoseconds) / 1e6)ms") }))
             fields["slowest stage"] = times.max { $0.duration < $1.duration }.map { "\($0.name)" }
         }
-        logger.warning("request stats", metadata: fields)
+        logger.log(level: time > limits.slowCall ? .warning : .debug, "request stats", metadata: fields)
     }
 }
 

@@ -13,7 +13,12 @@ extension CallService {
     struct RangeStream {
         var call: Call
         var next: RangeCursor
+        /// The size of the last part.
+        var partBytes: Int
     }
+
+    /// Bytes that are reserved for a part at most: the first part of a unary range is far larger than the others.
+    private static var usualPartBytes: Int { 2 << 20 }
 
     /// Sends a message that the member has read.
     /// - Parameter next: what follows; nil for the last message.
@@ -23,7 +28,7 @@ extension CallService {
             counters.send(.rangeStream, bytes: message.count)
         }
         if let next {
-            continueRange(RangeStream(call: call, next: next), isEmpty: message.isEmpty)
+            continueRange(RangeStream(call: call, next: next, partBytes: message.count))
         } else {
             call.connection.end(call.stream)
             counters.finish(.rangeStream, .ok)
@@ -37,7 +42,7 @@ extension CallService {
         call.sentBytes += piece.count
         if !piece.isEmpty { call.connection.send(call.stream, piece: piece, left: next?.left ?? 0) }
         if let next {
-            continueRange(RangeStream(call: call, next: next), isEmpty: piece.isEmpty)
+            continueRange(RangeStream(call: call, next: next, partBytes: piece.count))
         } else {
             call.connection.end(call.stream)
             counters.finish(.range, .ok, bytes: call.sentBytes, after: now - call.start)
@@ -45,8 +50,10 @@ extension CallService {
     }
 
     /// Requests the next part, once the client has read this one.
-    private func continueRange(_ stream: RangeStream, isEmpty: Bool) {
-        if isEmpty { return readPart(stream) }
+    private func continueRange(_ stream: RangeStream) {
+        var stream = stream
+        stream.call.mayBePostponed = false
+        if stream.partBytes == 0 { return readPart(stream) }
         rangeStreams[CallKey(connection: stream.call.connection.id, stream: stream.call.stream)] = stream
     }
 
@@ -61,8 +68,16 @@ extension CallService {
     /// The client has read a message.
     /// - Returns: false when the call is of another kind.
     func continueRange(_ key: CallKey) -> Bool {
-        guard let stream = rangeStreams.removeValue(forKey: key) else { return false }
-        readPart(stream)
+        guard let stream = rangeStreams[key] else { return false }
+        let bytes = min(stream.partBytes, Self.usualPartBytes)
+        if stream.call.connection.reserve(bytes, for: key.stream) {
+            rangeStreams[key] = nil
+            readPart(stream)
+        } else {
+            waitingOutput.wait(key, on: stream.call.connection, bytes: bytes) { [unowned self] in
+                _ = continueRange(key)
+            }
+        }
         return true
     }
 

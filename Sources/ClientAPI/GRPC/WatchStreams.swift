@@ -20,6 +20,8 @@ final class WatchStreams<Connection: CallConnection> {
         let connection: Connection?
         let local: (id: UInt64, events: LocalMember.Events.Continuation)?
         var isPaused = false
+        /// Bytes of the responses that the hub has been allowed to make, and that are not sent yet.
+        var reservedBytes = 0
         var progress: Scheduled<Void>?
 
         init(_ call: CallKey, _ connection: Connection, _ client: StreamClient) {
@@ -52,6 +54,7 @@ final class WatchStreams<Connection: CallConnection> {
     /// Called for each message sent and each end of a call.
     private let report: (Event) -> Void
 
+    private let waitingOutput: WaitingOutput<Connection>
     private var hub: WatchHub
     private var streams: [Int: Stream] = [:]
     private var numbers: [CallKey: Int] = [:]
@@ -70,11 +73,12 @@ final class WatchStreams<Connection: CallConnection> {
     }
 
     init(
-        eventLoop: any EventLoop, limits: CallLimits, submit: @escaping ([ClientRequest]) -> Bool,
-        report: @escaping (Event) -> Void
+        eventLoop: any EventLoop, limits: CallLimits, waitingOutput: WaitingOutput<Connection>,
+        submit: @escaping ([ClientRequest]) -> Bool, report: @escaping (Event) -> Void
     ) {
         self.eventLoop = eventLoop
         self.limits = limits
+        self.waitingOutput = waitingOutput
         self.submit = submit
         self.report = report
         var watchLimits = WatchLimits()
@@ -193,6 +197,7 @@ final class WatchStreams<Connection: CallConnection> {
         hub.close(number)
         if let call = stream.call {
             numbers[call] = nil
+            waitingOutput.remove(call)
             if let code { report(.ended(code)) }
         }
         if let local = stream.local { locals[local.id] = nil }
@@ -211,20 +216,21 @@ final class WatchStreams<Connection: CallConnection> {
             case .answer(_, let request, _): changed.append(request.stream)
             case .published, .changes, .compacted: break
             }
-            hub.receive(report)
+            hub.receive(report, reserve: reserve)
         }
         carryOn()
     }
 
     /// Sends the hub's output and runs its pending work.
     func carryOn() {
-        if hub.hasWork { hub.work(limit: Self.workLimit) }
+        if hub.hasWork { hub.work(limit: Self.workLimit, reserve: reserve) }
         for (number, error) in hub.takeFailures() { fail(number, error) }
         submitFeedRequests()
         var taken: [Int] = []
         hub.takeOutput { number, bytes, messages in
             changed.append(number)
             guard let stream = streams[number] else { return }
+            stream.reservedBytes = 0
             if let call = stream.call, let connection = stream.connection {
                 for message in messages {
                     connection.send(call.stream, message: bytes[message])
@@ -245,6 +251,30 @@ final class WatchStreams<Connection: CallConnection> {
         for number in taken { hub.drained(number) }
         pauseReading()
         if hub.hasWork { scheduleWork(in: .zero) }
+    }
+
+    /// Whether the hub may make responses of `bytes` for a stream. If not, the stream resumes when it may.
+    private func reserve(_ bytes: Int, for number: Int) -> Bool {
+        guard let stream = streams[number], let call = stream.call, let connection = stream.connection else {
+            return true
+        }
+        if connection.reserve(stream.reservedBytes + bytes, for: call.stream) {
+            stream.reservedBytes += bytes
+            return true
+        }
+        // Streams that each keep a part of the room would wait for each other.
+        _ = connection.reserve(stream.reservedBytes, for: call.stream)
+        changed.append(number)
+        waitingOutput.wait(call, on: connection, bytes: bytes) { [unowned self] in
+            // An earlier waiter's turn may have ended this stream.
+            guard numbers[call] == number else { return }
+            hub.resume(number)
+            changed.append(number)
+            carryOn()
+            // The watch may have ended meanwhile, and left the room unused.
+            _ = connection.reserve(stream.reservedBytes, for: call.stream)
+        }
+        return false
     }
 
     private func submitFeedRequests() {

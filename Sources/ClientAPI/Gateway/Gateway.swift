@@ -230,6 +230,8 @@ final class Gateway: CallConnection {
 // MARK: The services' side
 
 extension Gateway {
+    func reserve(_ bytes: Int, for stream: StreamID) -> Bool { calls[stream]?.reserve(bytes) ?? true }
+
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>) {
         calls.removeValue(forKey: stream)?.finish(.success, message)
     }

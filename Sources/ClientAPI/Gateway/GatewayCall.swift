@@ -75,6 +75,10 @@ final class GatewayCall {
     private var heldBytes = 0 {
         didSet { gateway.memory.add(heldBytes - oldValue) }
     }
+    /// The part of `heldBytes` that is kept free for the next messages.
+    private var reservedBytes = 0 {
+        didSet { heldBytes += reservedBytes - oldValue }
+    }
 
     init(
         _ stream: StreamID, _ route: GatewayRoute, _ metadata: CallMetadata, deadline: NIODeadline?, framing: Framing,
@@ -132,6 +136,7 @@ final class GatewayCall {
         current = nil
         waiting = []
         pieces = []
+        reservedBytes = 0
         heldBytes = 0
     }
 }
@@ -234,9 +239,20 @@ extension GatewayCall {
 // MARK: The response
 
 extension GatewayCall {
+    /// See ``ServerConnection/reserve(_:for:)``.
+    func reserve(_ bytes: Int) -> Bool {
+        // The pieces of a message stay until the last one has come, so waiting would free nothing.
+        guard !isOver, pieces.isEmpty else { return true }
+        let more = bytes - reservedBytes
+        guard more <= 0 || gateway.memory.hasRoomToSpare(for: heldBytes + more, adding: more) else { return false }
+        reservedBytes = bytes
+        return true
+    }
+
     /// The service's next message. It is written with the gateway's next iteration.
     func send(_ message: ArraySlice<UInt8>) {
         guard !isOver, outcome == nil else { return }
+        reservedBytes = 0
         heldBytes += message.count
         guard gateway.memory.hasRoom(for: heldBytes) else { return refuse(.tooManyQueuedBytes) }
         if current == nil { current = message } else { waiting.append(message) }
@@ -247,6 +263,7 @@ extension GatewayCall {
     /// - Returns: false when the call is over.
     func collect(_ piece: ArraySlice<UInt8>) -> Bool {
         guard !isOver, outcome == nil else { return false }
+        reservedBytes = 0
         heldBytes += piece.count
         guard gateway.memory.hasRoom(for: heldBytes) else {
             refuse(.tooManyQueuedBytes)
@@ -263,6 +280,7 @@ extension GatewayCall {
         let message = message ?? (status.code == GRPCStatus.ok ? takePieces() : nil)
         timer?.cancel()
         timer = nil
+        reservedBytes = 0
         outcome = status
         if let message {
             heldBytes += message.count

@@ -11,9 +11,6 @@ final class WebSocketHandler: ChannelDuplexHandler {
     typealias OutboundIn = WebSocketFrame
     typealias OutboundOut = WebSocketFrame
 
-    /// Scripts cannot set headers, so the token is the second of two protocols that they request.
-    private static let tokenProtocol = "Bearer"
-
     private let gateway: Gateway
     private let request: HTTPRequest
     private var context: ChannelHandlerContext?
@@ -23,57 +20,9 @@ final class WebSocketHandler: ChannelDuplexHandler {
     private var isInMessage = false
     private var hasSentClose = false
 
-    private init(_ gateway: Gateway, _ request: HTTPRequest) {
+    init(_ gateway: Gateway, _ request: HTTPRequest) {
         self.gateway = gateway
         self.request = request
-    }
-
-    /// The configuration of an HTTP/1.1 connection that may become a WebSocket; nil without a gateway.
-    static func upgrade(
-        _ routes: HTTPRoutes, isSecure: Bool, _ eventLoop: any EventLoop
-    ) -> NIOHTTPServerUpgradeConfiguration? {
-        guard let gateway = routes.gateway else { return nil }
-        let bound = NIOLoopBound((gateway: gateway, endpoints: routes.endpoints), eventLoop: eventLoop)
-        let upgrader = NIOWebSocketServerUpgrader(
-            maxFrameSize: gateway.limits.messageBytes,
-            shouldUpgrade: { channel, head in
-                channel.eventLoop.makeSucceededFuture(
-                    bound.value.endpoints.allowsWebSocket(request(head, isSecure)) ? responseHeaders(head) : nil)
-            },
-            upgradePipelineHandler: { channel, head in
-                channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(
-                        WebSocketHandler(bound.value.gateway, request(head, isSecure)))
-                }
-            })
-        return (
-            [upgrader],
-            { context in
-                let pipeline = context.pipeline.syncOperations
-                pipeline.removeHTTP1Requests()
-                if let handler = try? pipeline.handler(type: HTTP1Handler.self) {
-                    pipeline.removeHandler(handler, promise: nil)
-                }
-            }
-        )
-    }
-
-    /// The request that the WebSocket's texts are the body of.
-    private static func request(_ head: HTTPRequestHead, _ isSecure: Bool) -> HTTPRequest {
-        var headers = head.headers
-        let protocols = headers[canonicalForm: "Sec-WebSocket-Protocol"]
-        if protocols.count == 2, protocols[0] == tokenProtocol {
-            headers.replaceOrAdd(name: "Authorization", value: String(protocols[1]))
-        }
-        return HTTPRequest(method: "POST", target: head.uri, headers: headers, isSecure: isSecure)
-    }
-
-    /// - Returns: nil for a path whose call would only begin with the end of its request.
-    private static func responseHeaders(_ head: HTTPRequestHead) -> HTTPHeaders? {
-        let path = HTTPRequest(method: "", target: head.uri).path
-        guard let route = GatewayRoute.byPath[String(path)], route.messages.isServerStream else { return nil }
-        let requestsToken = head.headers[canonicalForm: "Sec-WebSocket-Protocol"].first == tokenProtocol[...]
-        return requestsToken ? ["Sec-WebSocket-Protocol": tokenProtocol] : [:]
     }
 
     func handlerAdded(context: ChannelHandlerContext) {

@@ -1,7 +1,6 @@
 internal import Connections
 internal import NIOCore
 internal import NIOHTTP1
-internal import NIOWebSocket
 internal import TLS
 
 /// Serves one HTTP/1.1 connection, one request after the other: those for the gateway while they arrive, the others
@@ -16,6 +15,10 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     /// A connection without traffic for so long is closed, unless its client waits for a response.
     private static let idleLimit = TimeAmount.minutes(5)
 
+    /// Go's reverse proxy cuts a streamed response that begins before it has seen the end of the request's body
+    /// (golang/go#40747).
+    private static let proxyDelay = TimeAmount.milliseconds(3)
+
     private let routes: HTTPRoutes
     private let isSecure: Bool
     private var context: ChannelHandlerContext?
@@ -26,6 +29,8 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     private var isHead = false
     private var keepsAlive = true
     private var hasRequestEnded = false
+    /// The request has come through a proxy, and its response has not begun.
+    private var delaysFlush = false
     /// The connection closes once the last request has ended: a client that still sends would lose the response.
     private var closesBehindRequest = false
 
@@ -42,8 +47,7 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
         // Responses are recorded here: the handler would make a promise for each write.
         try pipeline.addHandler(IdleStateHandler(readTimeout: idleLimit))
         let isSecure = TLSPeer.isSecure(channel)
-        try pipeline.addHTTP1Requests(
-            limitsRate: false, upgrade: WebSocketHandler.upgrade(routes, isSecure: isSecure, channel.eventLoop))
+        try pipeline.addHTTP1Requests(limitsRate: false) { WebSocketHandler.accepts($0, routes, isSecure: isSecure) }
         try pipeline.addHandler(HTTP1Handler(routes, isSecure: isSecure))
     }
 
@@ -81,14 +85,24 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     private func begin(_ head: HTTPRequestHead, _ context: ChannelHandlerContext) {
+        if let gateway = routes.gateway, WebSocketHandler.accepts(head, routes, isSecure: isSecure) {
+            return WebSocketHandler.upgrade(head, gateway, isSecure: isSecure, from: context)
+        }
         version = head.version
         isHead = head.method == .HEAD
-        // NIO's parser reads nothing behind a request to change the protocol, even if that is declined.
-        keepsAlive = head.isKeepAlive && head.method != .CONNECT && !head.headers.contains(name: "Upgrade")
+        keepsAlive = head.isKeepAlive
         hasRequestEnded = false
+        delaysFlush = head.headers.contains(name: "X-Forwarded-For")
+        let expectation = head.headers.first(name: "Expect")?.lowercased() ?? ""
+        guard expectation.isEmpty || expectation == "100-continue" else {
+            keepsAlive = false
+            return respond(.expectationFailed, [:], ByteBuffer())
+        }
         exchange = routes.begin(head, isSecure: isSecure, self)
-        guard case .call = exchange else { return }
-        if head.headers.first(name: "Expect")?.lowercased() == "100-continue" {
+        if case .none = exchange { return }
+        let hasBody =
+            head.headers.contains(name: "Transfer-Encoding") || head.headers["Content-Length"].contains { $0 != "0" }
+        if !expectation.isEmpty, hasBody, version == .http1_1 {
             context.writeAndFlush(
                 wrapOutboundOut(.head(HTTPResponseHead(version: version, status: .continue))), promise: nil)
         }
@@ -117,11 +131,7 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     }
 
     /// The client has disconnected, or sent invalid HTTP.
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // A refused request to change the protocol is served like an ordinary one.
-        if error is NIOWebSocketUpgradeError { return }
-        context.close(promise: nil)
-    }
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 }
 
 // MARK: Responses
@@ -145,6 +155,7 @@ extension HTTP1Handler: HTTPResponseWriter {
         if version == .http1_0, !headers.contains(name: "Content-Length") { keepsAlive = false }
         if routes.gateway?.isDraining ?? false { keepsAlive = false }
         if !keepsAlive { headers.add(name: "Connection", value: "close") }
+        if keepsAlive, version == .http1_0 { headers.add(name: "Connection", value: "keep-alive") }
         let head = HTTPResponseHead(version: version, status: status, headers: headers)
         context.write(wrapOutboundOut(.head(head)), promise: nil)
     }
@@ -154,7 +165,11 @@ extension HTTP1Handler: HTTPResponseWriter {
         context.write(wrapOutboundOut(.body(.byteBuffer(piece))), promise: nil)
     }
 
-    func flush() { context?.flush() }
+    func flush() {
+        guard delaysFlush else { return context?.flush() ?? () }
+        delaysFlush = false
+        context?.eventLoop.assumeIsolated().scheduleTask(in: Self.proxyDelay) { self.context?.flush() }
+    }
 
     func end() {
         guard let context else { return }

@@ -145,6 +145,7 @@ package struct HTTPEndpoints: Sendable {
                 let name = alarm.kind == .noSpace || alarm.kind == .corrupt ? alarm.kind.name : "UNKNOWN"
                 return reason("ALARM \(name)")
             }
+            if statistics.isDiskFull, !excluded.contains("NOSPACE") { return reason("ALARM NOSPACE") }
             if statistics.quarantine != nil { return reason("RANGE ERROR:\(EtcdError.quarantined.message)") }
             if !isSerializable && !statistics.hasLeader { return reason("RAFT NO LEADER") }
             return probe.probe(linearizable: !isSerializable).map { error in

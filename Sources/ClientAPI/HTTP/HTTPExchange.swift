@@ -14,6 +14,9 @@ package struct HTTPRequest: Sendable {
         self.target = target.utf8.first == UInt8(ascii: "/") ? target : Self.withoutAddress(target)
         self.headers = headers
         self.isSecure = isSecure
+        if path.utf8.contains(UInt8(ascii: "%")) {
+            self.target = Self.withPlainLetters(path) + self.target[path.endIndex...]
+        }
     }
 
     /// - Parameter target: such as `http://127.0.0.1:2379/health` (RFC 9112 section 3.2.2).
@@ -23,6 +26,31 @@ package struct HTTPRequest: Sendable {
             return path.hasPrefix("/") ? String(path) : "/" + path
         }
         return target
+    }
+
+    /// Resolves the escapes of letters and digits, as Go does before it routes a request.
+    private static func withPlainLetters(_ path: Substring) -> String {
+        String(
+            path.replacing(/%([0-9A-Fa-f]{2})/) { match in
+                let character = Character(Unicode.Scalar(UInt8(match.1, radix: 16) ?? 0))
+                return character.isASCII && (character.isLetter || character.isNumber)
+                    ? String(character) : String(match.0)
+            })
+    }
+
+    /// Where Go's router redirects a path with empty segments, `.` or `..`; nil for any other.
+    package var cleanTarget: String? {
+        let path = path
+        guard path.hasPrefix("/"),
+            zip(path.utf8, path.utf8.dropFirst()).contains(where: { $0 == 0x2f && $1 | 1 == 0x2f })
+        else { return nil }
+        var segments: [Substring] = []
+        for segment in path.split(separator: "/") where segment != "." {
+            if segment == ".." { _ = segments.popLast() } else { segments.append(segment) }
+        }
+        let clean = "/" + segments.joined(separator: "/") + (path.hasSuffix("/") && !segments.isEmpty ? "/" : "")
+        // Browsers read `/\host` as another server.
+        return clean == path ? nil : clean.replacing("\\", with: "%5C") + target[path.endIndex...]
     }
 
     package var host: String? { headers.first(name: "Host") }

@@ -26,6 +26,10 @@ struct HTTPRoutes {
     func begin(_ head: HTTPRequestHead, isSecure: Bool, _ response: any HTTPResponseWriter) -> Exchange {
         let request = HTTPRequest(
             method: head.method.rawValue, target: head.uri, headers: head.headers, isSecure: isSecure)
+        if let location = request.cleanTarget, location.utf8.allSatisfy({ (0x21..<0x7f).contains($0) }) {
+            response.respond(.temporaryRedirect, ["Location": location], ByteBuffer())
+            return .none
+        }
         guard let gateway, let headers = endpoints.gatewayHeaders(for: request) else { return .endpoint(request) }
         return gateway.begin(request, headers: headers, response: response).map { .call($0) } ?? .none
     }

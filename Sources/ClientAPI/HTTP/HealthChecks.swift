@@ -9,12 +9,14 @@ enum HealthChecks {
         case linearizableRead = "linearizable_read"
         case dataCorruption = "data_corruption"
         case nonLearner = "non_learner"
+        /// Not one of etcd's, which ends on a full disk: listed only when it fails.
+        case diskSpace = "disk_space"
     }
 
     /// By path.
     static let kinds: [(path: String, checks: [Check])] = [
         ("/livez", [.serializableRead]),
-        ("/readyz", [.dataCorruption, .serializableRead, .linearizableRead, .nonLearner]),
+        ("/readyz", [.dataCorruption, .serializableRead, .linearizableRead, .nonLearner, .diskSpace]),
     ]
 
     /// The checks that a path names; nil for an unknown path.
@@ -38,7 +40,7 @@ enum HealthChecks {
         return EventLoopFuture.whenAllSucceed(wanted.map { run($0, probe) }, on: probe.eventLoop).map { failures in
             var lines = ""
             var passed = true
-            for (check, failure) in zip(wanted, failures) {
+            for (check, failure) in zip(wanted, failures) where check != .diskSpace || failure != nil {
                 record.check(kind, check.rawValue, passed: failure == nil)
                 if let failure {
                     passed = false
@@ -63,6 +65,7 @@ enum HealthChecks {
                 if statistics.alarms.contains(where: { $0.kind == .corrupt }) { return "alarm activated: CORRUPT" }
                 return statistics.quarantine.map { _ in "alarm activated: CORRUPT; \(EtcdError.quarantined.message)" }
             }
+        case .diskSpace: probe.statistics().map { $0?.isDiskFull == true ? "the disk is full" : nil }
         case .nonLearner:
             probe.statistics().map { statistics in
                 guard let statistics else { return EtcdError.timeout.message }

@@ -22,6 +22,8 @@ package struct CallCounters: Sendable {
         repeating: Histogram(from: 0.001, doubling: 14), count: Method.allCases.count * 2)
     /// How long unary calls took, in seconds, by method; empty when that is not measured.
     package private(set) var durations: [Histogram] = []
+    /// How long ranges took, in seconds, in finer buckets: failures, then successes.
+    package private(set) var ranges = [Histogram](repeating: Histogram(from: 0.0001, doubling: 20), count: 2)
     /// How long it took to send copies of the backend to clients, in seconds.
     package private(set) var snapshots = Histogram(from: 0.01, doubling: 17)
     /// How long it took to hash the backend for clients, in seconds.
@@ -66,6 +68,7 @@ package struct CallCounters: Sendable {
         } else if method == .hash, code == .ok {
             hashes.observe(seconds)
         }
+        if method == .range { ranges[code == .ok ? 1 : 0].observe(seconds) }
         if !durations.isEmpty, !method.isServerStream { durations[method.rawValue].observe(seconds) }
         if code == .ok, !method.isServerStream {
             messagesSent[method.rawValue] += 1
@@ -112,6 +115,7 @@ package struct CallCounters: Sendable {
         } else {
             for (i, histogram) in other.durations.enumerated() { durations[i].merge(histogram) }
         }
+        for i in ranges.indices { ranges[i].merge(other.ranges[i]) }
         snapshots.merge(other.snapshots)
         hashes.merge(other.hashes)
         bytesReceived += other.bytesReceived

@@ -173,6 +173,8 @@ package struct MetricsPage: Sendable {
         out.histogram(
             "etcd_debugging_snap_save_total_duration_seconds", "Time to save a snapshot file.", member.snapshotSave)
         out.histogram("etcd_snap_fsync_duration_seconds", "Time to sync a snapshot file.", member.snapshotSync)
+        out.histogram(
+            "etcd_disk_backend_defrag_duration_seconds", "Time to defragment the backend.", member.defragmentation)
     }
 
     private func addBoundedReads(to out: inout MetricsText) {
@@ -257,6 +259,11 @@ package struct MetricsPage: Sendable {
 
     /// What `--metrics=extensive` adds.
     private func addCallDurations(to out: inout MetricsText) {
+        for (success, durations) in zip(["false", "true"], calls.ranges) {
+            out.histogram(
+                "etcd_server_range_duration_seconds", "Time from a range's request to its response.", durations,
+                [("success", success)])
+        }
         for (method, durations) in zip(Method.allCases, calls.durations) where !method.isServerStream {
             out.histogram(
                 "grpc_server_handling_seconds", "Time from a unary call's request to its response.", durations,

@@ -1,0 +1,77 @@
+internal import EtcdProto
+internal import Foundation
+internal import SwiftProtobuf
+
+/// What the log says about a call in `request stats`, as in etcd: keys, ranges and counts, and never a value.
+package struct RequestSummary: Equatable {
+    /// Characters of ``content``.
+    private static let contentLimit: Int = 4096
+
+    /// −1 where the method has none.
+    package private(set) var requestCount: Int64 = -1
+    package private(set) var responseCount: Int64 = -1
+    package private(set) var content: String = ""
+
+    /// - Parameter response: empty after an error, and when it was sent in parts.
+    package init(_ method: Method, request: [UInt8], response: ArraySlice<UInt8>) {
+        func field(_ number: Int) -> Int64 { (try? WireMessage(Array(response)).signed(number)) ?? 0 }
+        switch method {
+        case .range:
+            guard let range = try? Etcdserverpb_RangeRequest(serializedBytes: request) else { return }
+            (requestCount, responseCount, content) = (0, field(4), Self.text(range))
+        case .put:
+            guard let put = try? Etcdserverpb_PutRequest(serializedBytes: request) else { return }
+            (requestCount, responseCount, content) = (1, 0, Self.text(put))
+        case .deleteRange:
+            guard let delete = try? Etcdserverpb_DeleteRangeRequest(serializedBytes: request) else { return }
+            (requestCount, responseCount, content) = (0, field(2), Self.text(delete))
+        case .txn:
+            guard let txn = try? Etcdserverpb_TxnRequest(serializedBytes: request) else { return }
+            requestCount = Int64(field(2) != 0 ? txn.success.count : txn.failure.count)
+            (responseCount, content) = (0, Self.text(txn))
+        default: return
+        }
+        if content.count > Self.contentLimit { content = content.prefix(Self.contentLimit) + "…" }
+    }
+
+    private static func line(_ message: some Message) -> String {
+        var options: TextFormatEncodingOptions = TextFormatEncodingOptions()
+        options.printUnknownFields = false
+        // Each field is a line, and the line ends in keys are escaped.
+        return message.textFormatString(options: options).split(separator: "\n").map { field in
+            field.replacing(": ", with: ":", maxReplacements: 1)
+        }.joined(separator: " ")
+    }
+
+    private static func text(_ range: Etcdserverpb_RangeRequest) -> String { line(range) }
+    private static func text(_ delete: Etcdserverpb_DeleteRangeRequest) -> String { line(delete) }
+
+    private static func text(_ put: Etcdserverpb_PutRequest) -> String {
+        var bare: Etcdserverpb_PutRequest = put
+        bare.value = Data()
+        return "\(line(bare)) value_size:\(put.value.count)"
+    }
+
+    private static func text(_ compare: Etcdserverpb_Compare) -> String {
+        guard case .value(let value) = compare.targetUnion else { return line(compare) }
+        var bare: Etcdserverpb_Compare = compare
+        bare.targetUnion = nil
+        return "\(line(bare)) value_size:\(value.count)"
+    }
+
+    private static func text(_ operation: Etcdserverpb_RequestOp) -> String {
+        switch operation.request {
+        case .requestRange(let range): "request_range:<\(text(range))>"
+        case .requestPut(let put): "request_put:<\(text(put))>"
+        case .requestDeleteRange(let delete): "request_delete_range:<\(text(delete))>"
+        case .requestTxn(let txn): "request_txn:<\(text(txn))>"
+        case nil: ""
+        }
+    }
+
+    private static func text(_ txn: Etcdserverpb_TxnRequest) -> String {
+        let lists: [[String]] = [txn.compare.map(text), txn.success.map(text), txn.failure.map(text)]
+        return zip(["compare", "success", "failure"], lists).map { "\($0):<\($1.joined(separator: " "))>" }
+            .joined(separator: " ")
+    }
+}

@@ -11,7 +11,7 @@ public import Base
 ///
 /// The current window is stored in the backend, in the same commit as its entries. A member that does not have the
 /// beginning of a window, because etcd has written the file in between or it received a snapshot, has no hash of that
-/// window and starts with the next one. docs/decisions/095-rolling-hash.md.
+/// window and starts with the next one. docs/internals/member.md.
 public struct ApplyChecksum: Sendable, Equatable {
     /// The version of the checksum's definition. Members only compare checksums of the same version: a release that
     /// changes the effects of an entry must increase it.

@@ -1,3 +1,4 @@
+internal import Base
 public import Bolt
 public import Platform
 
@@ -9,6 +10,8 @@ public final class BackendFile: Sendable {
         public var mapCapacity = 64 << 30
         /// Whether commits are synced; without it a crash of the machine may lose the file.
         public var syncs = true
+        /// Opens an existing file without the right to write to it.
+        public var isReadOnly = false
         /// Stored in a newly created file; see `MartletKey.founded`.
         public var founder: String?
         /// Bytes of freed pages that one reader may keep from being reused; a reader that keeps more expires.
@@ -58,8 +61,16 @@ public final class BackendFile: Sendable {
     public static func openUntouched(
         _ path: String, on disk: any Disk, options: Options = Options()
     ) throws(BackendError) -> BackendFile {
+        try open(path, on: disk, options: options, finalPath: nil)
+    }
+
+    private static func open(
+        _ path: String, on disk: any Disk, options: Options, finalPath: String?
+    ) throws(BackendError) -> BackendFile {
         do throws(BoltError) {
             var databaseOptions = Database.Options()
+            databaseOptions.finalPath = finalPath
+            databaseOptions.readOnly = options.isReadOnly
             databaseOptions.mapCapacity = options.mapCapacity
             databaseOptions.noSync = !options.syncs
             databaseOptions.maxHeldBytes = options.maxHeldBytes
@@ -67,6 +78,11 @@ public final class BackendFile: Sendable {
         } catch {
             throw BackendError(error)
         }
+    }
+
+    /// A file without buckets that is to be renamed to this one's path.
+    func createSuccessor(at path: String, on disk: any Disk) throws(BackendError) -> BackendFile {
+        try Self.open(path, on: disk, options: options, finalPath: database.path)
     }
 
     /// Makes the file's content durable, even if the last sync before the start failed, and creates missing buckets. A
@@ -138,6 +154,22 @@ public final class BackendFile: Sendable {
 
     /// Writes all changes as one transaction.
     func commit(_ changes: BackendChanges) throws(BackendError) -> CommitResult {
+        try write(changes) { _ in .all }
+        return CommitResult(version: try read())
+    }
+
+    /// The keys of a bucket that a file has a place for.
+    enum Extent: Equatable {
+        case all
+        case through([UInt8])
+        case nothing
+
+        func contains(_ key: @autoclosure () -> [UInt8]) -> Bool {
+            if case .through(let last) = self { !precedes(last, key()) } else { self == .all }
+        }
+    }
+
+    func write(_ changes: BackendChanges, within extent: (BackendBucket) -> Extent) throws(BackendError) {
         precondition(changes.tables[BackendBucket.key.rawValue].isEmpty, "changes of bucket key would be lost")
         if let last = changes.removedRows.last, let first = changes.rows.rows.first {
             precondition(last.revision < first.revision, "row \(last.revision) is removed and written in one commit")
@@ -145,18 +177,20 @@ public final class BackendFile: Sendable {
         do throws(BoltError) {
             let transaction = try database.beginWrite()
             do throws(BoltError) {
-                if !changes.removedRows.isEmpty {
+                if !changes.removedRows.isEmpty, extent(.key) != .nothing {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)
                 }
-                if !changes.rows.isEmpty {
+                // New rows lie behind all others.
+                if !changes.rows.isEmpty, extent(.key) == .all {
                     try transaction.putSorted(changes.rows.run, in: BackendBucket.key.nameBytes)
                 }
                 for bucket in BackendBucket.allCases where bucket != .key {
                     let table = changes.tables[bucket.rawValue]
-                    if bucket == .martlet, !table.isEmpty {
+                    guard !table.isEmpty, case let extent = extent(bucket), extent != .nothing else { continue }
+                    if bucket == .martlet {
                         _ = try transaction.createBucketIfMissing(bucket.nameBytes)
                     }
-                    for (key, change) in table.sorted {
+                    for (key, change) in table.sorted where extent.contains(key) {
                         switch change {
                         case .put(let value): try transaction.put(key, value, in: bucket.nameBytes)
                         case .delete: try transaction.delete(key, in: bucket.nameBytes)
@@ -171,7 +205,6 @@ public final class BackendFile: Sendable {
         } catch {
             throw BackendError(error)
         }
-        return CommitResult(version: try read())
     }
 
     /// Closes the file. Open versions remain readable.

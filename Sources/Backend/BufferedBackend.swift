@@ -162,9 +162,8 @@ public final class BufferedBackend {
         return CommitBatch(changes: frozen)
     }
 
-    /// Switches reads to another view of the same version.
+    /// Switches reads to another view or copy of the last committed version.
     public func move(to version: StoredVersion) {
-        precondition(!isCommitting, "the running commit will produce a new version")
         stored = version
         size = version.statistics.size
         sizeInUse = version.statistics.sizeInUse

@@ -28,17 +28,31 @@ extension Database {
         let (meta, older, damage) = try Meta.load(file)
         try meta.validate(file: file.path, fileSize: size)
         precondition(older.map { $0.transactionID <= meta.transactionID } ?? true, "the newest version is opened")
-        let capacity = max(options.mapCapacity, Int(size)) / meta.pageSize * meta.pageSize
-        let mapping = try onDisk { () throws(DiskError) in try file.map(capacity: capacity) }
+        let mapping = try map(file, size: Int(size), wanted: options.mapCapacity, pageSize: meta.pageSize)
         precondition(mapping.capacity >= Int(meta.pageCount) * meta.pageSize, "the mapping has room for all pages")
-        let source = PageSource(path: file.path, pageSize: meta.pageSize, mapping: mapping)
+        let source = PageSource(path: options.finalPath ?? file.path, pageSize: meta.pageSize, mapping: mapping)
         let (free, isChecksummed) =
             options.isSecondLook
             ? (Freelist(), false) : try freePages(source, meta: meta, older: older, fileSize: size)
-        let space = WriterSpace(free: free, fileSize: size, isChecksummed: isChecksummed)
+        var space = WriterSpace(free: free, fileSize: size, isChecksummed: isChecksummed)
+        // An earlier process may have ended before its sweep, or never have made one.
+        space.vacuum.released(free.freeCount)
         return Database(
             file: file, source: source, options: options, meta: meta,
             previousPageCount: older?.pageCount ?? meta.pageCount, space: space, notice: damage)
+    }
+
+    /// Reserves address space for the file to grow in: less than wanted if the process has no more.
+    private static func map(
+        _ file: any DiskFile, size: Int, wanted: Int, pageSize: Int
+    ) throws(BoltError) -> any DiskMapping {
+        var capacity = max(wanted, size + size / 2)
+        while true {
+            do throws(DiskError) { return try file.map(capacity: capacity / pageSize * pageSize) } catch {
+                guard case .system = error.reason, capacity / 2 >= max(2 * size, 1 << 30) else { throw .disk(error) }
+                capacity /= 2
+            }
+        }
     }
 
     private static func openOrCreate(

@@ -7,6 +7,8 @@ extension Database {
         /// Address space reserved for the file, in bytes: the file cannot grow beyond it while it is open. Costs no
         /// memory.
         public var mapCapacity = 64 << 30
+        /// The path that the file is going to be renamed to; the database reports it as its own.
+        public var finalPath: String?
         /// Opens an existing file for reading only.
         public var readOnly = false
         /// Opens for reading only, without the lock and without checking the pages: for a second reader of a file that

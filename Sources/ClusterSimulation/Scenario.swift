@@ -166,6 +166,8 @@ package struct Scenario: Codable, Sendable {
         configuration.readSlice = any([2, configuration.readSlice])
         configuration.applySlice = any([2, configuration.applySlice])
         configuration.strictReconfigurationCheck = any([true, false])
+        configuration.defragmentationStepBytes = 20_000
+        configuration.keptLogBytes = any([500, configuration.keptLogBytes])
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {

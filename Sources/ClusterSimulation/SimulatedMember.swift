@@ -29,8 +29,6 @@ package final class SimulatedMember {
     /// What waits for the backend's thread, in order.
     private var backendWork: [BackendWriter.Work] = []
     private var backend: BackendWriter
-    /// When the backend's thread tries again, because the disk is full.
-    private var backendRetry: Instant?
     /// Output for the peers that has not been sent.
     package var outgoing: [PeerWork] = []
     package private(set) var hasLeft = false
@@ -112,6 +110,7 @@ package final class SimulatedMember {
         for work in effects.log { logWork.append(work) }
         if let batch = effects.commit.take() { backendWork.append(.commit(batch)) }
         for order in effects.copies { backendWork.append(.copyForClient(order)) }
+        if effects.defragments { backendWork.append(.defragment) }
         if effects.copiesDatabase { backendWork.append(.copy) }
         if let snapshot = effects.install { backendWork.append(.install(snapshot)) }
         if let fetched = effects.replace { backendWork.append(.replace(fetched)) }
@@ -161,7 +160,7 @@ package final class SimulatedMember {
     package func writeBackend() {
         let batch = backendWork
         backendWork = []
-        backendRetry = backend.perform(batch) { events.append($0) }
+        _ = backend.perform(batch) { events.append($0) }
     }
 
     /// Lets time pass in ticks, everything done at once, until `condition` holds.
@@ -237,7 +236,7 @@ package final class SimulatedMember {
     package var waitingLogWork: Int { logWork.count }
     package var hasBackendWork: Bool { !backendWork.isEmpty }
     /// Whether a thread waits for space on the disk.
-    package var waitsForSpace: Bool { writer.isWaiting || backendRetry != nil }
+    package var waitsForSpace: Bool { writer.isWaiting || backend.waitsForSpace }
     package var waitsForBackend: Bool {
         backend.holdsCommit || backendWork.contains { if case .commit = $0 { true } else { false } }
     }

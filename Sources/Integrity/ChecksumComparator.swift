@@ -18,7 +18,7 @@ public struct PeerChecksums: Sendable, Equatable {
 }
 
 /// Compares the apply checksums of the other members with this member's own. A member that sends none, because it does
-/// not run Martlet or has no complete window, is never compared. docs/decisions/121-carrying-the-rolling-hash.md.
+/// not run Martlet or has no complete window, is never compared. docs/internals/member.md.
 package struct ChecksumComparator: Sendable {
     /// The last checksums received from each member, ordered by member.
     private var heard: [(member: MemberID, account: PeerChecksums)] = []

@@ -2,7 +2,7 @@ package import Base
 package import MVCC
 
 /// Finds the members whose data differ, given their responses. Which responses are comparable is as in etcd:
-/// docs/formats/backend.md, "Hashes"; the consequences are in docs/decisions/123-corruption-checks.md.
+/// docs/formats/backend.md, "Hashes"; the consequences are in docs/operating/corruption.md.
 package enum CorruptionCheck {
     /// A member that differs.
     package struct Finding: Sendable, Equatable {

@@ -1,7 +1,7 @@
 package import Backend
 package import Base
 
-// Checksums of what applied entries did, compared with those of the peers: docs/decisions/120-divergence.md.
+// Checksums of what applied entries did, compared with those of the peers: docs/internals/member.md.
 extension DataIntegrity {
     /// Whether ``compareChecksums(_:_:)`` has anything to do. O(1): called in each iteration.
     package func needsComparison(of own: [ApplyChecksum.Window], isQuarantined: Bool) -> Bool {

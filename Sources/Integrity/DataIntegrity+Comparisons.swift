@@ -2,7 +2,7 @@ package import Base
 package import MVCC
 package import Platform
 
-// The checks are etcd's; what follows from them: docs/decisions/123-corruption-checks.md.
+// The checks are etcd's; what follows from them: docs/operating/corruption.md.
 extension DataIntegrity {
     /// Whether ``update(_:)`` has anything to do. O(1): called in each iteration.
     package func needsUpdate(at now: Instant, isQuarantined: Bool, isAlarmRaised: Bool) -> Bool {
@@ -64,7 +64,7 @@ extension DataIntegrity {
     }
 
     /// This member's data may differ: it compares itself with its peers.
-    mutating func suspectSelf(_ step: IntegrityStep) {
+    package mutating func suspectSelf(_ step: IntegrityStep) {
         schedule.attemptsLeft = ComparisonSchedule.attempts
         if schedule.nextOwn.map({ $0 > step.now }) ?? true { schedule.nextOwn = step.now }
         assert(schedule.nextOwn.map { $0 <= step.now } ?? false, "the comparison is not due")

@@ -56,7 +56,7 @@ package struct FileUse: Sendable {
 }
 
 // A member whose data are proven to differ fetches the database of a member with the right data, and brings it up to
-// date from its own log. Raft is not involved: docs/decisions/125-resynchronisation.md.
+// date from its own log. Raft is not involved: docs/internals/member.md.
 extension DataIntegrity {
     /// Between two attempts.
     private static let resyncInterval: Duration = .seconds(10)

@@ -13,6 +13,8 @@ package struct BackendCopyOrder: Sendable {
     package var storageVersion: String
     /// Only the file's hash is wanted, for which the version that the member itself reads is enough.
     package var isToHash = false
+    /// From then on a full disk does not delay the copy any longer: it lacks the entries that are not in the file.
+    var patience = Instant(nanoseconds: 0)
 }
 
 /// The backend thread has committed a batch.
@@ -81,18 +83,26 @@ struct BackendCommits {
         copies.append(
             BackendCopyOrder(
                 address: address, index: context.applier.backend.consistentIndex,
-                storageVersion: context.storageVersion, isToHash: toHash))
+                storageVersion: context.storageVersion, isToHash: toHash,
+                patience: context.now + DiskSpace.retryInterval * 2))
     }
 
     /// Takes out the copies that the backend thread can make now, and answers requests for hashes.
-    mutating func takeCopies(_ context: MemberContext) -> [BackendCopyOrder] {
+    mutating func takeCopies(isDiskFull: Bool, _ context: MemberContext) -> [BackendCopyOrder] {
         guard !copies.isEmpty else { return [] }
         let committed = context.applier.backend.committedIndex
-        var ready: [BackendCopyOrder] = []
-        for order in copies where order.index <= committed {
-            if order.isToHash { answerHash(to: order.address, context) } else { ready.append(order) }
+        func isReady(_ order: BackendCopyOrder) -> Bool {
+            order.index <= committed || isDiskFull && !order.isToHash && context.now >= order.patience
         }
-        copies.removeAll { $0.index <= committed }
+        var ready: [BackendCopyOrder] = []
+        for order in copies where isReady(order) {
+            if order.isToHash { answerHash(to: order.address, context) } else { ready.append(order) }
+            guard order.index > committed else { continue }
+            context.log(
+                .warn, "the disk is full: a snapshot lacks the newest entries",
+                ["snapshot-index": "\(committed)", "applied-index": "\(order.index)"])
+        }
+        copies.removeAll(where: isReady)
         copiesUnderWay += ready.count
         let backend = context.applier.backend
         assert(copies.allSatisfy { $0.index <= backend.consistentIndex }, "a copy waits for what is not applied")

@@ -32,7 +32,7 @@ public struct ClientRequest: Sendable {
         case alarm([UInt8])
         /// A copy of the backend with everything applied so far, delivered with the response.
         case snapshot
-        /// No operation, answered at once: the backend file shrinks automatically.
+        /// Rewrites the backend file without its free space. Answered when the new file is in use.
         case defragment
         /// The hash of the backend file, which must first contain all entries applied so far. The receiver of the
         /// response computes it: see ``ResponseBatch/Response/work``.

@@ -10,7 +10,7 @@ package import RaftCore
 /// watchers, at most `limit` later. A follower whose clients wait for the commit index gets it at once.
 ///
 /// Invariant: at most one message to each peer is held, and none that a later message to it has superseded. See
-/// docs/decisions/140-held-appends.md.
+/// docs/internals/consensus.md.
 package struct CommitIndexCoalescer {
     /// The maximum delay of a commit index.
     package static let limit: Duration = .milliseconds(1)

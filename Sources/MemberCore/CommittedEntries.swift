@@ -14,6 +14,8 @@ struct CommittedEntries {
     var budget = ReadBudget(units: 0)
     /// Bytes of entries applied since the last snapshot was begun.
     var bytesSinceSnapshot = 0
+    /// Bytes of entries applied since the log in memory was last trimmed.
+    var bytesSinceTrim = 0
     /// When the latest entries passed each stage.
     var timeline = EntryTimeline()
 
@@ -35,6 +37,7 @@ struct CommittedEntries {
     mutating func advance() -> ApplyWork? {
         guard let work = batches.first else { preconditionFailure("no entry is being applied") }
         bytesSinceSnapshot += work.entries[applied].data.count
+        bytesSinceTrim += work.entries[applied].data.count
         applied += 1
         guard applied == work.entries.count else { return nil }
         applied = 0

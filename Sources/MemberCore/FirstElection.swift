@@ -4,7 +4,7 @@ internal import Platform
 /// When a voter campaigns after its start, if no leader contacts it before.
 ///
 /// A single voter campaigns at once. Otherwise each voter waits until it reaches a quorum, and then for a time that
-/// grows with its position in the order of the IDs, to avoid split votes. See docs/decisions/142-campaigns-in-turn.md.
+/// grows with its position in the order of the IDs, to avoid split votes. See docs/internals/consensus.md.
 struct FirstElection {
     /// Ticks between two voters' campaigns.
     private static let spacing = 2

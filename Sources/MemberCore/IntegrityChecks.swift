@@ -127,6 +127,8 @@ extension IntegrityChecks {
         if isNeeded { handle(context) { $0.update(&$1) } }
     }
 
+    mutating func compareWithPeers(_ context: MemberContext) { handle(context) { $0.suspectSelf($1) } }
+
     /// The network has a report about the members' data.
     mutating func handle(_ report: CorruptionReport, _ context: MemberContext) {
         handle(context) { $0.received(report, &$1) }

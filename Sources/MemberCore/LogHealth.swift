@@ -2,7 +2,7 @@ internal import Base
 internal import Platform
 internal import RaftCore
 
-/// The progress of the WAL thread. A leader whose disk hangs gives up leadership: docs/decisions/094-stalled-disk.md.
+/// The progress of the WAL thread. A leader whose disk hangs gives up leadership: docs/internals/consensus.md.
 struct LogHealth {
     private var stalls: WALStallDetector
     /// The segment that was written last.

@@ -78,7 +78,7 @@ extension Member {
 
     /// This member has given up leadership within its term: it has lost the quorum, or its disk hangs. Another leader
     /// may commit its proposals or not, and it may not learn which; its clients try another member instead of waiting
-    /// for their deadlines. See docs/decisions/142-campaigns-in-turn.md.
+    /// for their deadlines. See docs/internals/consensus.md.
     private func refuseUncommitted() {
         for address in context.proposals.pending.removeClients() {
             context.metrics.proposalsFailed += 1

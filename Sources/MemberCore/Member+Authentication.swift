@@ -6,7 +6,7 @@ internal import MVCC
 internal import Platform
 internal import Watch
 
-// The identity of clients while authentication is on (docs/decisions/091-requests-without-a-token.md). Their rights:
+// The identity of clients while authentication is on. Their rights:
 // `Authorization.swift`.
 extension Member {
     /// Finds the user by the request's credentials. A token that was made by an entry which is not applied here yet

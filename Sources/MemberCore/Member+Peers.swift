@@ -33,7 +33,9 @@ extension Member {
         case .snapshot(let message): messages.receive(message, context)
         case .unreachable(let id): context.node.reportUnreachable(id)
         case .snapshotSent(let id, let failed): snapshots.sent(to: id, failed: failed, context)
-        case .activity(let id, let since): context.peers.setActivity(of: id, since: since)
+        case .activity(let id, let since):
+            context.peers.setActivity(of: id, since: since)
+            if since != nil { contact.made(context) }
         case .ended(let id): processEnded(of: id)
         case .versions(let answers): versions.received(answers, context)
         case .program(let id, let isMartlet):

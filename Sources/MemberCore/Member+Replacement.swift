@@ -86,10 +86,12 @@ extension Member {
     }
 
     private func storeReplaced(_ installed: InstalledSnapshot, _ former: RaftCluster) {
+        releasePublications()
         for sink in watches.storeReplaced(by: context.applier.store) {
             context.responses.report(.ended(.leaderChanged), to: sink)
         }
         integrity.restartHashes(context)
+        defragmentation.storeReplaced()
         compaction.refuseAll(.timeout, context)
         membershipReplaced(former)
         integrity.storeReplaced(origin: installed.index, context)

@@ -88,8 +88,7 @@ extension Member {
             try propose(.alarm, bytes, request, address, deadline)
         case .snapshot: try commits.requestCopy(for: address, toHash: false, context)
         case .hash: try commits.requestCopy(for: address, toHash: true, context)
-        // The file shrinks during normal commits; there is nothing to wait for.
-        case .defragment: context.responses.answer(address, with: [])
+        case .defragment: try defragmentation.accept(address)
         case .hashKV(let bytes): try integrity.acceptHash(bytes, for: address, until: deadline, context)
         case .downgrade(let message):
             try VersionAgreement.checkDowngrade(message, context)

@@ -93,6 +93,7 @@ extension Member {
         metrics.appliedIndex = context.node.applied
         metrics.proposalsPending = context.proposals.pending.count
         metrics.isInstallingSnapshot = snapshots.isInstalling
+        metrics.isDiskFull = space.isDiskFull(at: context.now)
         metrics.readIndexesSlow = rounds.slowRounds
         metrics.effects = backend.effects.finished
         metrics.effectsAgreed = integrity.state.checksums.agreed

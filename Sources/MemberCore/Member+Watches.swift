@@ -13,6 +13,8 @@ extension Member {
         if case .revision(let id, let range, _) = feed, let refusal = refusal(of: range, request) {
             return context.responses.report(.answer(refusal, to: id, context.header), to: sink)
         }
+        releasePublications(to: sink)
+        quietSinks.note(feed, from: sink)
         if let report = watches.receive(feed, from: sink, context.applier.store, header: context.header) {
             context.responses.report(report, to: sink)
         }
@@ -43,13 +45,27 @@ extension Member {
         do throws(StoreError) {
             if let (sinks, batch) = try watches.publish(store) {
                 assert(batch.last <= store.currentRevision, "changes are published before they are made")
-                for sink in sinks { context.responses.report(.published(batch, context.header), to: sink) }
+                let message = FeedMessage.published(batch, context.header)
+                for sink in quietSinks.route(message, to: sinks) {
+                    releasePublications(to: sink)
+                    context.responses.report(message, to: sink)
+                }
             }
-            if let (sink, report) = try watches.read(store) { context.responses.report(report, to: sink) }
+            if let (sink, report) = try watches.read(store) {
+                releasePublications(to: sink)
+                context.responses.report(report, to: sink)
+            }
         } catch {
             _ = context.clientError(error)
         }
     }
+
+    private func releasePublications(to sink: SinkID) {
+        for message in quietSinks.release(sink) { context.responses.report(message, to: sink) }
+    }
+
+    /// Called once a tick, and before the store is replaced.
+    func releasePublications() { for sink in quietSinks.waiting { releasePublications(to: sink) } }
 
     /// Whether events wait for this member's own sync alone: there are watches, and no other members.
     package var publishesAfterSync: Bool { watches.hasSubscribers && context.applier.cluster.members.count == 1 }

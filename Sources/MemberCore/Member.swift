@@ -12,8 +12,7 @@ internal import Watch
 /// A member of a cluster as a pure state machine: events and the time in, output out. It reads no clock, file or random
 /// number. `MemberLoop` drives it on a thread, the simulation on virtual time.
 ///
-/// The member coordinates its parts. Each part is a struct that owns its state and gets the shared `MemberContext`; no
-/// part reads another one's state.
+/// The member coordinates its parts. Each part is a struct that owns its state and gets the shared `MemberContext`.
 ///
 /// Invariants, checked after each iteration: (1) applied ≤ committed; (2) the backend file's index ≤ the backend's;
 /// (3) raft's applied index ≤ that of the store, which is committed and in the backend.
@@ -24,6 +23,7 @@ package final class Member {
     var ranges: RangeReads
     var leases: Leases
     var watches = EventFeed()
+    var quietSinks = QuietSinks()
     var held = HeldRequests()
     var awaitingTokens = RequestsAwaitingTokens()
     var reconfiguration = Reconfiguration()
@@ -33,6 +33,8 @@ package final class Member {
     var integrity: IntegrityChecks
     var compaction: Compaction
     var commits: BackendCommits
+    var defragmentation = Defragmentation()
+    var contact = PeerContact()
     var space = SpaceAlarm()
     var messages: PeerMessages
     var log: LogHealth
@@ -121,6 +123,7 @@ package final class Member {
             compaction.committed(context)
         case .copied(let copy): snapshots.databaseCopied(copy, context)
         case .copiedForClient(let order, let copy): commits.copied(copy, for: order, context)
+        case .defragmented(let progress): defragmentation.stepEnded(progress, context)
         case .installed(let installed): adopt(installed)
         case .replaced(let result):
             if let installed = integrity.databaseReplaced(result, context) { adopt(fetched: installed) }
@@ -178,7 +181,10 @@ package final class Member {
         expireTokens()
         rounds.expire(context)
         checkLeaderOfWatches()
+        releasePublications()
         compaction.proposeDue(context)
+        if contact.takeDueComparison(context) { integrity.compareWithPeers(context) }
+        if mayShortenLog { snapshots.trimLog(context, bytes: &entries.bytesSinceTrim) }
     }
 
     private func runBackgroundWork(_ output: inout MemberOutput) {
@@ -198,14 +204,14 @@ package final class Member {
         versions.updateStorageVersion(snapshotIndex: snapshots.index, context)
         takeSnapshot()
         commitBackend(&output)
-        output.copies = commits.takeCopies(context)
+        output.copies = commits.takeCopies(isDiskFull: space.isDiskFull(at: context.now), context)
         if let work = snapshots.save(context) { output.log.append(work) }
         output.install = snapshots.takeInstallation(context)
         output.replace = integrity.replacement.take()
         precondition(
             output.commit == nil || output.install == nil && output.replace == nil,
             "the commit would go to a file that is about to be replaced")
-        assert(output.install == nil || output.replace == nil, "two databases replace the member's")
+        precondition(output.install == nil || output.replace == nil, "two databases replace the member's")
         swap(&output.unwantedDatabases, &integrity.unwantedDatabases)
     }
 
@@ -255,10 +261,13 @@ package final class Member {
     // MARK: - Backend
 
     /// A snapshot must neither delay the start nor take away log entries that are still needed.
+    private var mayShortenLog: Bool {
+        versions.isPublished && !snapshots.isTaking && !snapshots.isReceiving && !integrity.state.resync.holdsLog
+            && entries.isEmpty
+    }
+
     private func takeSnapshot() {
-        guard versions.isPublished, !snapshots.isTaking, !snapshots.isReceiving, !integrity.state.resync.holdsLog,
-            entries.isEmpty
-        else { return }
+        guard mayShortenLog else { return }
         snapshots.take(
             context, bytes: &entries.bytesSinceSnapshot,
             isRequired: versions.needsSnapshot(after: snapshots.index))
@@ -276,6 +285,7 @@ package final class Member {
             output.commit = batch
             if let work = context.node.releaseHeldState() { output.log.append(work) }
         }
+        output.defragments = defragmentation.takeStep(context)
         output.copiesDatabase = snapshots.copiesDatabase(isCommitting: output.commit != nil, context)
     }
 
@@ -351,6 +361,7 @@ package final class Member {
     private func refuseEverything() {
         refuseClients(.stopped)
         refuseHeld(.stopped)
+        defragmentation.refuseAll(.stopped, context)
         integrity.refuseHashes(.stopped, context)
         for waiter in context.proposals.pending.removeAll() {
             switch waiter {
@@ -375,6 +386,8 @@ extension Member {
     package var hasLeader: Bool { context.hasLeader }
     package var term: Term { context.node.term }
     package var committedIndex: LogIndex { context.node.committed }
+    /// The oldest entry in memory.
+    package var firstIndex: LogIndex { context.node.firstIndex }
     package var revision: Int64 { context.applier.store.currentRevision }
     package var localMember: ClusterMember? { context.applier.cluster.local }
     package var memberCount: Int { context.applier.cluster.members.count }

@@ -50,6 +50,8 @@ public struct MemberConfiguration: Sendable {
     /// Bytes of applied entries that trigger a snapshot before there are ``snapshotCount`` of them, and that stay in
     /// memory behind it for followers. Tests make it smaller.
     package var snapshotLogBytes = 128 << 20
+    /// Bytes of applied entries that stay in memory though no follower is known to need them. Tests make it smaller.
+    package var keptLogBytes = 32 << 20
     /// Bytes of entries in a message to a follower, if there is more than one entry. Tests make it smaller.
     package var appendMessageBytes: UInt64 = 1 << 20
     /// What a read, or the reads of an entry, may do before other work has its turn, in units of `ReadBudget`. Tests
@@ -105,6 +107,8 @@ public struct MemberConfiguration: Sendable {
     /// `--quarantine-by-rolling-hash`: whether a member is put into quarantine when a majority has other apply
     /// checksums; if not, its rows are compared then.
     public var quarantinesByRollingHash = true
+    /// `--compare-on-contact`: whether a member compares its data with the others' when a peer connects.
+    public var comparesOnContact = true
     /// `--auth-token-ttl`: how long an unused simple token stays valid.
     public var tokenTimeToLive: Duration = .seconds(300)
     /// `--unsafe-no-fsync`.
@@ -113,8 +117,10 @@ public struct MemberConfiguration: Sendable {
     package var logSegmentBytes: Int64 = 64_000_000
     /// How long the log is kept for the receiver of a snapshot after its arrival. Tests make it shorter.
     package var snapshotLogRetention = SnapshotSending.logRetention
-    /// Bytes of address space reserved for the backend file; the file cannot grow beyond it.
-    public var backendMapCapacity = 1 << 38
+    /// Bytes of address space reserved for the backend file, which cannot grow beyond it; nil to follow the quota.
+    public var backendMapCapacity: Int?
+    /// Bytes that a defragmentation copies between two commits. Tests make it smaller.
+    package var defragmentationStepBytes = 4 << 20
     #if DEBUG
         /// Faults to inject, for the simulation.
         package var fault: MemberFault?

@@ -187,7 +187,7 @@ extension MemberContext {
         }
     }
 
-    /// Refuses a proposal that may still be committed after its deadline, with etcd's reason: docs/decisions/149.
+    /// Refuses a proposal that may still be committed after its deadline, with etcd's reason.
     /// - Parameter start: when the request arrived.
     func timeout(since start: Instant) -> EtcdError {
         assert(start <= now, "the request arrives in the future")

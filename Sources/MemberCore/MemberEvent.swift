@@ -17,6 +17,8 @@ package enum MemberEvent: Sendable {
     case copied(BackendCopy)
     /// The backend thread has begun to copy its file for a client, or has failed to.
     case copiedForClient(BackendCopyOrder, Result<BackendCopy, BackendError>)
+    /// The backend thread has taken a step of a defragmentation.
+    case defragmented(DefragmentationProgress)
     /// The backend thread has opened the database of a leader's snapshot.
     case installed(InstalledSnapshot)
     /// The backend thread has replaced the member's database by another member's, or has refused to.

@@ -16,6 +16,8 @@ package struct MemberOutput {
     package var copies: [BackendCopyOrder] = []
     /// For the backend thread, after the commit: its file is copied for peers.
     package var copiesDatabase = false
+    /// For the backend thread, after the commit: the next step of a defragmentation.
+    package var defragments = false
     /// For the backend thread, after the commit: the database that came with this snapshot becomes the member's.
     package var install: Snapshot?
     /// For the backend thread: another member's database becomes the member's.

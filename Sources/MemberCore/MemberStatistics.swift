@@ -55,6 +55,8 @@ public struct MemberStatistics: Sendable {
     public var refusedPromotions: [(reason: String, count: UInt64)] = []
     /// Whether a leader's snapshot is being installed.
     public var isInstallingSnapshot = false
+    /// Puts are refused for lack of space on the disk.
+    public var isDiskFull = false
 
     // MARK: Network
 
@@ -108,6 +110,8 @@ public struct MemberStatistics: Sendable {
     public var snapshotSave = Histogram(from: 0.001, doubling: 14)
     /// Syncing a snapshot file.
     public var snapshotSync = Histogram(from: 0.001, doubling: 14)
+    /// Seconds for each defragmentation.
+    public var defragmentation = Histogram(from: 0.1, doubling: 13)
     public var hashKV = Histogram(from: 0.01, doubling: 15)
     /// Milliseconds.
     public var compactionTotal = Histogram(from: 100, doubling: 14)

@@ -5,7 +5,7 @@ internal import MVCC
 package import Membership
 
 // Some transactions are applied by older releases of etcd, but refused by this or other releases
-// (docs/decisions/177-transactions-beside-older-etcds.md).
+// (docs/internals/compatibility.md).
 extension MemberContext {
     /// Whether a client's transaction must be proposed inside another one, so that all members check its ranges.
     /// - Throws: the error for the client, if older members would apply what this one refuses.

@@ -115,8 +115,8 @@ struct PeerMessages {
     /// them; 2^31 such messages would be needed to reach the last term, after which no election is possible.
     private static let farthestTerm: UInt64 = 1 << 32
 
-    /// Raft checks what it needs itself (docs/decisions/071-peers-cannot-trap.md). This refuses what raft would accept
-    /// and what would end members later: docs/decisions/183-what-peers-may-send.md.
+    /// Raft checks what it needs itself. This refuses what raft would accept
+    /// and what would end members later: docs/internals/consensus.md.
     /// - Returns: entries that replace the message's own, if an older etcd could not read one of these.
     private static func admit(_ message: Message, _ context: MemberContext) throws(MessageRefusal) -> [Entry]? {
         let (limit, isBeyond) = context.node.term.rawValue.addingReportingOverflow(farthestTerm)

@@ -45,6 +45,7 @@ package struct RaftNode {
     package var term: Term { raw.term }
     package var committed: LogIndex { raw.committed }
     package var applied: LogIndex { raw.applied }
+    package var firstIndex: LogIndex { raw.storage.firstIndex }
     package var lastIndex: LogIndex { raw.lastIndex }
     package var configuration: MembershipConfig { raw.configuration }
     package var status: Status { raw.status }
@@ -193,22 +194,44 @@ package struct RaftNode {
         at index: LogIndex, confState: ConfState, catchUp: UInt64, bytes: Int
     ) throws(StorageError) {
         precondition(index <= raw.applied, "entries up to \(index) are dropped, \(raw.applied) is the last applied one")
-        _ = try raw.storage.createSnapshot(at: index, confState: confState)
+        try markSnapshot(at: index, confState: confState)
         let first = raw.storage.firstIndex
         var target = LogIndex(index.rawValue - min(catchUp, index.rawValue))
-        if bytes < .max {
-            var left = bytes
-            let kept = try entries(after: max(target, LogIndex(first.rawValue - 1)), through: index)
-            for entry in kept.reversed() {
-                left -= entry.data.count
-                if left < 0 {
-                    target = entry.index
-                    break
-                }
-            }
-        }
+        if bytes < .max { target = try lastEntry(before: bytes, in: max(target, LogIndex(first.rawValue - 1))...index) }
         if target > first { try raw.storage.compact(to: target) }
         assert(raw.storage.firstIndex <= index.next(), "entries are dropped that are not durable elsewhere")
+    }
+
+    /// Drops the oldest applied entries from memory until the rest has no more than `bytes`, but none behind `limit`.
+    /// - Returns: false when `limit` has kept more.
+    package mutating func trim(
+        to bytes: Int, notBeyond limit: LogIndex, confState: ConfState
+    ) throws(StorageError) -> Bool {
+        let base = LogIndex(raw.storage.firstIndex.rawValue - 1)
+        // Entries may be applied before they are in the storage.
+        let applied = min(raw.applied, raw.storage.lastIndex)
+        guard limit > base, applied == raw.applied, applied > base else { return false }
+        let target = try lastEntry(before: bytes, in: base...applied)
+        guard target > base else { return true }
+        try markSnapshot(at: applied, confState: confState)
+        try raw.storage.compact(to: min(target, limit))
+        return target <= limit
+    }
+
+    /// Raft offers this snapshot to a follower that needs a dropped entry; what is sent is the backend's file.
+    private mutating func markSnapshot(at index: LogIndex, confState: ConfState) throws(StorageError) {
+        guard try raw.storage.snapshot().metadata.index < index else { return }
+        _ = try raw.storage.createSnapshot(at: index, confState: confState)
+    }
+
+    /// The newest entry that does not fit into `bytes` with those behind it; the lower bound if all behind that fit.
+    private func lastEntry(before bytes: Int, in range: ClosedRange<LogIndex>) throws(StorageError) -> LogIndex {
+        var left = bytes
+        for entry in try entries(after: range.lowerBound, through: range.upperBound).reversed() {
+            left -= entry.data.count
+            if left < 0 { return entry.index }
+        }
+        return range.lowerBound
     }
 
     /// Entries that are still in memory.

@@ -7,7 +7,7 @@ internal import Platform
 internal import RaftCore
 
 /// Reads that wait until this member's state is confirmed to be new enough. One read index serves the linearizable
-/// reads and those with a bound on the state's age (docs/decisions/135-bounded-staleness.md).
+/// reads and those with a bound on the state's age (docs/using/guarantees.md).
 struct ReadRounds {
     private var linearizable = LinearizableReads()
     private var bounded = BoundedReads()

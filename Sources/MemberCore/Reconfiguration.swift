@@ -8,7 +8,7 @@ internal import RaftCore
 
 /// Changes of the membership: checked and proposed for a client, applied, and answered with the new list of members.
 ///
-/// A change waits while no leader is known, until its client's deadline: docs/decisions/149-waiting-for-a-leader.md.
+/// A change waits while no leader is known, until its client's deadline.
 struct Reconfiguration {
     /// How long members must have been connected to count as healthy.
     private static let healthInterval: Duration = .seconds(5)

@@ -103,6 +103,21 @@ struct SnapshotCoordinator {
         context.log(.info, "saved snapshot", ["snapshot-index": "\(completion.index)"])
     }
 
+    /// Drops old entries from memory between snapshots, when they are large. A leader keeps those that a follower
+    /// lacks, until a snapshot's own limits apply.
+    /// - Parameter bytes: of the entries applied since the log was last within its limit; set to 0 when it is again.
+    mutating func trimLog(_ context: MemberContext, bytes: inout Int) {
+        let limit = context.configuration.keptLogBytes
+        guard bytes > limit / 4, !sending.keepsLog(at: context.now) else { return }
+        let progress = context.node.status.progress
+        let replicated = progress.ids.compactMap { progress[$0]?.match }.min() ?? context.node.applied
+        do {
+            if try context.node.trim(to: limit, notBeyond: replicated, confState: context.confState) { bytes = 0 }
+        } catch {
+            context.fail(MemberError(.corruption, "the raft log cannot be trimmed: \(error)"))
+        }
+    }
+
     // MARK: Snapshots for peers
 
     /// 1. Raft requests a snapshot for a peer. It is sent when the backend file is in a known state. A member in

@@ -2,7 +2,7 @@ package import Base
 package import Platform
 package import RaftCore
 
-/// Snapshots for peers that are too far behind for the log (docs/decisions/136-failed-snapshots.md).
+/// Snapshots for peers that are too far behind for the log (docs/internals/storage.md).
 ///
 /// The snapshot that is sent is the state of the backend file after a commit, with index, term, configuration and
 /// membership as of that commit, not the snapshot that raft requested: it is newer, and needs no file of its own.

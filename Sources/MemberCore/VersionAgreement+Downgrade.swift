@@ -5,7 +5,7 @@ internal import Membership
 internal import Platform
 
 // The downgrade to the minor version below: requested by an operator, begun and ended through the log, carried out by
-// the leader (docs/decisions/131-downgrade.md).
+// the leader (docs/internals/compatibility.md).
 extension VersionAgreement {
     /// The oldest version that a downgrade can lead to: older programs end at its entries in the log.
     private static let oldestTarget = SemanticVersion(major: 3, minor: 5)

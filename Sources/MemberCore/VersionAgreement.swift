@@ -187,7 +187,7 @@ struct VersionAgreement {
     // MARK: Cluster version
 
     /// Whether the leader has to set the cluster version. One that has been agreed on is raised only when the operator
-    /// demands it, because the older programs cannot take over then: docs/decisions/092-the-way-back.md.
+    /// demands it, because the older programs cannot take over then: docs/operating/migrate.md.
     private func needsDecision(_ context: MemberContext) -> Bool {
         guard context.node.isLeader, !isSettingVersion else { return false }
         guard let current = context.applier.cluster.version, current > ServerVersion.undecided else { return true }

@@ -1,7 +1,7 @@
 package import Platform
 
 /// Measures how long the WAL thread has been busy with its current work. A disk that hangs must be reported, and must
-/// not stall the whole cluster: docs/decisions/094-stalled-disk.md.
+/// not stall the whole cluster: docs/internals/consensus.md.
 package struct WALStallDetector: Sendable {
     /// Writes with a sync that take longer are reported.
     package static let slow: Duration = .seconds(1)

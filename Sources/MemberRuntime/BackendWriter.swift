@@ -17,6 +17,7 @@ package struct BackendWriter {
         case commit(CommitBatch)
         case copy
         case copyForClient(BackendCopyOrder)
+        case defragment
         case install(Snapshot)
         /// Follows `install`, and is retried while the disk is full.
         case openInstalled(Snapshot)
@@ -32,6 +33,9 @@ package struct BackendWriter {
     /// Work that waits for disk space, oldest first. All other work waits behind it.
     private var waiting: [Work] = []
     private var hasFailed = false
+    /// When to try again to allocate the log's next segment.
+    private var nextAttempt = Instant(nanoseconds: 0)
+    private var defragmenter: Defragmenter
 
     /// - Parameter pipeline: the log's, whose next segment is created here.
     package init(
@@ -41,42 +45,79 @@ package struct BackendWriter {
         self.installer = installer
         self.pipeline = pipeline
         self.clock = clock
+        defragmenter = Defragmenter(installer.configuration, on: installer.disk)
     }
 
     /// Whether a commit waits for space on the disk.
     package var holdsCommit: Bool { waiting.contains { if case .commit = $0 { true } else { false } } }
 
+    /// Whether work waits for space on the disk, or puts are refused for lack of it.
+    package var waitsForSpace: Bool { !hasFailed && (!waiting.isEmpty || pipeline.isOverdue) }
+
     /// Performs the waiting work, and all of a batch.
     /// - Parameter report: called with the result of each step, and with an error.
-    /// - Returns: when to call again, with an empty batch, because the disk is full; nil if nothing waits.
+    /// - Returns: when to call again, with an empty batch; nil if nothing waits.
     package mutating func perform(_ batch: [Work], report: (MemberEvent) -> Void) -> Instant? {
         if hasFailed { return nil }
         waiting += batch
+        // Their space may be what a commit waits for.
+        _ = defragmenter.closeReplacedFiles()
+        var hasMadeRoom = false
         while let work = waiting.first {
+            let lack: MemberError
             do {
-                if let next = try perform(work, report) {
-                    waiting[0] = next
-                    continue
-                }
+                if let next = try perform(work, report) { waiting[0] = next } else { waiting.removeFirst() }
+                continue
             } catch BackendError.noSpace(let text) {
-                report(.failed(MemberError(.noSpace, "cannot write the backend: \(text)")))
-                return clock.now() + DiskSpace.retryInterval
+                if defragmenter.giveUp(.noSpace(text)) { continue }
+                lack = MemberError(.noSpace, "cannot write the backend: \(text)")
             } catch let error as MemberError where error.kind == .noSpace {
-                report(.failed(error))
-                return clock.now() + DiskSpace.retryInterval
+                lack = error
             } catch {
                 hasFailed = true
                 waiting = []
                 report(.failed(error as? MemberError ?? MemberError(.disk, "cannot write the backend: \(error)")))
                 return nil
             }
-            waiting.removeFirst()
+            report(.failed(lack))
+            guard !hasMadeRoom, installer.configuration.walDirectory == nil, pipeline.makeRoom() else {
+                copyForClients(report)
+                return clock.now() + DiskSpace.retryInterval
+            }
+            hasMadeRoom = true
         }
-        return nil
+        let isReplacedFileOpen = defragmenter.closeReplacedFiles()
+        if lacksNextSegment(report) { return nextAttempt }
+        return isReplacedFileOpen ? clock.now() + .milliseconds(100) : nil
+    }
+
+    /// Puts stay refused until the log has its next segment again, so that the room which is left serves deletions and
+    /// compactions.
+    private mutating func lacksNextSegment(_ report: (MemberEvent) -> Void) -> Bool {
+        guard pipeline.isOverdue else { return false }
+        if clock.now() < nextAttempt { return true }
+        nextAttempt = clock.now() + DiskSpace.retryInterval
+        do throws(DiskError) { try pipeline.prepare() } catch {
+            report(.failed(MemberError(.noSpace, "cannot allocate the log's next segment: \(error)")))
+        }
+        return pipeline.isOverdue
+    }
+
+    /// A backup needs no space, and the member has decided which version it may have.
+    private mutating func copyForClients(_ report: (MemberEvent) -> Void) {
+        for case .copyForClient(let order) in waiting { copy(for: order, report) }
+        waiting.removeAll { if case .copyForClient = $0 { true } else { false } }
+    }
+
+    private func copy(for order: BackendCopyOrder, _ report: (MemberEvent) -> Void) {
+        let copy: Result<BackendCopy, BackendError> = Result { () throws(BackendError) in
+            try slot.file.beginCopy(named: "snapshot for a client")
+        }
+        report(.copiedForClient(order, copy))
     }
 
     /// - Returns: the second step of the work, if it has one.
-    private func perform(_ work: Work, _ report: (MemberEvent) -> Void) throws -> Work? {
+    private mutating func perform(_ work: Work, _ report: (MemberEvent) -> Void) throws -> Work? {
         switch work {
         case .commit(let changes):
             let start = clock.now()
@@ -86,20 +127,21 @@ package struct BackendWriter {
             completion.openReaders = readers.count
             completion.longReaders = readers.filter { $0.heldBytes >= MemberLimits.reportedReaderBytes }
             report(.committed(completion))
+            defragmenter.committed(changes)
+        case .defragment: report(.defragmented(try defragmenter.step(slot)))
         case .copy: report(.copied(try slot.file.beginCopy(named: "snapshot for a peer")))
-        case .copyForClient(let order):
-            let copy: Result<BackendCopy, BackendError> = Result { () throws(BackendError) in
-                try slot.file.beginCopy(named: "snapshot for a client")
-            }
-            report(.copiedForClient(order, copy))
+        case .copyForClient(let order): copy(for: order, report)
         case .install(let snapshot):
+            defragmenter.startOver()
             try installer.renameDatabase(of: snapshot)
             return .openInstalled(snapshot)
         case .openInstalled(let snapshot): report(.installed(try installer.openDatabase(of: snapshot, in: slot)))
-        case .replace(let fetched): report(.replaced(try installer.replace(with: fetched, in: slot)))
+        case .replace(let fetched):
+            defragmenter.startOver()
+            report(.replaced(try installer.replace(with: fetched, in: slot)))
         case .remove(let path): installer.remove(path)
         // If this fails, the log creates the segment itself.
-        case .prepareSegment: try? pipeline.prepare()
+        case .prepareSegment: if !pipeline.isOverdue { try? pipeline.prepare() }
         }
         return nil
     }

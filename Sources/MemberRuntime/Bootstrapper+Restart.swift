@@ -32,9 +32,10 @@ extension Bootstrapper {
         let opened: ExistingBackend
         if let existing { opened = existing } else { opened = try inspect(try openBackendFile()) }
         let backend = try upToDate(opened, valid)
-        let start = try startPoint(backend, valid)
+        var start = try startPoint(backend, valid)
         var (log, contents) = try openLog(at: start.snapshot)
         try prepare(backend.file)
+        start = try continueShortLog(log, &contents, start, backend.file) ?? start
         let applier = try openStore(
             backend.file, try cluster(at: LogIndex(backend.schema.consistentIndex), start, contents, backend))
         try reconcile(applier, with: start)

@@ -9,7 +9,7 @@ internal import SnapshotStore
 internal import WAL
 
 // Chooses the snapshot at which a restart begins, and the membership that counts:
-// docs/decisions/093-which-membership-counts.md.
+// docs/internals/storage.md.
 extension Bootstrapper {
     /// The snapshots from which the log can be opened, oldest first.
     /// - Parameter index: one at or before it is sufficient; nil for all of them.

@@ -10,7 +10,7 @@ struct ExistingBackend {
     var version: DirectoryVersion
 }
 
-/// The versions of etcd, or of Martlet, that have written a data directory. The rules are those of docs/decisions/092.
+/// The versions of etcd, or of Martlet, that have written a data directory. See docs/operating/migrate.md.
 struct DirectoryVersion: Equatable {
     /// The cluster version; nil if none has been agreed on.
     var cluster: SemanticVersion?

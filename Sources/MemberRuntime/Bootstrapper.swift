@@ -72,9 +72,9 @@ package struct Bootstrapper {
         do {
             try disk.open(probe, .truncate).close()
             try disk.remove(probe)
-            // Incomplete databases from peers, and those of interrupted defragmentations by etcd.
+            // Incomplete databases from peers, and those of interrupted defragmentations.
             for name in try disk.list(configuration.snapshotDirectory)
-            where name.hasPrefix("tmp") || name.hasPrefix("db.tmp.") && name.last?.isNumber == true {
+            where name.hasPrefix("tmp") || name.hasPrefix("db.tmp.") && name.dropFirst(7).first?.isNumber == true {
                 try disk.remove("\(configuration.snapshotDirectory)/\(name)")
             }
         } catch {

@@ -145,7 +145,9 @@ public struct DirectoryCheck {
     }
 
     private mutating func checkStore(_ path: String) throws {
-        let file = try BackendFile.openUntouched(path, on: disk)
+        var options = BackendFile.Options()
+        options.isReadOnly = true
+        let file = try BackendFile.openUntouched(path, on: disk, options: options)
         let version = try DirectoryVersion(try file.schema())
         if let reason = version.refusal(by: ServerVersion.etcd) { report(.problem, "backend: \(reason)") }
         let backend = try BufferedBackend(try file.read())

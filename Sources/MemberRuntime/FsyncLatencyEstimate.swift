@@ -1,9 +1,10 @@
 internal import MemberCore
+
 /// An estimate of the usual duration of a sync of the log: it decides whether an idle event loop syncs the log itself
 /// instead of waking a thread.
 ///
 /// It follows the median, not the mean: one stall among a hundred syncs does not predict the next one. A stall that
-/// blocks a loop for long counts at once. Decision: docs/decisions/111-lone-sync.md.
+/// blocks a loop for long counts at once.
 package struct FsyncLatencyEstimate: Equatable, Sendable {
     /// Waking the WAL thread and being woken by it costs some 50 µs, which is negligible for slower syncs.
     static let quickSeconds = 250e-6

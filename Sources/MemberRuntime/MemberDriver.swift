@@ -83,7 +83,7 @@ final class MemberDriver {
     }
 
     private static func startBackendThread(
-        _ writer: BackendWriter, _ platform: MemberPlatform, _ inbox: LoopInbox
+        _ writer: sending BackendWriter, _ platform: MemberPlatform, _ inbox: LoopInbox
     ) throws(DiskError) -> WorkerThread<BackendWriter.Work> {
         var writer = writer
         return try WorkerThread(named: "backend", threads: platform.threads, clock: platform.clock) { batch in
@@ -144,7 +144,7 @@ final class MemberDriver {
         }
         if !effects.log.isEmpty {
             // If the sync alone commits the entries and there are watches, the WAL thread does it: it wakes their loops
-            // and the writer's at once, and no event follows the response (docs/decisions/111-lone-sync.md).
+            // and the writer's at once, and no event follows the response.
             let helps = load == .idle && fsyncLatency.isQuick && !core.publishesAfterSync
             logThread.post(contentsOf: effects.log, at: helps ? .deferred : .thread)
         }
@@ -154,6 +154,7 @@ final class MemberDriver {
         for order in effects.copies {
             if hasStoppedThreads { refuse(order.address, .stopped) } else { backendThread.post(.copyForClient(order)) }
         }
+        if effects.defragments { backendThread.post(.defragment) }
         if effects.copiesDatabase { backendThread.post(.copy) }
         if let snapshot = effects.install { backendThread.post(.install(snapshot)) }
         if let fetched = effects.replace { backendThread.post(.replace(fetched)) }

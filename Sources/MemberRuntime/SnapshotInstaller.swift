@@ -20,7 +20,7 @@ package final class BackendSlot: Sendable {
     package var file: BackendFile { current.withLock { $0 } }
 
     /// - Returns: the file that was in use.
-    fileprivate func replace(with file: BackendFile) -> BackendFile {
+    func replace(with file: BackendFile) -> BackendFile {
         current.withLock { current in
             let former = current
             current = file
@@ -37,8 +37,8 @@ private final class OpeningFile: Sendable {
 /// Replaces the member's database by that of a leader's snapshot.
 package struct SnapshotInstaller: Sendable {
     private let snapshots: Snapshotter
-    private let disk: any Disk
-    private let configuration: MemberConfiguration
+    let disk: any Disk
+    let configuration: MemberConfiguration
     private let passwords: any Passwords
     private let localID: MemberID
     private let clusterID: ClusterID
@@ -186,7 +186,9 @@ extension SnapshotInstaller {
 extension MemberConfiguration {
     var backendFileOptions: BackendFile.Options {
         var options = BackendFile.Options()
-        options.mapCapacity = backendMapCapacity
+        // Free pages, and a leader with a larger quota, take the file beyond the quota.
+        options.mapCapacity =
+            backendMapCapacity ?? quotaBytes.map { max(32 << 30, 4 * Int(min($0, 1 << 42))) } ?? 1 << 38
         options.syncs = !unsafeNoSync
         options.founder = "\(ServerVersion.etcd.majorMinor)"
         return options

@@ -40,7 +40,7 @@ package final class WALWriter {
     /// allows.
     /// - Parameters:
     ///   - completed: called for each step as soon as it is durable.
-    ///   - cut: called when a new segment was begun, so that the next one can be created.
+    ///   - cut: called when a new segment was begun or is overdue, so that the next one can be created.
     /// - Throws: `.noSpace` when the disk is full: the rest waits for the next call. Any other error is final.
     package func perform(
         _ batch: [WALWork], completed: (WALCompletion) -> Void, cut: () -> Void
@@ -76,6 +76,7 @@ package final class WALWriter {
                     waiting = [.append(sequence: merged.sequence, hardState: nil, entries: [], sync: merged.sync)]
                 }
                 waiting += work[taken...]
+                if pipeline.makeRoom() { cut() }
             }
             throw error
         }
@@ -92,7 +93,7 @@ package final class WALWriter {
             completion.bytes = saved.bytes
             completion.writeSeconds = saved.writeDuration.inSeconds
             completion.syncSeconds = saved.syncDuration?.inSeconds
-            if saved.isCut { cut() }
+            if saved.isCut || pipeline.isOverdue { cut() }
         } catch {
             throw cannot("write the log", error)
         }
@@ -179,9 +180,12 @@ package final class WALWriter {
     private func purge() throws(MemberError) {
         do {
             if keptSegments > 0 {
-                _ = try WriteAheadLog.purge(on: disk, directory: log.directory, keeping: keptSegments)
+                _ = try WriteAheadLog.purge(
+                    on: disk, directory: log.directory, keeping: keptSegments, firstLocked: log.firstLocked)
             }
             if keptSnapshots > 0 { _ = try snapshots.purge(keeping: keptSnapshots) }
+        } catch WALError.disk(let error) where error.isHarmlessToPurge {
+        } catch SnapshotError.disk(let error) where error.isHarmlessToPurge {
         } catch {
             throw notRemoved(error)
         }
@@ -191,4 +195,9 @@ package final class WALWriter {
     package func close() throws(MemberError) {
         do { try log.close() } catch { throw MemberError(.disk, "cannot close the log: \(error)") }
     }
+}
+
+extension DiskError {
+    /// The backend thread has removed the file to make room, or it belongs to another user. The next purge goes on.
+    fileprivate var isHarmlessToPurge: Bool { reason == .notFound || reason == .permissionDenied }
 }

@@ -18,6 +18,9 @@ public final class SegmentPipeline: Sendable {
     private let directory: String
     private let size: Int64
     private let state = Mutex(State())
+    /// Apart from the state, whose lock is held during an allocation.
+    private let overdue = Atomic<Bool>(false)
+    private let isRoomWanted = Atomic<Bool>(false)
 
     init(disk: any Disk, directory: String, size: Int64) {
         precondition(size > 0, "segments of \(size) bytes")
@@ -30,9 +33,39 @@ public final class SegmentPipeline: Sendable {
     /// during the call waits for it.
     public func prepare() throws(DiskError) {
         try state.withLock { state throws(DiskError) in
-            if state.closed || state.ready != nil { return }
-            state.ready = try make(&state)
+            if state.closed { return }
+            if state.ready == nil { state.ready = try make(&state) }
+            overdue.store(false, ordering: .relaxed)
         }
+    }
+
+    /// Whether the disk is so full that the log has no next segment though it needs one, or has given up space.
+    public var isOverdue: Bool { overdue.load(ordering: .relaxed) }
+
+    func markOverdue() { overdue.store(true, ordering: .relaxed) }
+
+    /// Frees the space of one segment on a full disk: the prepared one, or the oldest that the log does not need.
+    /// - Returns: false if there is none. The log's next save then frees the unwritten part of its last segment.
+    public func makeRoom() -> Bool {
+        let isFreed = state.withLock { state in
+            if state.closed { return false }
+            if let ready = state.ready.take() {
+                // The other name may be that of a cut in progress.
+                state.made -= 1
+                try? ready.file.close()
+                return (try? disk.remove(ready.path)) != nil
+            }
+            guard let count = try? WriteAheadLog.segmentNames(on: disk, directory).count, count > 1 else {
+                return false
+            }
+            return (try? WriteAheadLog.purge(on: disk, directory: directory, keeping: count - 1))?.isEmpty == false
+        }
+        if isFreed { markOverdue() } else { isRoomWanted.store(true, ordering: .relaxed) }
+        return isFreed
+    }
+
+    func takeRequestForRoom() -> Bool {
+        isRoomWanted.load(ordering: .relaxed) && isRoomWanted.exchange(false, ordering: .relaxed)
     }
 
     /// The prepared segment, or a new one if there is none.

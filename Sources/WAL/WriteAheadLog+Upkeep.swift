@@ -68,9 +68,11 @@ extension WriteAheadLog {
 
     /// Removes the oldest segments until `count` are left, and stops at the first locked one: an open log locks all
     /// segments that it may need. May be called on any thread. 0 keeps all.
+    /// - Parameter firstLocked: the sequence number of the open log's first segment, if the caller knows it. Older ones
+    ///   are removed even if they cannot be opened for the lock, as after a copy by another user.
     /// - Returns: the paths of the removed segments.
     public static func purge(
-        on disk: any Disk, directory: String, keeping count: Int
+        on disk: any Disk, directory: String, keeping count: Int, firstLocked: UInt64 = 0
     ) throws(WALError) -> [String] {
         precondition(count >= 0, "\(count) segments to keep")
         guard count > 0 else { return [] }
@@ -78,7 +80,9 @@ extension WriteAheadLog {
         var removed: [String] = []
         for name in names.dropLast(count) {
             let path = join(directory, name.description)
-            let isRemoved = try onDisk { () throws(DiskError) in try removeUnlocked(path, on: disk) }
+            let isRemoved = try onDisk { () throws(DiskError) in
+                try removeUnlocked(path, on: disk, isUnused: name.sequence < firstLocked)
+            }
             guard isRemoved else { break }
             // One at a time, so that a crash leaves no gap between segments.
             try onDisk { () throws(DiskError) in try disk.syncDirectory(directory) }
@@ -87,8 +91,13 @@ extension WriteAheadLog {
         return removed
     }
 
-    private static func removeUnlocked(_ path: String, on disk: any Disk) throws(DiskError) -> Bool {
-        let file = try disk.open(path, .readWrite)
+    private static func removeUnlocked(_ path: String, on disk: any Disk, isUnused: Bool) throws(DiskError) -> Bool {
+        let file: any DiskFile
+        do throws(DiskError) { file = try disk.open(path, .readWrite) } catch {
+            guard isUnused, error.reason == .permissionDenied else { throw error }
+            try disk.remove(path)
+            return true
+        }
         do throws(DiskError) {
             try file.lock(.openFileDescription)
         } catch {

@@ -56,6 +56,9 @@ public final class WriteAheadLog {
     /// The segment that records are written to.
     public var tailPath: String { segments[segments.count - 1].path }
 
+    /// The sequence number of the oldest segment that this log has locked.
+    public var firstLocked: UInt64 { segments[0].name.sequence }
+
     private let disk: any Disk
     private let clock: any Clock
     private let options: Options
@@ -172,8 +175,10 @@ public final class WriteAheadLog {
         statistics.bytes = encoder.buffer.count
         if statistics.bytes == 0 { return statistics }
         let start = clock.now()
+        let next: PreparedSegment?
         do throws(DiskError) {
             try reserve(upTo: offset + Int64(statistics.bytes))
+            next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
             try write(encoder.buffer, to: tail.file, at: offset)
         } catch {
             if error.reason == .noSpace { throw .noSpace(error) }
@@ -185,8 +190,8 @@ public final class WriteAheadLog {
         encoder.clear()
         let written = clock.now()
         statistics.writeDuration = written - start
-        if offset >= options.segmentSize {
-            try attempt { () throws(DiskError) in try cut() }
+        if let next {
+            try attempt { () throws(DiskError) in try cut(to: next) }
             statistics.isCut = true
         } else if sync && options.syncs {
             try attempt { () throws(DiskError) in try tail.file.syncData() }
@@ -197,23 +202,37 @@ public final class WriteAheadLog {
         return statistics
     }
 
-    /// Allocates the blocks for a write, and the next segment if the write fills this one: a full disk must not
-    /// interrupt a write or a cut.
+    /// Nil if the disk has no room for it. The last segment then grows beyond its size, so that the entries which make
+    /// room can be written.
+    private func takeNextSegment() throws(DiskError) -> PreparedSegment? {
+        if pipeline.isOverdue { return nil }
+        do throws(DiskError) { return try pipeline.take() } catch {
+            guard error.reason == .noSpace else { throw error }
+            pipeline.markOverdue()
+            return nil
+        }
+    }
+
+    /// Allocates the blocks for a write: a full disk must not interrupt it.
     private func reserve(upTo end: Int64) throws(DiskError) {
-        if end >= options.segmentSize { try pipeline.prepare() }
+        let margin = options.segmentSize / 16
+        if pipeline.takeRequestForRoom(), reserved > end + 2 * margin {
+            try tail.file.truncate(to: end + margin)
+            reserved = end + margin
+            pipeline.markOverdue()
+        }
         guard end > reserved else { return }
-        let length = max(end, options.segmentSize)
+        let length = pipeline.isOverdue ? end : max(end, options.segmentSize)
         try tail.file.allocate(upTo: length)
         reserved = length
     }
 
     /// Truncates the last segment to its data and creates the next one. The order matters: the old one is durable
     /// before the new one exists, and the new one has a durable head before it gets its name.
-    private func cut() throws(DiskError) {
+    private func cut(to prepared: PreparedSegment) throws(DiskError) {
         try tail.file.truncate(to: offset)
         try syncTail()
         let name = SegmentName(sequence: tail.name.sequence + 1, index: lastIndex.next())
-        let prepared = try pipeline.take()
         encoder.appendHead(metadata: metadata, hardState: hardState)
         let headSize = encoder.buffer.count
         precondition(Int64(headSize) < options.segmentSize, "a head of \(headSize) bytes fills the segment")

@@ -1,5 +1,6 @@
 import EtcdProto
 import Foundation
+import NIOCore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -10,6 +11,46 @@ struct FullFileSystemTests {
     func readsGoOn() async throws {
         guard let program = Programs.martlet(for: "a full file system") else { return }
         try await SmallFileSystem.with(for: "a full file system") { try await readsGoOn(program, $0) }
+    }
+
+    @Test("A store that has filled its disk says so, gives a backup, and shrinks after a deletion")
+    func wayOut() async throws {
+        guard let program = Programs.martlet(for: "a full file system") else { return }
+        try await SmallFileSystem.with(for: "a full file system") { disk in
+            let server = try await TestServer.start(
+                program, TestServer.Options(dataDirectory: disk.directory + "/data"))
+            let client = try await AuthClient.connect(to: server)
+            func put(_ number: Int) async throws -> Bool {
+                let request = Etcdserverpb_PutRequest.with {
+                    $0.key = Data("k\(number)".utf8)
+                    $0.value = Data(count: 1_000_000)
+                }
+                if case .message = try await client.call("KV/Put", request) { return true } else { return false }
+            }
+            func isReady() async throws -> Bool {
+                try await RawHTTP.ask("GET", "/readyz", port: server.options.clientPort)?.status == 200
+            }
+            var number = 0
+            while try await put(number), number < 400 { number += 1 }
+            // Longer than a single failed write is remembered.
+            try await Task.sleep(for: .seconds(4))
+            #expect(try await !isReady())
+            let backup = try await client.first(
+                "/etcdserverpb.Maintenance/Snapshot", [], token: nil, timeout: .seconds(5))
+            guard case .message? = backup else { throw ClusterUnderTest.Failed(description: "no backup") }
+            let all = Etcdserverpb_DeleteRangeRequest.with {
+                $0.key = Data("k".utf8)
+                $0.rangeEnd = Data("l".utf8)
+            }
+            let deleted: Etcdserverpb_DeleteRangeResponse = try await client.expect("KV/DeleteRange", all)
+            let compaction = Etcdserverpb_CompactionRequest.with { $0.revision = deleted.header.revision }
+            try await client.expect("KV/Compact", compaction, as: Etcdserverpb_CompactionResponse.self)
+            let end = ContinuousClock.now + .seconds(30)
+            while try await !isReady(), ContinuousClock.now < end { try await Task.sleep(for: .milliseconds(100)) }
+            #expect(try await put(0))
+            await client.close()
+            await server.stop()
+        }
     }
 
     private func readsGoOn(_ program: ServerProgram, _ disk: SmallFileSystem) async throws {

@@ -21,7 +21,7 @@ import Testing
         ("lease/revoke", #"{"ID":8}"#),
         ("maintenance/hash", "{}"), ("maintenance/hashkv", "{}"),
         ("kv/compaction", #"{"revision":5,"physical":true}"#),
-        ("maintenance/snapshot", "{}"),
+        ("maintenance/snapshot", "{}"), ("maintenance/defragment", "{}"),
         ("auth/role/add", #"{"name":"r"}"#),
         ("maintenance/alarm", #"{"action":"ACTIVATE","memberID":"1","alarm":"NOSPACE"}"#),
     ]

@@ -52,6 +52,16 @@ import WAL
         return false
     }
 
+    @Test func anOldSegmentThatIsReadOnlyIsRemovedAllTheSame() throws {
+        let disk = SimDisk()
+        let member = try started(on: disk, maxWALs: 2)
+        let first = try #require(try segments(on: disk).first)
+        disk.inject(Fault(.open, path: "\(first)", times: .max, .fail(.permissionDenied)))
+        try put(0..<150, at: member)
+        #expect(member.failure == nil)
+        #expect(try !segments(on: disk).contains(first))
+    }
+
     /// The index of the newest snapshot that has a file.
     private func newestSnapshot(on disk: any Disk) throws -> LogIndex {
         let indexes = try disk.list("data/member/snap").filter { $0.hasSuffix(".snap") }.compactMap {

@@ -1,3 +1,4 @@
+import Base
 import ClusterSimulation
 import EtcdProto
 import MemberCore
@@ -25,5 +26,24 @@ import Testing
         let saved = member.lines.filter { $0.message == "saved snapshot" }.count
         #expect(saved == (isLarge ? 3 : 0))
         #expect(try #require(member.takeResponse(69)).get().isEmpty == false)
+    }
+
+    @Test("Entries leave the memory between snapshots, once the followers have them")
+    func trimmedBehindTheSlowestFollower() throws {
+        let cluster = try SimulatedCluster(3) {
+            $0.snapshotCount = 1000
+            $0.keptLogBytes = 20_000
+        }
+        #expect(try cluster.run { $0.members.allSatisfy { $0?.isReady ?? false } })
+        let leader = try #require(cluster.leader)
+        let (near, away) = ((leader + 1) % 3, (leader + 2) % 3)
+        func kept(_ i: Int) -> Int { cluster[i].core.committedIndex - cluster[i].core.firstIndex }
+        cluster.cutOff = [away]
+        for number in 0..<40 { try put("k\(number)", String(repeating: "v", count: 5000), at: leader, cluster) }
+        #expect(try cluster.run { _ in kept(near) < 6 })
+        #expect(kept(leader) >= 39)
+        cluster.cutOff = []
+        #expect(try cluster.run { _ in kept(leader) < 6 && cluster[away].core.revision == 41 })
+        #expect(cluster.snapshotsSent == 0)
     }
 }

@@ -77,11 +77,4 @@ import Testing
         #expect(answer.alarms.count == 1)
         let _: Etcdserverpb_PutResponse = try call(KV.put("again", "1"), member)
     }
-
-    @Test("Defragment is answered at once") func defragment() throws {
-        let member = try SimulatedMember(on: SimDisk(), clock: ManualClock())
-        #expect(member.run { $0.isReady })
-        let answer: Etcdserverpb_DefragmentResponse = try call(.defragment, member)
-        #expect(!answer.hasHeader)
-    }
 }

@@ -264,7 +264,6 @@ import WAL
         arguments: [
             Fault(.write, path: ".wal", after: 3, times: 2, .failAfter(bytes: 700, .noSpace)),
             Fault(.allocate, path: ".wal", times: 2, .fail(.noSpace)),
-            Fault(.allocate, path: ".tmp", times: 2, .fail(.noSpace)),
         ])
     func noSpace(fault: Fault) throws {
         let disk = try makeDisk()
@@ -283,6 +282,20 @@ import WAL
         try log.save(hardState: nil, entries: [], sync: true)
         let (_, contents) = try open(on: disk.crash(.loseUnsynced))
         #expect(contents.entries == (1...8).map { entry($0) })
+    }
+
+    @Test("Without room for the next segment the last one grows") func noNextSegment() throws {
+        let disk = try makeDisk()
+        let log = try create(on: disk)
+        disk.inject(Fault(.allocate, path: ".tmp", .fail(.noSpace)))
+        for index in 1...8 as ClosedRange<UInt64> {
+            #expect(try !log.save(hardState: nil, entries: [entry(index)], sync: true).isCut)
+        }
+        #expect(log.pipeline.isOverdue)
+        try log.pipeline.prepare()
+        #expect(try log.save(hardState: nil, entries: [entry(9)], sync: true).isCut)
+        let (_, contents) = try open(on: disk.crash(.loseUnsynced))
+        #expect(contents.entries == (1...9).map { entry($0) })
     }
 
     @Test("Reads that come back short are completed")

@@ -32,6 +32,18 @@ package struct LockChecker: Sendable {
         return true
     }
 
+    /// Whether a client may believe that it holds the lock.
+    package func holds(_ lock: Int, _ client: Int, at now: Int64) -> Bool {
+        holders[lock].map { $0.client == client && $0.until > now } ?? false
+    }
+
+    /// A client has learned that its lease has ended.
+    package func expired(_ lock: Int, of client: Int, at now: Int64) throws(Violation) {
+        guard holds(lock, client, at: now) else { return }
+        throw Violation(
+            "a lease that is renewed in time does not expire", "client \(client) has lost lock \(lock) at \(now)")
+    }
+
     /// A client gives the lock back.
     package mutating func released(_ lock: Int, by client: Int) {
         if holders[lock]?.client == client { holders[lock] = nil }

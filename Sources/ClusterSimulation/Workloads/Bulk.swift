@@ -3,8 +3,8 @@ internal import Checkers
 internal import EtcdProto
 internal import MemberCore
 
-/// Writes many large values, deletes them and compacts, again and again: the log is cut often, and the backend file
-/// grows and shrinks. A read that a compaction overtakes is complete or refused.
+/// Writes many large values, deletes them, compacts and defragments, again and again: the log is cut often, and the
+/// backend file grows and shrinks. A read that a compaction overtakes is complete or refused.
 package final class Bulk: Workload {
     private static let keys = 24
 
@@ -37,6 +37,7 @@ package final class Bulk: Workload {
             let revision = response.header.revision
             for member in group.host.members { read(response.prevKvs, revision: revision - 1, at: member) }
             group.compact(revision) { _ in }
+            group.call(.defragment) { [unowned self] in if case .success = $0 { group.count("defragmentations") } }
         }
     }
 

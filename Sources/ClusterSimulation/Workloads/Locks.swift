@@ -6,8 +6,9 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// Clients hold locks that are attached to leases, which they renew. No other client gets a lock before the holder's
-/// lease can have ended, and the lock of a client that is gone becomes free.
+/// Clients hold locks that are attached to leases, which they renew at whichever member answers. No lease ends early,
+/// no other client gets a lock before the holder's lease can have ended, and the lock of a client that is gone becomes
+/// free.
 package final class Locks: Workload {
     private static let locks = 2
     /// Seconds; the shortest that members grant.
@@ -67,16 +68,25 @@ package final class Locks: Workload {
             group.call(.leaseRevoke(LeaseID(lease))) { _ in done() }
             return
         }
-        group.wait(.milliseconds(500)) { [unowned self] in
-            let sent = time
-            group.call(.lease(LeaseRequest(.keepAlive, of: LeaseID(lease)))) { [unowned self] result in
-                guard case .success(let bytes) = result,
-                    try Requests.decoded(Etcdserverpb_LeaseKeepAliveResponse.self, bytes).ttl > 0,
-                    checker.renewed(lock, by: client, until: Self.end(since: sent))
-                else { return done() }
-                group.count("leases renewed")
-                hold(lock, client, lease, done)
+        group.wait(.milliseconds(500)) { [unowned self] in renew(lock, client, lease, done) }
+    }
+
+    /// Tries one member after the other, for as long as the lease is certain to last.
+    private func renew(_ lock: Int, _ client: Int, _ lease: Int64, _ done: @escaping () -> Void) {
+        let sent = time
+        group.call(.lease(LeaseRequest(.keepAlive, of: LeaseID(lease)))) { [unowned self] result in
+            guard case .success(let bytes) = result else {
+                guard checker.holds(lock, client, at: time) else { return done() }
+                group.count("renewals repeated")
+                return group.wait(.milliseconds(20)) { [unowned self] in renew(lock, client, lease, done) }
             }
+            guard try Requests.decoded(Etcdserverpb_LeaseKeepAliveResponse.self, bytes).ttl > 0 else {
+                try checker.expired(lock, of: client, at: time)
+                return done()
+            }
+            guard checker.renewed(lock, by: client, until: Self.end(since: sent)) else { return done() }
+            group.count("leases renewed")
+            hold(lock, client, lease, done)
         }
     }
 

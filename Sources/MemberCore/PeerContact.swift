@@ -1,0 +1,34 @@
+internal import Apply
+internal import Backend
+internal import Base
+internal import Membership
+internal import Platform
+
+/// Decides when a member compares its data with the others' because it has got into contact with one. That one may have
+/// been restored from a backup under the same IDs, which raft cannot notice.
+struct PeerContact {
+    /// Lets the member catch up, and the other peers connect.
+    private static let delay: Duration = .seconds(1)
+    /// A comparison reads the whole store. A link that comes and goes may cause this much reading in a second.
+    private static let bytesPerSecond: Int = 16 << 20
+
+    private var due: Instant?
+    private var earliest: Instant = Instant(nanoseconds: 0)
+
+    mutating func made(_ context: MemberContext) {
+        guard context.configuration.comparesOnContact, due == nil else { return }
+        due = max(earliest, context.now + Self.delay)
+    }
+
+    mutating func takeDueComparison(_ context: MemberContext) -> Bool {
+        guard let due, context.now >= due, context.startup.isCaughtUp else { return false }
+        let peers: [MemberID] = context.applier.cluster.members.map(\.id).filter {
+            context.peers.activity(of: $0) != nil
+        }
+        // It takes two others to prove a member wrong. Releases of etcd differ in what they hash.
+        guard peers.count >= 2, peers.allSatisfy(context.peers.isMartlet) else { return false }
+        self.due = nil
+        earliest = context.now + .seconds(context.applier.backend.sizeInUse / Self.bytesPerSecond)
+        return true
+    }
+}

@@ -1,0 +1,50 @@
+internal import Backend
+internal import Base
+internal import MemberCore
+internal import Membership
+internal import RaftCore
+internal import SnapshotStore
+internal import WAL
+
+// A log that ends before the backend's last entry, as in a copy of a running member's directory.
+extension Bootstrapper {
+    /// Records the backend's state as a snapshot, behind which the log continues: as if a leader had sent it.
+    ///
+    /// The entries behind it must come from other voters, so a member without any does not start.
+    /// - Returns: nil if the log is not short, or cannot be continued.
+    mutating func continueShortLog(
+        _ log: WriteAheadLog, _ contents: inout WALContents, _ start: StartPoint, _ file: BackendFile
+    ) throws(MemberError) -> StartPoint? {
+        let last: LogIndex = contents.entries.last?.index ?? start.snapshot.index
+        let identity: WALMetadata = contents.metadata
+        guard !configuration.forcesNewCluster, contents.hardState.commit <= last,
+            let backend = try? BufferedBackend(try file.read()), backend.consistentIndex > last,
+            // etcd stores the term since 3.5.
+            backend.consistentTerm >= max(Term(1), contents.entries.last?.term ?? start.snapshot.term),
+            let cluster = try? RaftCluster(id: identity.clusterID, localID: identity.memberID, recoveringFrom: backend),
+            cluster.local != nil, cluster.confState.voters.contains(where: { $0 != identity.memberID })
+        else { return nil }
+        let point: WALSnapshot = WALSnapshot(
+            index: backend.consistentIndex, term: backend.consistentTerm, confState: cluster.confState)
+        // A forgotten vote in that term does no harm: no other candidate has an entry of it.
+        if contents.hardState.term < point.term {
+            contents.hardState = HardState(term: point.term, vote: .none, commit: point.index)
+        }
+        contents.hardState.commit = point.index
+        contents.entries = []
+        do {
+            let metadata: SnapshotMetadata = SnapshotMetadata(
+                confState: cluster.confState, index: point.index, term: point.term)
+            _ = try snapshotter.save(Snapshot(data: cluster.v2StoreSnapshot, metadata: metadata))
+            try log.saveSnapshot(point)
+            try log.save(hardState: contents.hardState, entries: [], sync: true)
+        } catch {
+            throw MemberError(.disk, "cannot continue the log behind entry \(point.index): \(error)")
+        }
+        lines.append(
+            LogLine(
+                .warn, "the log is older than the backend; continuing behind the backend's last entry",
+                ["dir": walDirectory, "last-index": "\(last)", "consistent-index": "\(point.index)"]))
+        return StartPoint(snapshot: point)
+    }
+}

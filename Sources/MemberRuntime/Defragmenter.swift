@@ -1,0 +1,66 @@
+internal import Backend
+internal import MemberCore
+internal import Platform
+
+/// The backend thread's part of a defragmentation.
+struct Defragmenter {
+    private let disk: any Disk
+    private let directory: String
+    private let stepBytes: Int
+    private var copy: DefragmentedCopy?
+    /// Why the copy was given up between two steps.
+    private var failure: BackendError?
+    /// Replaced files that still have readers, such as a backup.
+    private var replaced: [BackendFile] = []
+
+    init(_ configuration: MemberConfiguration, on disk: any Disk) {
+        self.disk = disk
+        directory = configuration.snapshotDirectory
+        stepBytes = configuration.defragmentationStepBytes
+    }
+
+    /// - Throws: only when the directory cannot be synced, which leaves it unknown which file a restart finds.
+    mutating func step(_ slot: BackendSlot) throws -> DefragmentationProgress {
+        if let failure = failure.take() { return .failed(failure) }
+        let file: BackendFile
+        do throws(BackendError) {
+            let copy: DefragmentedCopy = if let copy { copy } else { try DefragmentedCopy(of: slot.file, on: disk) }
+            self.copy = copy
+            guard try copy.step(bytes: stepBytes) else { return .unfinished }
+            file = try copy.replaceSource()
+        } catch {
+            startOver()
+            return .failed(error)
+        }
+        copy = nil
+        replaced.append(slot.replace(with: file))
+        try disk.syncDirectory(directory)
+        return .finished(try file.read())
+    }
+
+    mutating func committed(_ batch: CommitBatch) {
+        do throws(BackendError) { try copy?.follow(batch) } catch { giveUp(error) }
+    }
+
+    /// Removes the copy, and fails the next step.
+    /// - Returns: false if there was none.
+    @discardableResult
+    mutating func giveUp(_ error: BackendError) -> Bool {
+        guard copy != nil else { return false }
+        startOver()
+        failure = error
+        return true
+    }
+
+    mutating func startOver() {
+        copy.take()?.discard()
+        failure = nil
+    }
+
+    /// Closes the replaced files that nobody reads. That frees their blocks, which takes too long for other threads.
+    /// - Returns: whether some are left.
+    mutating func closeReplacedFiles() -> Bool {
+        replaced.removeAll { $0.readers.isEmpty }
+        return !replaced.isEmpty
+    }
+}

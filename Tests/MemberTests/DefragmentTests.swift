@@ -1,0 +1,126 @@
+import Apply
+import Backend
+import Base
+import ClusterSimulation
+import EtcdProto
+import Foundation
+import MVCC
+import MemberCore
+import MemberRuntime
+import Platform
+import PlatformSim
+import Simulation
+import SwiftProtobuf
+import Testing
+
+/// The backend file is rewritten while the member serves.
+@Suite struct DefragmentTests {
+    private static let path = "data/member/snap/db"
+    private let clock = ManualClock()
+
+    private func start(on disk: SimDisk) throws -> SimulatedMember {
+        var configuration = SimulatedMember.configuration()
+        configuration.defragmentationStepBytes = 3000
+        configuration.backendBatchInterval = .milliseconds(20)
+        let member = try SimulatedMember(on: disk, clock: clock, configuration: configuration)
+        #expect(member.run { $0.isReady })
+        return member
+    }
+
+    @discardableResult
+    private func call(_ body: ClientRequest.Body, _ member: SimulatedMember) throws -> [UInt8] {
+        member.post([ClientRequest(callID: 1, body: body)])
+        #expect(member.run { $0.responses[1] != nil })
+        return try #require(member.takeResponse(1)).get()
+    }
+
+    /// Every third key has had a secret, whose compaction has only just begun.
+    private func withReplacedSecrets(on disk: SimDisk) throws -> SimulatedMember {
+        let member = try start(on: disk)
+        for number in 0..<90 {
+            try call(KV.put("k\(number)", String(repeating: number % 3 == 0 ? "secret" : "plain ", count: 100)), member)
+        }
+        for number in stride(from: 0, to: 90, by: 3) { try call(KV.put("k\(number)", "sealed"), member) }
+        try call(KV.compact(at: member.core.revision), member)
+        return member
+    }
+
+    private func holdsSecret(_ disk: SimDisk) throws -> Bool {
+        Data(try disk.contents(of: Self.path)).range(of: Data("secretsecret".utf8)) != nil
+    }
+
+    @Test func theFileIsDenseWithoutOldValuesAndRests() throws {
+        let disk = SimDisk()
+        let member = try withReplacedSecrets(on: disk)
+        #expect(try holdsSecret(disk))
+        let before = try KV.pairs(try call(KV.all(), member))
+        #expect(try call(.defragment, member).isEmpty)
+        #expect(try !holdsSecret(disk))
+        #expect(member.core.applier.backend.sizeInUse < 60 * 700 + 5 * 4096)
+        #expect(member.core.applier.backend.size <= member.core.applier.backend.sizeInUse + 16 * 4096)
+        let file = try disk.contents(of: Self.path)
+        _ = member.run(upTo: .seconds(3)) { _ in false }
+        let rests = try disk.contents(of: Self.path) == file
+        #expect(rests)
+        #expect(try KV.pairs(try call(KV.all(), member)) == before)
+    }
+
+    @Test(arguments: UInt64(1)...4) func changesMeanwhileAreInTheNewFile(seed: UInt64) throws {
+        let disk = SimDisk()
+        let member = try withReplacedSecrets(on: disk)
+        var random = SeededGenerator(seed: seed)
+        var changes = 0
+        member.post([ClientRequest(callID: 2, body: .defragment)])
+        while member.responses[2] == nil {
+            changes += 1
+            let grant = Etcdserverpb_LeaseGrantRequest.with { $0.ttl = 600 }
+            switch random.next(below: 4) {
+            case 0: try call(.leaseGrant(try grant.serializedBytes()), member)
+            case 1: _ = try? call(KV.compact(at: member.core.revision), member)
+            default: try call(KV.put("k\(random.next(below: 120))", "\(changes)"), member)
+            }
+        }
+        #expect(changes > 3 && member.responses[2] == .success([]))
+        func state(_ member: SimulatedMember) throws -> [String] {
+            #expect(member.run { !$0.isCompacting })
+            let store = member.core.applier.store
+            return ["\(try store.hashKV(0).hash)", "\(store.leaseRecords)"]
+        }
+        let expected = try state(member)
+        try member.stop()
+        #expect(try state(try start(on: disk.crash(.loseUnsynced))) == expected)
+    }
+
+    @Test func aCrashAtAnySyncLosesNothing() throws {
+        let prepared = SimDisk()
+        let first = try withReplacedSecrets(on: prepared)
+        let expected = try KV.pairs(try call(KV.all(), first))
+        try first.stop()
+        var syncs = 0
+        while true {
+            syncs += 1
+            let disk = prepared.crash(.loseUnsynced)
+            let member = try start(on: disk)
+            disk.stop(atSync: disk.syncCount + syncs)
+            member.post([ClientRequest(callID: 1, body: .defragment)])
+            if member.run(until: { $0.responses[1] != nil }), member.responses[1] == .success([]) { break }
+            let survivor = disk.crash(.loseUnsynced)
+            #expect(try KV.pairs(try call(KV.all(), try start(on: survivor))) == expected, "sync \(syncs)")
+            #expect(try !survivor.list("data/member/snap").contains { $0.contains("tmp") })
+            try #require(syncs < 200)
+        }
+        #expect(syncs > 10)
+    }
+
+    @Test func withoutRoomForTheCopyTheMemberGoesOn() throws {
+        let disk = SimDisk()
+        let member = try withReplacedSecrets(on: disk)
+        disk.inject(Fault(.write, path: "db.tmp", after: 6, times: .max, .fail(.noSpace)))
+        let error = #expect(throws: EtcdError.self) { try call(.defragment, member) }
+        #expect(error?.message.contains("no space left") == true)
+        #expect(try !disk.list("data/member/snap").contains { $0.contains("tmp") })
+        try call(KV.put("k", "v"), member)
+        disk.clearFaults()
+        try call(.defragment, member)
+    }
+}

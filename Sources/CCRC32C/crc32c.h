@@ -1,5 +1,5 @@
-/* The processor's instructions for CRC-32C, which Swift cannot name: SSE4.2 on x86-64, and on arm64 the CRC32 extension
-   if the compiler's target has it. The CRC is the bare register, without the initial value and the final xor. */
+/* The processor's instructions for CRC-32C, which Swift cannot name: SSE4.2 on x86-64, and on arm64 the CRC32 extension.
+   The CRC is the bare register, without the initial value and the final xor. */
 
 #include <stddef.h>
 #include <stdint.h>
@@ -23,10 +23,14 @@ static inline uint32_t martlet_crc32c(uint32_t crc, const void *bytes, size_t co
     return crc;
 }
 
-#elif defined(__aarch64__) && defined(__ARM_FEATURE_CRC32) && !defined(__AARCH64EB__)
+#elif defined(__aarch64__) && defined(__linux__) && !defined(__AARCH64EB__)
 
-static inline int martlet_crc32c_is_available(void) { return 1; }
+unsigned long getauxval(unsigned long);
 
+/* The bit HWCAP_CRC32 of AT_HWCAP, which the C library keeps in a variable. */
+static inline int martlet_crc32c_is_available(void) { return (getauxval(16) & (1 << 7)) != 0; }
+
+__attribute__((target("crc")))
 static inline uint32_t martlet_crc32c(uint32_t crc, const void *bytes, size_t count) {
     const unsigned char *next = (const unsigned char *)bytes;
     for (; count >= 8; count -= 8, next += 8) {

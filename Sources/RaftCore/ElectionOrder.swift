@@ -5,7 +5,7 @@ internal import Base
 ///
 /// With random timeouts the first of two followers campaigns after 1.33 election timeouts on average, and sometimes all
 /// campaign at once. With this order the first voter campaigns as soon as the others' leases have expired, and each one
-/// has time to win before the next starts. See docs/decisions/142-campaigns-in-turn.md.
+/// has time to win before the next starts. See docs/internals/consensus.md.
 package struct ElectionOrder: Equatable {
     /// Ticks between two voters' campaigns, if the election timeout allows it. The nodes' ticks are not synchronised,
     /// so at least one tick less remains: enough for two message round trips.

@@ -69,6 +69,8 @@ extension Raft {
         becomeFollower(Term(1), leader: .none)
         for (i, peer) in peers.enumerated() {
             var entry = ConfChange(type: .addNode, nodeID: peer.id, context: peer.context).entry
+            // Since etcd 3.7 these entries lack the field `id`, which is 0. All releases read both forms.
+            entry.data.removeFirst(2)
             entry.term = Term(1)
             entry.index = LogIndex.zero + i + 1
             _ = log.prepare(from: entry.index)

@@ -44,6 +44,27 @@ enum MemberStart {
         return settings
     }
 
+    /// Waits for as long as another process has the backend file locked, as etcd does: a side-car may be checking it.
+    static func awaitDirectory(_ settings: MemberConfiguration, _ logger: Logger) async throws {
+        func isLocked() -> Bool {
+            // Other errors are reported when the file is opened for good.
+            guard let file = try? LinuxDisk().open(settings.backendPath, .readWrite) else { return false }
+            defer { try? file.close() }
+            do throws(DiskError) { try file.lock(.flock) } catch { return error.reason == .locked }
+            return false
+        }
+        var attempts = 0
+        while isLocked() {
+            if attempts % 200 == 0 {
+                logger.warning(
+                    "waiting for the data directory",
+                    metadata: ["reason": "db file \(settings.backendPath) is flocked by another process"])
+            }
+            attempts += 1
+            try await Task.sleep(for: .milliseconds(50))
+        }
+    }
+
     /// - Parameters:
     ///   - onReady: called once, when clients may be served.
     ///   - onFailure: called once, with the reason, when the member has failed.
@@ -192,6 +213,7 @@ extension ServerConfiguration {
         if corruptCheckTime > .zero { member.corruptionCheckInterval = corruptCheckTime }
         if checksCompactions { member.compactionHashCheckInterval = compactHashCheckTime }
         member.resyncsCorruptMember = resyncCorruptMember
+        member.comparesOnContact = compareOnContact
         member.quarantinesByRollingHash = quarantineByRollingHash
         member.checkpointsLeases = isOn(.leaseCheckpoint)
         member.persistsLeaseCheckpoints = isOn(.leaseCheckpointPersist)

@@ -19,6 +19,8 @@ struct ServerProcess {
     /// Threads that read and write the databases of snapshots for peers.
     private static let diskThreads = 2
 
+    private static let processors = min(System.coreCount, ProcessResources().processors ?? .max)
+
     let configuration: ServerConfiguration
     let threshold: LogThreshold
     let logger: Logger
@@ -38,16 +40,18 @@ struct ServerProcess {
         do {
             let tls = try MemberTLS(configuration, logger: logger)
             let authentication = try Authentication(configuration, logger: logger)
-            let group = MultiThreadedEventLoopGroup(numberOfThreads: System.coreCount)
+            let group = MultiThreadedEventLoopGroup(numberOfThreads: Self.processors)
             let budget = try budget(fileLimit: fileLimit)
             let diskThreads = NIOThreadPool(numberOfThreads: Self.diskThreads)
             diskThreads.start()
             let finding = Task {
                 defer { earlyContinuation.finish() }
-                return try await MemberStart.settings(
+                let settings = try await MemberStart.settings(
                     configuration, tls, logger, eventLoop: group.next(), blockingThreads: diskThreads)
+                try await MemberStart.awaitDirectory(settings, logger)
+                return settings
             }
-            // A member that is still discovering its cluster has nothing to close.
+            // A member that is still discovering its cluster, or waiting for its directory, has nothing to close.
             for await signal in early {
                 logger.info(
                     "received signal; shutting down before the member has started",
@@ -120,7 +124,7 @@ struct ServerProcess {
             configuration.listenClientURLs.count + configuration.listenClientHTTPURLs.count
             + configuration.listenMetricsURLs.count
         // Each event loop has a copy of each listening socket.
-        let openFiles = ProcessStatistics.current().openDescriptors + urls * System.coreCount
+        let openFiles = ProcessStatistics.current().openDescriptors + urls * Self.processors
         return try ConnectionBudget(fileLimit: fileLimit, openFiles: openFiles)
     }
 
@@ -255,7 +259,7 @@ struct ServerProcess {
                 "etcd-version": "\(Version.api)",
                 "martlet-version": "\(Version.martlet)",
                 "swift-version": "\(Version.swift)",
-                "max-cpu-available": .stringConvertible(System.coreCount),
+                "max-cpu-available": .stringConvertible(Self.processors),
                 "name": "\(configuration.name)",
                 "data-dir": "\(configuration.resolvedDataDirectory)",
                 "wal-dir": "\(configuration.walDirectory)",
@@ -332,6 +336,9 @@ extension ServerConfiguration {
         client.reusesPorts = socketReusePort
         client.maxTxnOperations = maxTxnOperations.asLimit
         client.clientMemory = Int(clamping: clientMemoryBytes)
+        if !explicit.contains("client-memory-bytes"), let limit = ProcessResources().memoryBytes {
+            client.clientMemory = min(client.clientMemory, limit / 4)
+        }
         // etcd raises a shorter interval to this one.
         if watchProgressNotifyInterval > .zero {
             client.watchProgressInterval = max(watchProgressNotifyInterval, .milliseconds(100))

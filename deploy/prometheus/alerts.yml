@@ -1,5 +1,4 @@
-# The alerts of docs/guides/operations.md. etcd's own rules work with Martlet unchanged, except for the advice to
-# defragment.
+# The alerts of docs/operating/monitor.md. etcd's own rules work with Martlet unchanged.
 groups:
   - name: martlet
     rules:

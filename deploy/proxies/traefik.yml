@@ -1,4 +1,4 @@
-# Traefik in front of Martlet, for gRPC and JSON on one port: docs/guides/proxies.md.
+# Traefik in front of Martlet, for gRPC and JSON on one port: docs/operating/proxies.md.
 global:
   checkNewVersion: false
   sendAnonymousUsage: false

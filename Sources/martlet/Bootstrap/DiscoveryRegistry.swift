@@ -5,7 +5,7 @@ internal import MemberRuntime
 /// The data of a discovery service about one cluster that is being bootstrapped, in the layout of etcd 3.6: the number
 /// of members under `/_etcd/registry/<token>/_config/size`, and under `/_etcd/registry/<token>/members/<ID>` each
 /// member's `name=URL,name=URL`. The members with the lowest create revisions form the cluster.
-/// docs/decisions/139-discovery.md
+/// docs/operating/cluster.md
 package struct DiscoveryRegistry: Sendable {
     /// A key of the service and what is under it.
     package struct Row: Sendable, Equatable {

@@ -4,7 +4,7 @@ package import PlatformLinux
 /// Finds the founding members by DNS SRV records for `--discovery-srv`: `_etcd-server-ssl._tcp.<domain>` lists members
 /// with TLS, `_etcd-server._tcp.<domain>` those without. This member is the record whose address and port are those of
 /// an advertised peer URL; the others are numbered until they publish their names.
-/// docs/decisions/138-names-found-in-dns.md
+/// docs/operating/cluster.md
 package struct ServiceRecordDiscovery: Sendable {
     package typealias Records = @Sendable (String) throws(NameServiceError) -> [ServiceRecord]
     package typealias Address = @Sendable (String) throws(NameServiceError) -> String

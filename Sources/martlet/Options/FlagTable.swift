@@ -313,7 +313,7 @@ package enum FlagTable {
                 "Keep the NOSPACE alarm until an operator disarms it, as etcd does, even if there is space again."),
             .unsigned(
                 "client-memory-bytes", "536870912", \.clientMemoryBytes,
-                "Memory limit in bytes for requests and responses of all clients; above it requests are refused."),
+                "Bytes for all clients' requests and responses; by default at most a quarter of the cgroup's memory."),
             .bool(
                 "peer-grpc", "false", \.peerGRPC,
                 "Also serve gRPC clients at peer URLs, as etcd up to 3.5 does."),
@@ -329,6 +329,9 @@ package enum FlagTable {
             .bool(
                 "quarantine-by-rolling-hash", "true", \.quarantineByRollingHash,
                 "Quarantine this member if its apply checksum differs from a majority's; if false, compare rows first."),
+            .bool(
+                "compare-on-contact", "true", \.compareOnContact,
+                "Compare this member's data with the others' when a peer connects, if all run Martlet."),
         ])
 
     private static let unsafety = FlagSection(

@@ -125,6 +125,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var resyncCorruptMember = false
     package var insecureDatabaseTransfer = false
     package var quarantineByRollingHash = true
+    package var compareOnContact = true
 
     package var checksDataAtStart: Bool { isOn(.initialCorruptCheck) }
     package var checksCompactions: Bool { isOn(.compactHashCheck) }

@@ -1,0 +1,43 @@
+public import Platform
+
+/// What the process may use of the machine, by its affinity and its control groups.
+public struct ProcessResources: Sendable, Equatable {
+    /// Nil where there is no limit, or it cannot be read.
+    public private(set) var processors: Int?
+    public private(set) var memoryBytes: Int?
+
+    /// - Parameter disk: has `/proc` and `/sys/fs/cgroup`.
+    public init(on disk: any Disk = LinuxDisk()) {
+        func text(_ path: String) -> String {
+            String(decoding: (try? disk.open(path, .read).read(at: 0, count: 1 << 16)) ?? [], as: UTF8.self)
+        }
+        func numbers(_ path: String) -> [Int?] { text(path).split(whereSeparator: \.isWhitespace).map { Int($0) } }
+        var (processors, memory): ([Int], [Int]) = ([], [])
+        for line in text("/proc/self/status").split(separator: "\n") where line.hasPrefix("Cpus_allowed:") {
+            processors.append(line.dropFirst(13).compactMap(\.hexDigitValue).reduce(0) { $0 + $1.nonzeroBitCount })
+        }
+        for group in Self.groups(text("/proc/self/cgroup")) {
+            // The files of version 2 first, then those of version 1.
+            let quota: [Int?] =
+                numbers("\(group)/cpu.max") + numbers("\(group)/cpu.cfs_quota_us")
+                + numbers("\(group)/cpu.cfs_period_us")
+            if quota.count == 2, let time = quota[0], let period = quota[1], time > 0, period > 0 {
+                processors.append((time - 1) / period + 1)
+            }
+            memory += (numbers("\(group)/memory.max") + numbers("\(group)/memory.limit_in_bytes")).compactMap { $0 }
+        }
+        self.processors = processors.filter { $0 > 0 }.min()
+        memoryBytes = memory.min()
+    }
+
+    /// The directories of the process's groups, and of all above them, whose limits hold as well.
+    private static func groups(_ membership: String) -> [String] {
+        membership.split(separator: "\n").flatMap { line -> [String] in
+            let fields: [Substring] = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+            guard fields.count == 3 else { return [] }
+            let path: [Substring] = fields[2].split(separator: "/")
+            let root: String = fields[1].isEmpty ? "/sys/fs/cgroup" : "/sys/fs/cgroup/\(fields[1])"
+            return (0...path.count).map { path.prefix($0).reduce(root) { "\($0)/\($1)" } }
+        }
+    }
+}

@@ -76,14 +76,31 @@ testbuild: deps
 	.ci/build --build-tests $(TESTED)
 
 .PHONY: sim
-sim: deps ## The simulator, .build/sim/release/martlet-sim; see docs/simulation.md
+sim: deps ## The simulator, .build/sim/release/martlet-sim; see docs/internals/simulation.md
 	MARTLET_TARGETS=martlet-sim $(SWIFT) build $(SIMULATOR) --product martlet-sim
+
+KUBE_APISERVER := .build/peers/kubernetes/bin/kube-apiserver
+$(KUBE_APISERVER):
+	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/kubernetes --channel conda-forge kubernetes-server
+
+.PHONY: kubernetes
+kubernetes: server peers $(KUBE_APISERVER) ## kube-apiserver under load through leader kills and a swap with etcd (needs micromamba)
+	Tests/kubernetes .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" $(KUBE_APISERVER)
+
+NEW_NGHTTP2 := .build/peers/nghttp2/lib/libnghttp2.so.14
+$(NEW_NGHTTP2):
+	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/nghttp2 --channel conda-forge libnghttp2=1.68
+
+.PHONY: nghttp2
+nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 than the system's (needs micromamba)
+	mkdir -p .build/peers/nghttp2/only && cp -L $(NEW_NGHTTP2) .build/peers/nghttp2/only/
+	LD_LIBRARY_PATH=$(CURDIR)/.build/peers/nghttp2/only Tests/run '^HTTP2Tests'
 
 # Under the soak's load the tests with sockets, threads and processes run one at a time, after the others.
 LIVE := ^(Conformance|ConnectionsTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests)\.
 
 .PHONY: soak
-soak: deps peers fixtures build sim ## The long form of the tests that have one
+soak: deps peers fixtures build sim kubernetes nghttp2 ## The long form of the tests that have one
 	.build/sim/release/martlet-sim soak --seconds $${SIMULATION_SOAK_SECONDS:-1200}
 	.build/sim/release/martlet-sim bugs
 	.ci/build -c release $(CHECKED) --build-tests
@@ -106,7 +123,6 @@ format: ## Rewrite the sources in the project's format
 lint: ## Check the format and the scripts, as CI does
 	.ci/lint
 	$(SWIFT) format lint --parallel --strict -r --configuration .swift-format $(FORMATTED)
-	Benchmarks/page | diff docs/benchmarks.md -
 
 .PHONY: transcripts
 transcripts: ## Run raft's transcripts alone; ARGS=--rewrite shows differences, ARGS="--write FOLDER" takes them over

@@ -1,6 +1,6 @@
 // How fast the store alone is, on the disk below the working directory or the one that is named:
 // `StoreBenchmark [puts | copy | reclaim | compaction | memory | restore] [directory] [options]`. Release builds only.
-// Prints one line for each figure. Results, and what they are compared with: Benchmarks/results/README.md, "Store".
+// Prints one line for each figure.
 
 let arguments = Array(CommandLine.arguments.dropFirst())
 let scratch = try Scratch(below: arguments.count > 1 ? arguments[1] : ".")

@@ -3,7 +3,7 @@
 ///
 /// Member IDs are hashes of these texts, and etcd panics on a text that it cannot parse, at apply and at every start:
 /// both require exactly Go's result. Where Go's releases differ, the strictest rule applies.
-/// docs/decisions/182-one-url-type.md
+/// docs/internals/compatibility.md
 public struct ServerURL: Sendable, Hashable, CustomStringConvertible {
     /// In lower case.
     public let scheme: String

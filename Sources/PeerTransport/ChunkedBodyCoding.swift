@@ -2,7 +2,7 @@ package import NIOCore
 package import NIOHTTP1
 
 // A stream is one response whose body lasts as long as the connection. Once its head has been exchanged, the HTTP
-// handlers would only wrap and unwrap each message: docs/decisions/160-streams-past-http.md.
+// handlers would only wrap and unwrap each message: docs/internals/network.md.
 
 /// Sends the body of a stream's response in chunks, bypassing the HTTP handlers. Its place in the pipeline is between
 /// TLS and them.

@@ -141,7 +141,7 @@ package final class RaftTransport: PeerNetwork {
 
     /// From now on passes connections of peers that do not speak HTTP/1 to another server.
     ///
-    /// etcd up to 3.5 answers gRPC on its peer ports, too: `docs/decisions/128-grpc-on-peer-ports.md`.
+    /// etcd up to 3.5 answers gRPC on its peer ports, too.
     /// - Parameter divide: completes the pipeline of a connection: by its own handlers, or by the closure for HTTP/1.
     ///   Called on the transport's event loop.
     package func share(_ divide: @escaping ConnectionRouter) { divider.withLock { $0 = divide } }

@@ -6,7 +6,7 @@ internal import RaftCore
 /// are missing, the kernel holds back data on a connection that has sent something lately, but not the first bytes on
 /// an idle one. Used on its event loop only.
 ///
-/// Probes keep them open, one after the other. Decision 142.
+/// Probes keep them open, one after the other.
 final class StandbyConnections {
     static let count = 2
 

@@ -1,8 +1,8 @@
 import Foundation
 import Glibc
 
-/// Starts programs and waits for them with the system's own calls: `docs/bugs.md` describes the problem of `Process` in
-/// a program that starts many.
+/// Starts programs and waits for them with the system's own calls. For each child Foundation's `Process` reads the
+/// list of open files, and beyond its buffer in a program that has more than some 1,350 of them.
 enum Spawn {
     struct Failure: Error, CustomStringConvertible {
         var program: String

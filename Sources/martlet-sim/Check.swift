@@ -10,8 +10,8 @@ struct Check: ParsableCommand {
 
               {"client":1,"key":0,"action":"put","value":7,"call":3,"return":5,"revision":12}
 
-            Exits with 1 if the operations have no linear order, or if revisions contradict it. docs/simulation.md
-            describes the fields.
+            Exits with 1 if the operations have no linear order, or if revisions contradict it.
+            docs/internals/simulation.md describes the fields.
             """)
 
     @Argument(help: "The file.") var history: String

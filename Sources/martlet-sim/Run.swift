@@ -6,7 +6,7 @@ import Simulation
 
 /// Which scenarios a command runs.
 struct ScenarioOptions: ParsableArguments {
-    @Option(help: "A file with scenarios, instead of those that come with the program; see docs/simulation.md.")
+    @Option(help: "A file with scenarios, instead of the built-in ones; see docs/internals/simulation.md.")
     var file: String?
 
     func all() throws -> [Scenario] {

@@ -24,7 +24,7 @@ import urllib.request
 import psycopg2
 import yaml
 
-GUIDE = os.path.join(os.path.dirname(__file__), "../../docs/guides/patroni.md")
+GUIDE = os.path.join(os.path.dirname(__file__), "../../docs/using/patroni.md")
 # The shortest times that Patroni takes. A dead primary's key lasts for `ttl`.
 TIMES = {"ttl": 20, "loop_wait": 1, "retry_timeout": 3}
 

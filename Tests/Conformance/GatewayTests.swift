@@ -167,7 +167,7 @@ import Testing
     /// Every example of the guide, as it is written there but for the port.
     @Test func examplesOfTheGuideRun() async throws {
         guard let martlet = Programs.martlet(for: "the guide's examples") else { return }
-        let guide = try String(contentsOfFile: "\(PackageFiles.root)/docs/guides/http.md", encoding: .utf8)
+        let guide = try String(contentsOfFile: "\(PackageFiles.root)/docs/using/http.md", encoding: .utf8)
         let examples = guide.split(separator: "```", omittingEmptySubsequences: false).enumerated()
             .filter { $0.offset % 2 == 1 }.map(\.element)
         #expect(examples.count > 7)

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// A member that knows no leader, and a leader whose successor does not take over: what clients are told, and when,
-/// beside a real etcd. See docs/decisions/149-waiting-for-a-leader.md.
+/// beside a real etcd.
 @Suite(.serialized) struct NoLeaderTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 

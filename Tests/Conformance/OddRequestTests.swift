@@ -47,7 +47,7 @@ import Testing
                 guard isEqual else { return }
                 for batch in 0..<(Self.isSoak ? 50 : 12) {
                     // etcd up to 3.6 does not hold nested puts against NOSPACE, so one that is raised while they are
-                    // under way divides it from others: docs/decisions/177-transactions-beside-older-etcds.md.
+                    // under way divides it from others: docs/internals/compatibility.md.
                     let isFull = batch % 8 == 3 && mix.peers == .v37
                     let alarm: Etcdserverpb_AlarmType? = batch % 4 == 3 ? (isFull ? .nospace : .corrupt) : nil
                     guard try await run.askAtOnce(400, alarm: alarm) else { return }

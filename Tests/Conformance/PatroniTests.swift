@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-/// Patroni keeps PostgreSQL available with its state in Martlet. It is configured as docs/guides/patroni.md says.
+/// Patroni keeps PostgreSQL available with its state in Martlet. It is configured as docs/using/patroni.md says.
 @Suite struct PatroniTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 

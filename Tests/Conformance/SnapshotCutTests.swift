@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// A database on its way to a member that is far behind, whose connection breaks in the middle, twice: a later attempt
-/// brings it, nothing of the others stays, and the logs tell what happened. See docs/decisions/136-failed-snapshots.md.
+/// brings it, nothing of the others stays, and the logs tell what happened. See docs/internals/storage.md.
 @Suite(.serialized) struct SnapshotCutTests {
     private static let cuts = 2
     /// How much of a snapshot goes through before it is cut.

@@ -9,7 +9,7 @@ import Synchronization
 ///
 /// Events are collected per watch, because servers batch them differently: etcd sends one response per revision to a
 /// synced watch and up to 1,000 revisions in one response to others; Martlet sends one response for all changes that it
-/// applied together (`docs/decisions/196-events-not-responses.md`). For the same reason the header revisions of events
+/// applied together (`docs/using/guarantees.md`). For the same reason the header revisions of events
 /// and the cuts between fragments are not compared.
 struct StreamRecord: Sendable {
     /// Responses without events, in order: created, refused and cancelled watches, progress notifications.

@@ -39,14 +39,6 @@ import Testing
         Self.expectNone(CodeRules.staleLongFiles(Self.files))
     }
 
-    @Test func everyDecisionIsInTheIndex() throws {
-        let folder = PackageFiles.root + "/docs/decisions"
-        let index = try String(contentsOfFile: "\(folder)/README.md", encoding: .utf8)
-        let pages = try FileManager.default.contentsOfDirectory(atPath: folder).filter { $0 != "README.md" }
-        #expect(pages.count > 50)
-        for page in pages { #expect(index.contains("(\(page))"), "\(page)") }
-    }
-
     /// `HTTP2/ServerConnection` stands for a file of that module, whose name may go on behind it.
     @Test func filesNamedInTheArchitectureExist() throws {
         let root = PackageFiles.root

@@ -2,7 +2,7 @@
 ///
 /// Up to etcd 3.6, only the member that received the request checks the ranges of a transaction. The others drop these
 /// ranges first, and so execute a transaction that this member refuses because of a compacted or future revision. The
-/// ranges of nested transactions are not dropped (docs/decisions/177-transactions-beside-older-etcds.md).
+/// ranges of nested transactions are not dropped (docs/internals/compatibility.md).
 public enum NestedTxn {
     /// A `TxnRequest` whose only operation is `request`.
     public static func request(_ request: [UInt8]) -> [UInt8] {

@@ -7,19 +7,34 @@ struct Rights: Sendable {
     var isRoot = false
     private var reads: [KeyRange] = []
     private(set) var writes: [KeyRange] = []
+    private var permissions: [Permission] = []
 
     init() {}
 
     init(isRoot: Bool, permissions: [Permission]) {
         self.isRoot = isRoot
+        self.permissions = permissions
         reads = Self.joined(permissions.filter(\.kind.allowsReads))
         writes = Self.joined(permissions.filter(\.kind.allowsWrites))
     }
 
-    func mayRead(_ range: KeyRange) -> Bool { isRoot || Self.covers(reads, range) }
-    func mayWrite(_ range: KeyRange) -> Bool { isRoot || Self.covers(writes, range) }
+    func mayRead(_ range: KeyRange) -> Bool {
+        isRoot || Self.covers(reads, range) && allowsOrder(of: range, among: \.kind.allowsReads)
+    }
+
+    func mayWrite(_ range: KeyRange) -> Bool {
+        isRoot || Self.covers(writes, range) && allowsOrder(of: range, among: \.kind.allowsWrites)
+    }
+
     func mayRead(key: ArraySlice<UInt8>) -> Bool { isRoot || Self.covers(reads, key: key) }
     func mayWrite(key: ArraySlice<UInt8>) -> Bool { isRoot || Self.covers(writes, key: key) }
+
+    /// True unless the range is reversed: see ``PermissionTree``.
+    private func allowsOrder(of range: KeyRange, among isCounted: (Permission) -> Bool) -> Bool {
+        guard let end = range.end, precedes(end, range.start) else { return true }
+        let ranges = permissions.filter(isCounted).map { KeyRange(key: $0.key, rangeEnd: $0.rangeEnd) }
+        return PermissionTree(ranges).finds(range.start, reversedTo: end)
+    }
 
     /// Disjoint ranges, ascending; adjacent ones are merged.
     private static func joined(_ permissions: [Permission]) -> [KeyRange] {

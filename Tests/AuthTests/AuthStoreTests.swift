@@ -205,8 +205,10 @@ import Testing
             Question("x", "\0", reads: true, writes: true),
             Question("w", "\0", reads: false, writes: false),
             Question("zz", "zzz", reads: true, writes: true),
-            // No key lies in it.
-            Question("c", "a", reads: true, writes: false),
+            // No key lies in these. The verdicts follow etcd's tree, whose root is the range from b.
+            Question("c", "a", reads: false, writes: false),
+            Question("c", "b\0", reads: true, writes: false),
+            Question("b", "a", reads: true, writes: true),
         ])
     func ranges(question: Question) throws {
         var store = try AuthStore(backend)

@@ -31,6 +31,7 @@ import Testing
             var generator = AuthStepGenerator(seed: random.next(), isWithin35: isWithin35, usesLeases: true)
             var tokens: [Int: String] = [:]
             var served: [String: Int] = [:]
+            var (newest, recent): (Int64, [String]) = (0, [])
             let steps = DifferentialTests.isSoak ? 25_000 : 500
             for number in 0..<steps {
                 if number % (steps / 4) == steps / 8 {
@@ -39,7 +40,8 @@ import Testing
                 }
                 let opening = AuthStepGenerator.opening
                 let step = number < opening.count ? opening[number] : generator.next()
-                let client = clients[number < opening.count ? 0 : random.next(below: clients.count)]
+                let member = number < opening.count ? 0 : random.next(below: clients.count)
+                let client = clients[member]
                 // A signed token ends with each change of the users. etcd 3.5.1 refuses root's revocation with such a
                 // token, where later releases apply it.
                 if signsTokens, let user = step.user, isWithin35 || random.chance(4, in: 5) {
@@ -48,7 +50,15 @@ import Testing
                     }
                 }
                 let answer = try await client.call(step.path, step.request, token: step.user.flatMap { tokens[$0] })
+                recent = recent.suffix(60) + ["\(number) at \(cluster.members[member]): \(step.text): \(answer)"]
                 guard case .message(let bytes) = answer else { continue }
+                // Shows a divergence near the call that caused it.
+                if !["KV/Range", "KV/Txn", "Cluster/MemberList", "Auth/Authenticate"].contains(step.path) {
+                    let revision = try Etcdserverpb_LeaseRevokeResponse(serializedBytes: bytes).header.revision
+                    let least = step.path == "KV/Put" ? newest + 1 : newest
+                    try #require(revision >= least, "\(recent.joined(separator: "\n"))")
+                    newest = revision
+                }
                 served[step.path, default: 0] += 1
                 if let request = step.request as? Etcdserverpb_AuthenticateRequest,
                     let user = AuthStep.users.firstIndex(of: request.name)
@@ -90,6 +100,55 @@ import Testing
         let leases: Etcdserverpb_LeaseLeasesResponse = try await client.expect(
             "Lease/LeaseLeases", Etcdserverpb_LeaseLeasesRequest(), token: token)
         return state + leases.leases.map { "\($0.id)" }.sorted()
+    }
+
+    @Test(arguments: UInt64(1)...2) func reversedRangesAreJudgedAsInEtcd37(seed: UInt64) async throws {
+        let purpose = "reversed ranges"
+        guard let martlet = Programs.martlet(for: purpose), let etcd = Programs.etcd37(for: purpose) else { return }
+        let arguments = ["--bcrypt-cost=4", "--unsafe-no-fsync"]
+        try await ClusterUnderTest.with([martlet, etcd], arguments: arguments) { cluster in
+            var clients: [AuthClient] = []
+            for member in cluster.members { clients.append(try await .connect(to: #require(member.server))) }
+            for step in AuthStepGenerator.opening { _ = try await clients[0].call(step.path, step.request, token: nil) }
+            let root = try await logInAsRoot(cluster, clients[0])
+            func administer(_ method: String, _ request: some Message) async throws {
+                let _: Etcdserverpb_AuthUserAddResponse = try await clients[0].expect(
+                    "Auth/" + method, request, token: root)
+            }
+            try await administer(
+                "UserAdd", Etcdserverpb_AuthUserAddRequest.with { ($0.name, $0.password) = ("alice", "one") })
+            for role in ["s", "r"] {
+                try await administer("RoleAdd", Etcdserverpb_AuthRoleAddRequest.with { $0.name = role })
+                try await administer(
+                    "UserGrantRole", Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = ("alice", role) }
+                )
+            }
+            let alice = try await clients[1].logIn("alice", "one")
+            var random = SeededGenerator(seed: seed)
+            var verdicts: Set<Bool> = []
+            for number in 0..<30 {
+                let grant = Etcdserverpb_AuthRoleGrantPermissionRequest.with {
+                    let start = UInt8(100 + random.next(below: 20))
+                    $0.name = random.chance(1, in: 2) ? "r" : "s"
+                    $0.perm.key = Data([start])
+                    $0.perm.rangeEnd = Data([[], [start + 1], [start + 3]][random.next(below: 3)])
+                }
+                try await administer("RoleGrantPermission", grant)
+                for start in UInt8(100)..<120 {
+                    let end = start - 1 - UInt8(random.next(below: 20))
+                    let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.rangeEnd) = (Data([start]), Data([end])) }
+                    var isServed: [Bool] = []
+                    for client in clients {
+                        let answer = try await client.call("KV/Range", range, token: alice)
+                        if case .message = answer { isServed.append(true) } else { isServed.append(false) }
+                    }
+                    try #require(isServed[0] == isServed[1], "\(start) to \(end) after grant \(number)")
+                    verdicts.insert(isServed[0])
+                }
+            }
+            #expect(verdicts.count == 2)
+            for client in clients { await client.close() }
+        }
     }
 
     @Test(arguments: UInt64(1)...3) func largeRolesAreOrderedAsInEtcd37(seed: UInt64) async throws {

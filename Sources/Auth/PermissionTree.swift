@@ -1,0 +1,77 @@
+internal import Base
+internal import MVCC
+
+/// A user's ranges as a red-black tree of the shape that etcd's has.
+///
+/// A range whose end precedes its start holds no key, but etcd refuses the transaction around it unless its search of
+/// this tree finds a permission for the start. That search turns back at ranges between the two bounds, so its result
+/// depends on the shape. Every member must come to the same result.
+struct PermissionTree {
+    private struct Node {
+        var range: KeyRange
+        var isRed: Bool = true
+        /// Left, then right.
+        var children: [Int?] = [nil, nil]
+    }
+
+    private var nodes: [Node] = []
+    private var root: Int?
+
+    /// O(n log n).
+    /// - Parameter ranges: in the order of the user's roles and of their permissions.
+    init(_ ranges: [KeyRange]) {
+        for range in ranges {
+            nodes.append(Node(range: range))
+            let top: Int = insert(nodes.count - 1, below: root)
+            nodes[top].isRed = false
+            root = top
+        }
+    }
+
+    func finds(_ start: [UInt8], reversedTo end: [UInt8]) -> Bool {
+        func search(_ index: Int?) -> Bool {
+            guard let index else { return false }
+            let node: Node = nodes[index]
+            if precedes(start, node.range.start) { return search(node.children[0]) }
+            if node.range.contains(start[...]) { return true }
+            return precedes(node.range.start, end) && node.children.contains(where: search)
+        }
+        return search(root)
+    }
+
+    /// The insertion of Cormen et al., "Introduction to Algorithms", 13.3, which repairs on the way back.
+    /// - Returns: the new top of the subtree.
+    private mutating func insert(_ new: Int, below top: Int?) -> Int {
+        guard let top else { return new }
+        let side: Int = Self.isOrdered(nodes[new].range, before: nodes[top].range) ? 0 : 1
+        var parent: Int = insert(new, below: nodes[top].children[side])
+        nodes[top].children[side] = parent
+        guard nodes[parent].isRed, nodes[parent].children.contains(where: isRed) else { return top }
+        nodes[top].isRed = true
+        if let uncle = nodes[top].children[1 - side], nodes[uncle].isRed {
+            (nodes[parent].isRed, nodes[uncle].isRed) = (false, false)
+            return top
+        }
+        if let inner = nodes[parent].children[1 - side], nodes[inner].isRed {
+            lift(inner, over: parent, from: 1 - side)
+            parent = inner
+        }
+        lift(parent, over: top, from: side)
+        nodes[parent].isRed = false
+        return parent
+    }
+
+    private func isRed(_ index: Int?) -> Bool { index.map { nodes[$0].isRed } ?? false }
+
+    /// A rotation. The caller links `child` to what was above `parent`.
+    private mutating func lift(_ child: Int, over parent: Int, from side: Int) {
+        nodes[parent].children[side] = nodes[child].children[1 - side]
+        nodes[child].children[1 - side] = parent
+    }
+
+    private static func isOrdered(_ first: KeyRange, before second: KeyRange) -> Bool {
+        guard first.start == second.start else { return precedes(first.start, second.start) }
+        guard let end = first.end else { return false }
+        return second.end.map { precedes(end, $0) } ?? true
+    }
+}

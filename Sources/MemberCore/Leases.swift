@@ -24,6 +24,8 @@ struct Leases {
 
     /// Starts the clock of the leases with leadership, and stops it.
     mutating func leadershipChanged(_ context: MemberContext) {
+        // A former leader that hangs neither answers nor fails. New numbers make its late reports harmless.
+        for waiter in forwarded.removeAll() { forward(waiter, context) }
         guard context.node.isLeader != lessor.isPrimary else { return }
         if context.node.isLeader {
             let isForgetful = context.configuration.has(.forgetRenewals)

@@ -160,12 +160,12 @@ extension Member {
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }
-        let deadline = applied.reads == nil ? nil : context.proposals.pending.deadline(of: applied.requestID)
         guard applied.requestID != 0, let (waiter, since) = context.proposals.pending.take(applied.requestID) else {
             return true
         }
-        if let reads = applied.reads, let deadline {
-            finish(reads, for: waiter, until: deadline)
+        if let reads = applied.reads {
+            // The request's limit is one for the quorum's answer. A client that gives up cancels the reads.
+            finish(reads, for: waiter, until: context.now + MemberLimits.longestRead)
         } else if case .client(let address) = waiter {
             answer(applied, address)
             // The response of a physical compaction comes later, without them.

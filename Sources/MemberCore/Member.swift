@@ -130,7 +130,9 @@ package final class Member {
         case .statistics(let reply): output.statistics.append((reply, statistics()))
         case .leave: transfers.prepareStop(context)
         case .failed(let error):
-            if error.kind == .noSpace { space.writeRefused(error, context) } else { context.fail(error) }
+            guard error.kind == .noSpace else { return context.fail(error) }
+            space.writeRefused(error, context)
+            if space.takeTurnOfLog(at: context.now) { output.log.append(context.node.emptyAppend()) }
         }
     }
 

@@ -70,8 +70,6 @@ package struct PendingRequests {
 
     package func contains(_ id: UInt64) -> Bool { byID[id] != nil }
 
-    package func deadline(of id: UInt64) -> Instant? { byID[id]?.deadline }
-
     package mutating func remove(_ id: UInt64) -> Waiter? { byID.removeValue(forKey: id)?.waiter }
 
     /// - Returns: the waiter, and when its request arrived.

@@ -133,6 +133,12 @@ package struct RaftNode {
         return .append(sequence: lastSequence, hardState: state, entries: [], sync: false)
     }
 
+    /// Work that writes nothing. It lets the log give up space that the backend has asked for.
+    mutating func emptyAppend() -> WALWork {
+        lastSequence += 1
+        return .append(sequence: lastSequence, hardState: nil, entries: [], sync: false)
+    }
+
     /// The WAL thread has made all work up to `sequence` durable. Work that contains a snapshot, and all later work,
     /// also waits until the snapshot is installed: the leader gets the acknowledgement only when the member has its
     /// state.

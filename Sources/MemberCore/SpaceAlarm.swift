@@ -69,6 +69,8 @@ struct SpaceAlarm {
         isChanging = false
     }
 
+    mutating func takeTurnOfLog(at now: Instant) -> Bool { disk.takeTurnOfLog(at: now) }
+
     /// A thread could not write because the disk is full; it tries again.
     mutating func writeRefused(_ error: MemberError, _ context: MemberContext) {
         assert(error.kind == .noSpace, "more space does not help: \(error)")

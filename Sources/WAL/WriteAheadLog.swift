@@ -173,10 +173,11 @@ public final class WriteAheadLog {
     private func flush(sync: Bool) throws(WALError) -> SaveStatistics {
         var statistics = SaveStatistics()
         statistics.bytes = encoder.buffer.count
-        if statistics.bytes == 0 { return statistics }
         let start = clock.now()
         let next: PreparedSegment?
         do throws(DiskError) {
+            if pipeline.takeRequestForRoom() { try giveUpRoom(behind: offset + Int64(statistics.bytes)) }
+            if statistics.bytes == 0 { return statistics }
             try reserve(upTo: offset + Int64(statistics.bytes))
             next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
             try write(encoder.buffer, to: tail.file, at: offset)
@@ -213,14 +214,17 @@ public final class WriteAheadLog {
         }
     }
 
+    /// Frees the unwritten part of the last segment, but for a margin for the entries that make room.
+    private func giveUpRoom(behind end: Int64) throws(DiskError) {
+        let margin = options.segmentSize / 16
+        guard reserved > end + 2 * margin else { return }
+        try tail.file.truncate(to: end + margin)
+        reserved = end + margin
+        pipeline.markOverdue()
+    }
+
     /// Allocates the blocks for a write: a full disk must not interrupt it.
     private func reserve(upTo end: Int64) throws(DiskError) {
-        let margin = options.segmentSize / 16
-        if pipeline.takeRequestForRoom(), reserved > end + 2 * margin {
-            try tail.file.truncate(to: end + margin)
-            reserved = end + margin
-            pipeline.markOverdue()
-        }
         guard end > reserved else { return }
         let length = pipeline.isOverdue ? end : max(end, options.segmentSize)
         try tail.file.allocate(upTo: length)

@@ -82,6 +82,22 @@ import Testing
         #expect(Set(seen.keys).isSubset(of: kept.keys))
     }
 
+    @Test func anIdleLogGivesItsUnwrittenPartToTheBackend() throws {
+        var configuration = SimulatedMember.configuration()
+        configuration.logSegmentBytes = 400_000
+        let disk = SimDisk()
+        let member = try SimulatedMember(on: disk, clock: ManualClock(), configuration: configuration)
+        #expect(member.run { $0.isReady })
+        let segment = "data/member/wal/0000000000000000-0000000000000000.wal"
+        #expect(try disk.contents(of: segment).count == 400_000)
+        disk.inject(Fault(.write, path: "snap/db", times: .max, .fail(.noSpace)))
+        disk.inject(Fault(.allocate, path: ".tmp", times: .max, .fail(.noSpace)))
+        member.post([try put(1)])
+        _ = member.run(upTo: .seconds(4)) { _ in false }
+        #expect(try disk.contents(of: segment).count < 40_000)
+        #expect(member.failure == nil)
+    }
+
     @Test("The database of a leader's snapshot is opened when there is space again") func snapshotWaits() throws {
         let cluster = try SimulatedCluster(3)
         #expect(try cluster.run { $0.members.allSatisfy { $0?.isReady ?? false } })

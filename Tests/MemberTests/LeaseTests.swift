@@ -163,6 +163,14 @@ import Testing
         #expect(try waitForEnd(of: "k", cluster) < .seconds(5))
     }
 
+    @Test(arguments: 1...4 as ClosedRange<UInt64>) func aRenewalLeavesALeaderThatHangs(seed: UInt64) throws {
+        let cluster = try started(seed: seed)
+        let former = try #require(cluster.leader)
+        let id = try grant(5, 3, at: former, cluster)
+        cluster.transport = { if $0.from != former, $0.to != former { try $0.arrive() } }
+        #expect(try renew(id, at: (former + 1) % 3, cluster) == 3, "seed \(seed)")
+    }
+
     /// A leader that nobody hears may think that a lease has ended; the others know better.
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func aDeposedLeaderRevokesNothing(seed: UInt64) throws {
         let cluster = try started(seed: seed)

@@ -58,6 +58,17 @@ import Testing
         member.clock.advance(.milliseconds(1))
     }
 
+    @Test func theReadsOfAnAppliedTransactionOutlastTheRequestTimeout() throws {
+        let member = try filled(MemberLimits.readsPerIteration * 4)
+        let revision = member.core.revision
+        member.post([ClientRequest(callID: 1, body: try Self.txn { $0.success = [Self.put("new", "1"), Self.read] })])
+        for _ in 0..<20 where member.core.revision == revision { step(member) }
+        try #require(member.core.revision > revision && member.responses[1] == nil)
+        member.clock.advance(.seconds(10))
+        #expect(member.run { $0.responses[1] != nil })
+        _ = try #require(member.takeResponse(1)).get()
+    }
+
     @Test("What a transaction reads is answered as it was then, while others write")
     func readsOfATransaction() throws {
         let count = MemberLimits.readsPerIteration

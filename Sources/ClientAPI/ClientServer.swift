@@ -260,7 +260,8 @@ extension ClientServer.Configuration {
         http2.streamWindow = min(
             max(http2.streamWindow, Int32(clamping: http2.maxMessageBytes)), http2.connectionWindow)
         http2.keepaliveMinTime = TimeAmount(keepaliveMinTime)
-        http2.keepaliveInterval = keepaliveInterval == .zero ? never : TimeAmount(keepaliveInterval)
+        // At least a second, as in grpc-go.
+        http2.keepaliveInterval = keepaliveInterval == .zero ? never : TimeAmount(max(keepaliveInterval, .seconds(1)))
         http2.keepaliveTimeout = keepaliveTimeout == .zero ? never : TimeAmount(keepaliveTimeout)
         return http2
     }

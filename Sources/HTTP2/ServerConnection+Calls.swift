@@ -285,6 +285,7 @@ extension GRPCStatus {
     package static let tooManyHeldBytes = GRPCStatus(
         code: resourceExhausted, message: "martlet: too many bytes of unfinished requests on this connection")
     package static let tooManyQueuedBytes = GRPCStatus(
-        code: resourceExhausted, message: "martlet: the client does not read the responses on this connection")
+        code: resourceExhausted,
+        message: "martlet: no room for the response within --client-memory-bytes; a change may have been applied")
     package static let deadlinePassed = GRPCStatus(code: deadlineExceeded, message: "context deadline exceeded")
 }

@@ -190,6 +190,7 @@ package enum HandshakeFailure {
         ("UNKNOWN_CA", "remote error: tls: unknown certificate authority"),
         ("ALERT_BAD_CERTIFICATE", "remote error: tls: bad certificate"),
         ("ALERT_CERTIFICATE_EXPIRED", "remote error: tls: expired certificate"),
+        ("ALERT_ILLEGAL_PARAMETER", "remote error: tls: illegal parameter"),
         ("CERTIFICATE_REQUIRED", "remote error: tls: certificate required"),
         ("EOF during handshake", "EOF"),
     ]

@@ -63,6 +63,9 @@ import martlet
         let text = keys.map { "\($0): ''\n" }.joined() + "log-outputs: []\n---\n"
         #expect(try configuration(text) == configuration(""))
         #expect(refusal("tls-min-version: ''") == nil)
+        var flags = try configuration("")
+        flags.autoCompactionRetention = ""
+        #expect(try flags.historyRetention == nil)
     }
 
     @Test(arguments: [

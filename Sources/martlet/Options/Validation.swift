@@ -121,6 +121,7 @@ extension ServerConfiguration {
             guard ["periodic", "revision"].contains(autoCompactionMode) else {
                 throw ValueError("unknown auto-compaction-mode \"\(autoCompactionMode)\"; use periodic or revision")
             }
+            if autoCompactionRetention.isEmpty { return nil }
             let isPeriodic = autoCompactionMode == "periodic"
             if let number = Int64(autoCompactionRetention), number >= 0 {
                 if number == 0 { return nil }

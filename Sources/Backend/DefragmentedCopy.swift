@@ -62,7 +62,8 @@ public final class DefragmentedCopy {
         guard var cursor = try version.bucket(name)?.cursor() else { throw .bucketNotFound }
         var (block, items): ([UInt8], [SortedRun.Item]) = ([], [])
         var hasItem: Bool = try cursor.seek(position.map { $0.last + [0] } ?? [0])
-        while hasItem, block.count < bytes {
+        // The next step rewrites the last leaf and leaves its pages free: with large values, keep that part small.
+        while hasItem, block.count < (items.count < 16 ? 8 * bytes : bytes) {
             guard !cursor.isBucket else { throw .incompatibleValue }
             try cursor.withItem { (key, value) throws(BoltError) in
                 items.append(

@@ -18,9 +18,9 @@ import Testing
     private static let path = "data/member/snap/db"
     private let clock = ManualClock()
 
-    private func start(on disk: SimDisk) throws -> SimulatedMember {
+    private func start(on disk: SimDisk, stepBytes: Int = 400) throws -> SimulatedMember {
         var configuration = SimulatedMember.configuration()
-        configuration.defragmentationStepBytes = 3000
+        configuration.defragmentationStepBytes = stepBytes
         configuration.backendBatchInterval = .milliseconds(20)
         let member = try SimulatedMember(on: disk, clock: clock, configuration: configuration)
         #expect(member.run { $0.isReady })
@@ -63,6 +63,13 @@ import Testing
         let rests = try disk.contents(of: Self.path) == file
         #expect(rests)
         #expect(try KV.pairs(try call(KV.all(), member)) == before)
+    }
+
+    @Test(arguments: [6, 11, 17]) func aFewLargeValuesLeaveFewFreePages(count: Int) throws {
+        let member = try start(on: SimDisk(), stepBytes: 400_000)
+        for number in 0..<count { try call(KV.put("k\(number)", String(repeating: "v", count: 139_000)), member) }
+        try call(.defragment, member)
+        #expect(member.core.applier.backend.size < count * 139_000 * 6 / 5)
     }
 
     @Test(arguments: UInt64(1)...4) func changesMeanwhileAreInTheNewFile(seed: UInt64) throws {

@@ -6,7 +6,7 @@ internal import MVCC
 /// A range whose end precedes its start holds no key, but etcd refuses the transaction around it unless its search of
 /// this tree finds a permission for the start. That search turns back at ranges between the two bounds, so its result
 /// depends on the shape. Every member must come to the same result.
-struct PermissionTree {
+struct PermissionTree: Sendable {
     private struct Node {
         var range: KeyRange
         var isRed: Bool = true
@@ -28,7 +28,10 @@ struct PermissionTree {
         }
     }
 
-    func finds(_ start: [UInt8], reversedTo end: [UInt8]) -> Bool {
+    /// Whether the range is reversed, and etcd finds no permission for it.
+    func refuses(_ range: KeyRange) -> Bool {
+        let start: [UInt8] = range.start
+        guard let end = range.end, precedes(end, start) else { return false }
         func search(_ index: Int?) -> Bool {
             guard let index else { return false }
             let node: Node = nodes[index]
@@ -36,7 +39,7 @@ struct PermissionTree {
             if node.range.contains(start[...]) { return true }
             return precedes(node.range.start, end) && node.children.contains(where: search)
         }
-        return search(root)
+        return !search(root)
     }
 
     /// The insertion of Cormen et al., "Introduction to Algorithms", 13.3, which repairs on the way back.

@@ -7,39 +7,30 @@ struct Rights: Sendable {
     var isRoot = false
     private var reads: [KeyRange] = []
     private(set) var writes: [KeyRange] = []
-    private var permissions: [Permission] = []
+    /// For reversed ranges.
+    private var readTree = PermissionTree([])
+    private var writeTree = PermissionTree([])
 
     init() {}
 
     init(isRoot: Bool, permissions: [Permission]) {
         self.isRoot = isRoot
-        self.permissions = permissions
-        reads = Self.joined(permissions.filter(\.kind.allowsReads))
-        writes = Self.joined(permissions.filter(\.kind.allowsWrites))
+        func ranges(_ isCounted: (Permission) -> Bool) -> [KeyRange] {
+            permissions.filter(isCounted).map { KeyRange(key: $0.key, rangeEnd: $0.rangeEnd) }
+        }
+        let (readable, writable) = (ranges(\.kind.allowsReads), ranges(\.kind.allowsWrites))
+        (reads, writes) = (Self.joined(readable), Self.joined(writable))
+        (readTree, writeTree) = (PermissionTree(readable), PermissionTree(writable))
     }
 
-    func mayRead(_ range: KeyRange) -> Bool {
-        isRoot || Self.covers(reads, range) && allowsOrder(of: range, among: \.kind.allowsReads)
-    }
-
-    func mayWrite(_ range: KeyRange) -> Bool {
-        isRoot || Self.covers(writes, range) && allowsOrder(of: range, among: \.kind.allowsWrites)
-    }
-
+    func mayRead(_ range: KeyRange) -> Bool { isRoot || Self.covers(reads, range) && !readTree.refuses(range) }
+    func mayWrite(_ range: KeyRange) -> Bool { isRoot || Self.covers(writes, range) && !writeTree.refuses(range) }
     func mayRead(key: ArraySlice<UInt8>) -> Bool { isRoot || Self.covers(reads, key: key) }
     func mayWrite(key: ArraySlice<UInt8>) -> Bool { isRoot || Self.covers(writes, key: key) }
 
-    /// True unless the range is reversed: see ``PermissionTree``.
-    private func allowsOrder(of range: KeyRange, among isCounted: (Permission) -> Bool) -> Bool {
-        guard let end = range.end, precedes(end, range.start) else { return true }
-        let ranges = permissions.filter(isCounted).map { KeyRange(key: $0.key, rangeEnd: $0.rangeEnd) }
-        return PermissionTree(ranges).finds(range.start, reversedTo: end)
-    }
-
     /// Disjoint ranges, ascending; adjacent ones are merged.
-    private static func joined(_ permissions: [Permission]) -> [KeyRange] {
-        let ranges = permissions.map { KeyRange(key: $0.key, rangeEnd: $0.rangeEnd) }
-            .sorted { precedes($0.start, $1.start) }
+    private static func joined(_ ranges: [KeyRange]) -> [KeyRange] {
+        let ranges = ranges.sorted { precedes($0.start, $1.start) }
         var out: [KeyRange] = []
         for range in ranges {
             guard let last = out.last, !last.endsBefore(range.start) else {

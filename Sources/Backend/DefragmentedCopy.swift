@@ -10,6 +10,11 @@ public import Platform
 ///
 /// Invariant: the buckets in `done`, and the one in `position` up to its key, equal those of the source.
 public final class DefragmentedCopy {
+    /// The next step rewrites a step's last leaf and leaves its pages free. To keep that part small with large values,
+    /// a step copies this many items, within `longestStretch` times its bytes.
+    private static let fewestItems: Int = 16
+    private static let longestStretch: Int = 8
+
     private let source: BackendFile
     private let target: BackendFile
     private let disk: any Disk
@@ -28,7 +33,7 @@ public final class DefragmentedCopy {
         target = try source.createSuccessor(at: path, on: disk)
     }
 
-    /// Copies about `bytes` more.
+    /// Copies about `bytes` more, or up to eight times as many of large values.
     /// - Returns: true when the copy equals the source.
     public func step(bytes: Int) throws(BackendError) -> Bool {
         do throws(BoltError) {
@@ -62,8 +67,7 @@ public final class DefragmentedCopy {
         guard var cursor = try version.bucket(name)?.cursor() else { throw .bucketNotFound }
         var (block, items): ([UInt8], [SortedRun.Item]) = ([], [])
         var hasItem: Bool = try cursor.seek(position.map { $0.last + [0] } ?? [0])
-        // The next step rewrites the last leaf and leaves its pages free: with large values, keep that part small.
-        while hasItem, block.count < (items.count < 16 ? 8 * bytes : bytes) {
+        while hasItem, block.count < (items.count < Self.fewestItems ? Self.longestStretch * bytes : bytes) {
             guard !cursor.isBucket else { throw .incompatibleValue }
             try cursor.withItem { (key, value) throws(BoltError) in
                 items.append(

@@ -335,7 +335,11 @@ extension CallService {
                 let command = txnCheck.command
                 let path: ClientRequest.TxnPath =
                     !command.isReadOnly ? .write : command.isSerializable ? .serializableRead : .linearizableRead
-                readsMany = command.isReadOnly
+                readsMany =
+                    command.isReadOnly
+                    || command.operations.contains {
+                        if case .range(let range) = $0 { !range.rangeEnd.isEmpty } else { false }
+                    }
                 return .txn(try CanonicalRequest.txn(message, command.form), path)
             case .compact:
                 return .compaction(try CanonicalRequest.compaction(message, try CompactionCommand(message).form))

@@ -35,10 +35,10 @@ let arguments: Target.Dependency = .product(name: "ArgumentParser", package: "sw
 let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
 
 func layer(
-    _ name: String, _ dependencies: [Target.Dependency] = [], resources: [Resource]? = nil,
+    _ name: String, at path: String, _ dependencies: [Target.Dependency] = [], resources: [Resource]? = nil,
     settings: [SwiftSetting] = strict
 ) -> Target {
-    .target(name: name, dependencies: dependencies, resources: resources, swiftSettings: settings)
+    .target(name: name, dependencies: dependencies, path: path, resources: resources, swiftSettings: settings)
 }
 
 func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
@@ -47,71 +47,84 @@ func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
 
 // Lowest layer first; a target may depend only on what stands above it here.
 var targets: [Target] = [
-    .systemLibrary(name: "CCRC32C"),
-    layer("Base", ["CCRC32C"]),
-    layer("Platform", ["Base"]),
-    .systemLibrary(name: "CCrypt", pkgConfig: "libcrypt", providers: [.apt(["libcrypt-dev"])]),
-    .systemLibrary(name: "CResolv"),
-    layer("PlatformLinux", ["Base", "Platform", "CCrypt", "CResolv"]),
-    layer("PlatformSim", ["Base", "Platform", "PlatformLinux"]),
-    layer("EtcdProto", ["Base", protobuf], settings: generated),
-    layer("ProtoJSON", ["Base", "EtcdProto", protobuf]),
-    layer("RaftCore", ["Base"]),
-    layer("RaftProto", ["Base", "RaftCore", "EtcdProto"]),
-    layer("WAL", ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto"]),
-    layer("SnapshotStore", ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto"]),
-    .systemLibrary(name: "CPrefetch"),
-    layer("Bolt", ["Base", "Platform", "CPrefetch"]),
-    layer("Backend", ["Base", "Platform", "Bolt", "EtcdProto"]),
-    layer("MVCC", ["Base", "Backend", "EtcdProto"]),
-    layer("Watch", ["Base", "MVCC", "EtcdProto"]),
-    layer("Leasing", ["Base", "Platform", "MVCC"]),
-    layer("Integrity", ["Base", "Platform", "Backend", "MVCC"]),
-    layer("Membership", ["Base", "Backend", "EtcdProto", crypto]),
-    layer("Auth", ["Base", "Platform", "Backend", "MVCC", "EtcdProto"]),
-    layer("Apply", ["Base", "RaftCore", "RaftProto", "Backend", "MVCC", "Leasing", "Auth", "Membership", "EtcdProto"]),
+    .systemLibrary(name: "CCRC32C", path: "Sources/Support/CCRC32C"),
+    layer("Base", at: "Sources/Support/Base", ["CCRC32C"]),
+    layer("Platform", at: "Sources/Support/Platform", ["Base"]),
+    .systemLibrary(
+        name: "CCrypt", path: "Sources/Support/CCrypt", pkgConfig: "libcrypt", providers: [.apt(["libcrypt-dev"])]),
+    .systemLibrary(name: "CResolv", path: "Sources/Support/CResolv"),
+    layer("PlatformLinux", at: "Sources/Support/PlatformLinux", ["Base", "Platform", "CCrypt", "CResolv"]),
+    layer("PlatformSim", at: "Sources/Simulation/PlatformSim", ["Base", "Platform", "PlatformLinux"]),
+    layer("EtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
+    layer("ProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "EtcdProto", protobuf]),
+    layer("RaftCore", at: "Sources/Raft/RaftCore", ["Base"]),
+    layer("RaftProto", at: "Sources/Protocol/RaftProto", ["Base", "RaftCore", "EtcdProto"]),
+    layer("WAL", at: "Sources/Storage/WAL", ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto"]),
     layer(
-        "MemberCore",
+        "SnapshotStore", at: "Sources/Storage/SnapshotStore",
+        ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto"]),
+    .systemLibrary(name: "CPrefetch", path: "Sources/Support/CPrefetch"),
+    layer("Bolt", at: "Sources/Storage/Bolt", ["Base", "Platform", "CPrefetch"]),
+    layer("Backend", at: "Sources/Storage/Backend", ["Base", "Platform", "Bolt", "EtcdProto"]),
+    layer("MVCC", at: "Sources/Storage/MVCC", ["Base", "Backend", "EtcdProto"]),
+    layer("Watch", at: "Sources/Member/Watch", ["Base", "MVCC", "EtcdProto"]),
+    layer("Leasing", at: "Sources/Member/Leasing", ["Base", "Platform", "MVCC"]),
+    layer("Integrity", at: "Sources/Member/Integrity", ["Base", "Platform", "Backend", "MVCC"]),
+    layer("Membership", at: "Sources/Member/Membership", ["Base", "Backend", "EtcdProto", crypto]),
+    layer("Auth", at: "Sources/Member/Auth", ["Base", "Platform", "Backend", "MVCC", "EtcdProto"]),
+    layer(
+        "Apply", at: "Sources/Member/Apply",
+        ["Base", "RaftCore", "RaftProto", "Backend", "MVCC", "Leasing", "Auth", "Membership", "EtcdProto"]),
+    layer(
+        "MemberCore", at: "Sources/Member/MemberCore",
         [
             "Base", "Platform", "RaftCore", "Backend", "MVCC", "Watch", "Leasing", "Integrity", "Auth", "Membership",
             "Apply", "EtcdProto", protobuf,
         ]),
     layer(
-        "MemberRuntime",
+        "MemberRuntime", at: "Sources/Member/MemberRuntime",
         [
             "Base", "Platform", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt", "Backend", "MVCC", "Integrity",
             "Auth", "Membership", "Apply", "MemberCore", "EtcdProto", logging,
         ]),
-    layer("Connections", [nioCore, nioPosix, nioHTTP1, logging]),
+    layer("Connections", at: "Sources/Network/Connections", [nioCore, nioPosix, nioHTTP1, logging]),
     layer(
-        "TLS",
+        "TLS", at: "Sources/Network/TLS",
         ["Base", "Platform", "Connections", crypto, cryptoExtras, asn1, nioCore, nioPosix, nioTLS, nioSSL, logging]),
     layer(
-        "PeerTransport",
+        "PeerTransport", at: "Sources/Network/PeerTransport",
         [
             "Base", "Platform", "RaftCore", "RaftProto", "Backend", "Integrity", "Membership", "MemberCore",
             "Connections", "TLS", "EtcdProto", nioCore, nioPosix, nioHTTP1, logging,
         ]),
     .systemLibrary(
-        name: "CNGHTTP2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"]), .brew(["nghttp2"])]),
-    .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"]), .brew(["zlib"])]),
-    layer("HTTP2", ["Base", "Connections", "CNGHTTP2", "CZlib", nioCore, nioPosix, nioHTTP1, logging]),
+        name: "CNGHTTP2", path: "Sources/Support/CNGHTTP2", pkgConfig: "libnghttp2",
+        providers: [.apt(["libnghttp2-dev"]), .brew(["nghttp2"])]),
+    .systemLibrary(
+        name: "CZlib", path: "Sources/Support/CZlib", pkgConfig: "zlib",
+        providers: [.apt(["zlib1g-dev"]), .brew(["zlib"])]),
     layer(
-        "ClientAPI",
+        "HTTP2", at: "Sources/Network/HTTP2",
+        ["Base", "Connections", "CNGHTTP2", "CZlib", nioCore, nioPosix, nioHTTP1, logging]),
+    layer(
+        "ClientAPI", at: "Sources/Network/ClientAPI",
         [
             "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity", "Connections", "TLS",
             "HTTP2", "EtcdProto", "ProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore, nioPosix, nioHTTP1,
             nioWebSocket, logging, tracing,
         ]),
-    layer("OTLP", ["Base", "Connections", "HTTP2", "EtcdProto", nioCore, logging, tracing]),
-    .systemLibrary(name: "CLibYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]),
+    layer(
+        "OTLP", at: "Sources/Network/OTLP", ["Base", "Connections", "HTTP2", "EtcdProto", nioCore, logging, tracing]),
+    .systemLibrary(
+        name: "CLibYAML", path: "Sources/Support/CLibYAML", pkgConfig: "yaml-0.1",
+        providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]),
     .executableTarget(
         name: "martlet",
         dependencies: [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "Membership", "MemberCore",
             "MemberRuntime", "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "CLibYAML", protobuf,
             nioCore, nioPosix, logging,
-        ],
+        ], path: "Sources/Commands/martlet",
         swiftSettings: strict),
     .executableTarget(
         name: "HTTP2Echo", dependencies: ["HTTP2", nioCore, nioPosix], path: "Benchmarks/HTTP2Echo",
@@ -120,24 +133,28 @@ var targets: [Target] = [
         name: "martlet-bench",
         dependencies: [
             "Platform", "PlatformLinux", "EtcdProto", "TLS", "HTTP2", nioCore, nioPosix, logging, arguments,
-        ],
+        ], path: "Sources/Commands/martlet-bench",
         swiftSettings: strict),
     .executableTarget(
         name: "martletutl", dependencies: ["PlatformLinux", "MemberCore", "MemberRuntime", arguments],
+        path: "Sources/Commands/martletutl",
         swiftSettings: strict),
-    layer("Checkers", ["EtcdProto", protobuf]),
+    layer("Checkers", at: "Sources/Simulation/Checkers", ["EtcdProto", protobuf]),
     // Without dependencies, so that the tests of a low layer compile little.
-    layer("TestSupport"),
+    layer("TestSupport", at: "Tests/Support/TestSupport"),
     // Generated forms of the messages that the server encodes by hand.
-    layer("EtcdProtoTestSupport", ["EtcdProto", protobuf], settings: generated),
-    layer("RaftTestSupport", ["Base", "RaftCore"]),
-    layer("LoggingTestSupport", [logging]),
-    layer("StoreTestSupport", ["Base", "Platform", "PlatformSim", "Bolt", "Backend", "MVCC", "EtcdProto", protobuf]),
-    layer("HTTP2TestSupport", ["CNGHTTP2"]),
-    layer("HTTPTestSupport", [nioCore, nioPosix]),
-    layer("Simulation", ["Base", "Platform"]),
     layer(
-        "ClusterSimulation",
+        "EtcdProtoTestSupport", at: "Tests/Support/EtcdProtoTestSupport", ["EtcdProto", protobuf], settings: generated),
+    layer("RaftTestSupport", at: "Tests/Support/RaftTestSupport", ["Base", "RaftCore"]),
+    layer("LoggingTestSupport", at: "Tests/Support/LoggingTestSupport", [logging]),
+    layer(
+        "StoreTestSupport", at: "Tests/Support/StoreTestSupport",
+        ["Base", "Platform", "PlatformSim", "Bolt", "Backend", "MVCC", "EtcdProto", protobuf]),
+    layer("HTTP2TestSupport", at: "Tests/Support/HTTP2TestSupport", ["CNGHTTP2"]),
+    layer("HTTPTestSupport", at: "Tests/Support/HTTPTestSupport", [nioCore, nioPosix]),
+    layer("Simulation", at: "Sources/Simulation/Simulation", ["Base", "Platform"]),
+    layer(
+        "ClusterSimulation", at: "Sources/Simulation/ClusterSimulation",
         [
             "Base", "Platform", "PlatformLinux", "PlatformSim", "RaftCore", "Backend", "MVCC", "Watch", "Integrity",
             "Auth", "Membership", "Apply", "MemberCore", "MemberRuntime", "EtcdProto", "Checkers", "Simulation",
@@ -145,6 +162,7 @@ var targets: [Target] = [
         ], resources: [.embedInCode("Scenarios.yaml")]),
     .executableTarget(
         name: "martlet-sim", dependencies: ["Checkers", "ClusterSimulation", "Simulation", "TestSupport", arguments],
+        path: "Sources/Commands/martlet-sim",
         swiftSettings: strict),
     .executableTarget(
         name: "RaftBenchmark", dependencies: ["Base", "RaftCore"], path: "Benchmarks/RaftBenchmark",
@@ -157,7 +175,8 @@ var targets: [Target] = [
         name: "HandshakeBenchmark", dependencies: ["PlatformLinux", "TLS", nioCore, nioPosix, logging],
         path: "Benchmarks/HandshakeBenchmark", exclude: ["run"], swiftSettings: strict),
     .executableTarget(
-        name: "martlet-transcripts", dependencies: ["TestSupport", "RaftTestSupport"], swiftSettings: strict),
+        name: "martlet-transcripts", dependencies: ["TestSupport", "RaftTestSupport"],
+        path: "Tests/Support/martlet-transcripts", swiftSettings: strict),
     .executableTarget(
         name: "replicated-counter", dependencies: ["RaftCore"], path: "Examples/ReplicatedCounter",
         swiftSettings: strict),

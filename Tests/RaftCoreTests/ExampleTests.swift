@@ -28,7 +28,7 @@ import Testing
 
     /// It compiles because it is the example's.
     @Test func theArticlesCodeIsTheExamples() throws {
-        let article = try Self.text("Sources/RaftCore/RaftCore.docc/ReplicateYourStateMachine.md")
+        let article = try Self.text("Sources/Raft/RaftCore/RaftCore.docc/ReplicateYourStateMachine.md")
         let code = try ["Counter", "main"].map { try Self.text("Examples/ReplicatedCounter/\($0).swift") }
         let blocks = article.components(separatedBy: "```swift\n").dropFirst()
             .map { $0.components(separatedBy: "\n```")[0] }

@@ -4,7 +4,7 @@ import Testing
 
 /// What strangers see of `RaftCore`: each symbol explained, each type listed in the catalogue.
 @Suite("Public API") struct PublicAPITests {
-    static let folder = PackageFiles.root + "/Sources/RaftCore"
+    static let folder = PackageFiles.root + "/Sources/Raft/RaftCore"
     static let files: [(name: String, lines: [Substring])] = {
         let names = (try? FileManager.default.contentsOfDirectory(atPath: folder)) ?? []
         return names.filter { $0.hasSuffix(".swift") }.sorted().compactMap { name in

@@ -8,20 +8,19 @@ enum CodeRules {
 
     /// Where memory may be touched without the compiler's protection.
     static func mayBeUnsafe(_ path: String) -> Bool {
-        ["Sources/PlatformLinux/", "Sources/HTTP2/"].contains { path.hasPrefix($0) } || unsafeFiles.contains(path)
+        ["Sources/Support/PlatformLinux/", "Sources/Network/HTTP2/"].contains { path.hasPrefix($0) }
+            || unsafeFiles.contains(path)
     }
 
     /// One file each: the boundary between bytes on disk and the module's own types, and the checksum's inner loop.
     static let unsafeFiles: Set<String> = [
-        "Sources/Base/CRC32C.swift",
+        "Sources/Support/Base/CRC32C.swift",
         // The protocol's `base` is what a mapping is.
-        "Sources/Platform/Disk.swift",
+        "Sources/Support/Platform/Disk.swift",
         // The list that getaddrinfo returns.
-        "Sources/Connections/HostLookups.swift",
+        "Sources/Network/Connections/HostLookups.swift",
         // libyaml's parser and events.
-        "Sources/martlet/Options/YAMLEvents.swift",
-        // Decodes response headers with nghttp2's own table.
-        "Sources/HTTP2TestSupport/HeaderInflater.swift",
+        "Sources/Commands/martlet/Options/YAMLEvents.swift",
     ]
 
     /// What may have one file of its own choice with unsafe pointers.
@@ -78,12 +77,12 @@ enum CodeRules {
     static func unsafeFileCounts(_ files: [SourceText]) -> [Finding] {
         modulesWithOneUnsafeFile.sorted().compactMap { module in
             let unsafe = files.filter { file in
-                file.path.hasPrefix("Sources/\(module)/")
+                file.target == module
                     && file.lines.contains { line in unsafeNames.contains { line.code.contains($0) } }
             }
             guard unsafe.count > 1 else { return nil }
             let names = unsafe.map(\.path).sorted().joined(separator: ", ")
-            return Finding(path: "Sources/\(module)", line: 0, message: "more than one unsafe file: \(names)")
+            return Finding(path: module, line: 0, message: "more than one unsafe file: \(names)")
         }
     }
 

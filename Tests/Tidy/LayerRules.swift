@@ -75,7 +75,6 @@ enum LayerRules {
             "Synchronization",
         ],
         "martletutl": ["PlatformLinux", "MemberCore", "MemberRuntime", "ArgumentParser", "Foundation"],
-        "martlet-transcripts": ["RaftTestSupport", "TestSupport", "Foundation"],
     ]
 
     /// Names that reach what a pure module must not: time, chance, concurrency, output.
@@ -85,12 +84,7 @@ enum LayerRules {
     ]
 
     static func findings(_ file: SourceText) -> [Finding] {
-        guard file.path.hasPrefix("Sources/"), !file.target.hasSuffix("TestSupport"), file.target != "CNGHTTP2",
-            file.target != "CZlib", file.target != "CCrypt", file.target != "CResolv", file.target != "CPrefetch",
-            file.target != "CCRC32C"
-        else {
-            return []
-        }
+        guard file.path.hasPrefix("Sources/") else { return [] }
         guard let allowed = allowed[file.target] else {
             return [Finding(path: file.path, line: 0, message: "module \(file.target) is not in the table of layers")]
         }

@@ -9,7 +9,7 @@ struct SourceText {
         var comment: String
     }
 
-    /// Relative to the package, such as `Sources/WAL/Record.swift`.
+    /// Relative to the package, such as `Sources/Storage/WAL/Record.swift`.
     var path: String
     var lines: [Line]
 
@@ -23,10 +23,11 @@ struct SourceText {
     /// The target that the file belongs to: `WAL`, `WALTests`.
     var target: String {
         let parts = path.split(separator: "/")
-        return parts.count > 1 ? String(parts[1]) : ""
+        let depth = path.hasPrefix("Sources/") || path.hasPrefix("Tests/Support/") ? 2 : 1
+        return parts.count > depth ? String(parts[depth]) : ""
     }
 
-    var isTest: Bool { path.hasPrefix("Tests/") || target.hasSuffix("TestSupport") }
+    var isTest: Bool { path.hasPrefix("Tests/") }
 
     /// Keeps what reaches over the end of a line: block comments and multi-line strings. Knows raw strings, but no
     /// interpolated string inside an interpolation: what stands there counts as string. Works on bytes: nothing that it

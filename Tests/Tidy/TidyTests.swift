@@ -26,7 +26,7 @@ import Testing
 
     @Test func filesAreFound() {
         #expect(Self.files.count > 40)
-        #expect(Self.files.contains { $0.path == "Sources/Base/CRC32C.swift" })
+        #expect(Self.files.contains { $0.path == "Sources/Support/Base/CRC32C.swift" })
     }
 
     @Test func importsKeepToTheLayers() {
@@ -43,7 +43,7 @@ import Testing
     @Test func filesNamedInTheArchitectureExist() throws {
         let root = PackageFiles.root
         let text = try String(contentsOfFile: "\(root)/ARCHITECTURE.md", encoding: .utf8)
-        let modules = try FileManager.default.contentsOfDirectory(atPath: "\(root)/Sources")
+        let modules = Set(Self.files.map(\.target))
         let named = text.matches(of: /`([A-Za-z0-9]+)\/([A-Za-z0-9+\/]+)[`.]/).filter {
             modules.contains(String($0.output.1))
         }
@@ -51,7 +51,7 @@ import Testing
         for match in named {
             let start = match.output.2.split(separator: "/").last ?? ""
             let exists = Self.files.contains {
-                $0.path.hasPrefix("Sources/\(match.output.1)/") && $0.path.contains("/\(start)")
+                $0.target == match.output.1 && $0.path.contains("/\(start)")
             }
             #expect(exists, "\(match.output.0)")
         }
@@ -88,25 +88,30 @@ import Testing
     }
 
     static let violations: [Violation] = [
-        Violation(path: "Sources/RaftCore/A.swift", code: "internal import Foundation", expected: "may not import"),
-        Violation(path: "Sources/Bolt/A.swift", code: "public import struct NIOCore.ByteBuffer", expected: "NIOCore"),
-        Violation(path: "Sources/WAL/A.swift", code: "import Glibc", expected: "Glibc"),
-        Violation(path: "Sources/WAL/A.swift", code: "public import Platform", expected: nil),
-        Violation(path: "Sources/Elsewhere/A.swift", code: "let a = 1", expected: "table of layers"),
-        Violation(path: "Sources/Apply/A.swift", code: "let now = ContinuousClock.now", expected: "which is pure"),
-        Violation(path: "Sources/Apply/A.swift", code: "// no ContinuousClock here", expected: nil),
-        Violation(path: "Sources/Apply/A.swift", code: "let text = \"Task { }\"", expected: nil),
-        Violation(path: "Sources/MVCC/A.swift", code: "let p: UnsafeRawPointer", expected: "outside the files"),
-        Violation(path: "Sources/HTTP2/A.swift", code: "let p: UnsafeRawPointer", expected: "without a"),
-        Violation(path: "Sources/HTTP2/A.swift", code: "// SAFETY: ours.\nlet p: UnsafeRawPointer", expected: nil),
-        Violation(path: "Sources/WAL/A.swift", code: "final class A: @unchecked Sendable {}", expected: "without a"),
-        Violation(path: "Sources/WAL/A.swift", code: "fatalError()", expected: "fatalError"),
-        Violation(path: "Sources/WAL/A.swift", code: "let a = try! b()", expected: "try!"),
-        Violation(path: "Sources/WAL/A.swift", code: "let text = \"try! again\"", expected: nil),
         Violation(
-            path: "Sources/WAL/A.swift", code: "let text = \"\"\"\n  as! fatalError(\n  \"\"\"", expected: nil),
-        Violation(path: "Sources/WAL/A.swift", code: "/* as! */ let a = #\"try!\"#", expected: nil),
-        Violation(path: "Sources/WAL/A.swift", code: "// TO" + "DO: later", expected: "TO" + "DO"),
+            path: "Sources/Raft/RaftCore/A.swift", code: "internal import Foundation", expected: "may not import"),
+        Violation(
+            path: "Sources/Storage/Bolt/A.swift", code: "public import struct NIOCore.ByteBuffer", expected: "NIOCore"),
+        Violation(path: "Sources/Storage/WAL/A.swift", code: "import Glibc", expected: "Glibc"),
+        Violation(path: "Sources/Storage/WAL/A.swift", code: "public import Platform", expected: nil),
+        Violation(path: "Sources/Storage/Elsewhere/A.swift", code: "let a = 1", expected: "table of layers"),
+        Violation(
+            path: "Sources/Member/Apply/A.swift", code: "let now = ContinuousClock.now", expected: "which is pure"),
+        Violation(path: "Sources/Member/Apply/A.swift", code: "// no ContinuousClock here", expected: nil),
+        Violation(path: "Sources/Member/Apply/A.swift", code: "let text = \"Task { }\"", expected: nil),
+        Violation(path: "Sources/Storage/MVCC/A.swift", code: "let p: UnsafeRawPointer", expected: "outside the files"),
+        Violation(path: "Sources/Network/HTTP2/A.swift", code: "let p: UnsafeRawPointer", expected: "without a"),
+        Violation(
+            path: "Sources/Network/HTTP2/A.swift", code: "// SAFETY: ours.\nlet p: UnsafeRawPointer", expected: nil),
+        Violation(
+            path: "Sources/Storage/WAL/A.swift", code: "final class A: @unchecked Sendable {}", expected: "without a"),
+        Violation(path: "Sources/Storage/WAL/A.swift", code: "fatalError()", expected: "fatalError"),
+        Violation(path: "Sources/Storage/WAL/A.swift", code: "let a = try! b()", expected: "try!"),
+        Violation(path: "Sources/Storage/WAL/A.swift", code: "let text = \"try! again\"", expected: nil),
+        Violation(
+            path: "Sources/Storage/WAL/A.swift", code: "let text = \"\"\"\n  as! fatalError(\n  \"\"\"", expected: nil),
+        Violation(path: "Sources/Storage/WAL/A.swift", code: "/* as! */ let a = #\"try!\"#", expected: nil),
+        Violation(path: "Sources/Storage/WAL/A.swift", code: "// TO" + "DO: later", expected: "TO" + "DO"),
         Violation(path: "Tests/ATests/A.swift", code: "@testable import WAL", expected: "@testable"),
         Violation(path: "Tests/ATests/A.swift", code: "let path = \"/ho" + "me/me\"", expected: "one machine"),
         Violation(path: "Tests/ATests/A.swift", code: "let path = \"docs/ho" + "me/me\"", expected: nil),
@@ -129,8 +134,8 @@ import Testing
     }
 
     @Test func oneUnsafeFileForEachModule() {
-        let one = SourceText(path: "Sources/Bolt/A.swift", "let a: UnsafeRawPointer")
-        let two = SourceText(path: "Sources/Bolt/B.swift", "let b: UnsafeRawPointer")
+        let one = SourceText(path: "Sources/Storage/Bolt/A.swift", "let a: UnsafeRawPointer")
+        let two = SourceText(path: "Sources/Storage/Bolt/B.swift", "let b: UnsafeRawPointer")
         #expect(CodeRules.unsafeFileCounts([one]).isEmpty)
         #expect(CodeRules.unsafeFileCounts([one, two]).count == 1)
     }

@@ -5,7 +5,7 @@ package enum PackageFiles {
     /// The directory of `Package.swift`.
     package static let root: String = {
         var url = URL(fileURLWithPath: #filePath)
-        for _ in 0..<3 { url.deleteLastPathComponent() }
+        for _ in 0..<4 { url.deleteLastPathComponent() }
         return url.path
     }()
 

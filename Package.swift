@@ -20,7 +20,8 @@ let generated: [SwiftSetting] = [
 
 let protobuf: Target.Dependency = .product(name: "SwiftProtobuf", package: "swift-protobuf")
 let crypto: Target.Dependency = .product(name: "Crypto", package: "swift-crypto")
-let cryptoExtras: Target.Dependency = .product(name: "CryptoExtras", package: "swift-crypto")
+/// The name that swift-crypto 3 and 4 both have.
+let cryptoExtras: Target.Dependency = .product(name: "_CryptoExtras", package: "swift-crypto")
 let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
 let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
@@ -45,119 +46,150 @@ func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
     .testTarget(name: name, dependencies: dependencies, swiftSettings: strict)
 }
 
-// Lowest layer first; a target may depend only on what stands above it here.
+// Target names are global in a user's package graph, so whatever a product depends on has the prefix `Martlet`; its
+// folder has not. Lowest layer first; a target may depend only on what stands above it here.
 var targets: [Target] = [
-    .systemLibrary(name: "CCRC32C", path: "Sources/Support/CCRC32C"),
-    layer("Base", at: "Sources/Support/Base", ["CCRC32C"]),
+    .systemLibrary(name: "CMartletCRC32C", path: "Sources/Support/CCRC32C"),
+    layer("Base", at: "Sources/Support/Base", ["CMartletCRC32C"]),
     layer("Platform", at: "Sources/Support/Platform", ["Base"]),
     .systemLibrary(
-        name: "CCrypt", path: "Sources/Support/CCrypt", pkgConfig: "libcrypt", providers: [.apt(["libcrypt-dev"])]),
-    .systemLibrary(name: "CResolv", path: "Sources/Support/CResolv"),
-    layer("PlatformLinux", at: "Sources/Support/PlatformLinux", ["Base", "Platform", "CCrypt", "CResolv"]),
-    layer("PlatformSim", at: "Sources/Simulation/PlatformSim", ["Base", "Platform", "PlatformLinux"]),
-    layer("EtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
-    layer("ProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "EtcdProto", protobuf]),
+        name: "CMartletCrypt", path: "Sources/Support/CCrypt", pkgConfig: "libcrypt",
+        providers: [.apt(["libcrypt-dev"])]),
+    .systemLibrary(name: "CMartletResolv", path: "Sources/Support/CResolv"),
+    layer(
+        "MartletPlatformLinux", at: "Sources/Support/PlatformLinux",
+        ["Base", "Platform", "CMartletCrypt", "CMartletResolv"]),
+    layer("PlatformSim", at: "Sources/Simulation/PlatformSim", ["Base", "Platform", "MartletPlatformLinux"]),
+    layer("MartletEtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
+    layer("MartletProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "MartletEtcdProto", protobuf]),
     layer("RaftCore", at: "Sources/Raft/RaftCore", ["Base"]),
-    layer("RaftProto", at: "Sources/Protocol/RaftProto", ["Base", "RaftCore", "EtcdProto"]),
-    layer("WAL", at: "Sources/Storage/WAL", ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto"]),
+    layer("MartletRaftProto", at: "Sources/Protocol/RaftProto", ["Base", "RaftCore", "MartletEtcdProto"]),
     layer(
-        "SnapshotStore", at: "Sources/Storage/SnapshotStore",
-        ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto"]),
-    .systemLibrary(name: "CPrefetch", path: "Sources/Support/CPrefetch"),
-    layer("Bolt", at: "Sources/Storage/Bolt", ["Base", "Platform", "CPrefetch"]),
-    layer("Backend", at: "Sources/Storage/Backend", ["Base", "Platform", "Bolt", "EtcdProto"]),
-    layer("MVCC", at: "Sources/Storage/MVCC", ["Base", "Backend", "EtcdProto"]),
-    layer("Watch", at: "Sources/Member/Watch", ["Base", "MVCC", "EtcdProto"]),
-    layer("Leasing", at: "Sources/Member/Leasing", ["Base", "Platform", "MVCC"]),
-    layer("Integrity", at: "Sources/Member/Integrity", ["Base", "Platform", "Backend", "MVCC"]),
-    layer("Membership", at: "Sources/Member/Membership", ["Base", "Backend", "EtcdProto", crypto]),
-    layer("Auth", at: "Sources/Member/Auth", ["Base", "Platform", "Backend", "MVCC", "EtcdProto"]),
+        "MartletWAL", at: "Sources/Storage/WAL",
+        ["Base", "Platform", "RaftCore", "MartletRaftProto", "MartletEtcdProto"]),
     layer(
-        "Apply", at: "Sources/Member/Apply",
-        ["Base", "RaftCore", "RaftProto", "Backend", "MVCC", "Leasing", "Auth", "Membership", "EtcdProto"]),
+        "MartletSnapshotStore", at: "Sources/Storage/SnapshotStore",
+        ["Base", "Platform", "RaftCore", "MartletRaftProto", "MartletEtcdProto"]),
+    .systemLibrary(name: "CMartletPrefetch", path: "Sources/Support/CPrefetch"),
+    layer("MartletBolt", at: "Sources/Storage/Bolt", ["Base", "Platform", "CMartletPrefetch"]),
+    layer("MartletBackend", at: "Sources/Storage/Backend", ["Base", "Platform", "MartletBolt", "MartletEtcdProto"]),
+    layer("MartletMVCC", at: "Sources/Storage/MVCC", ["Base", "MartletBackend", "MartletEtcdProto"]),
+    layer("MartletWatch", at: "Sources/Member/Watch", ["Base", "MartletMVCC", "MartletEtcdProto"]),
+    layer("MartletLeasing", at: "Sources/Member/Leasing", ["Base", "Platform", "MartletMVCC"]),
+    layer("MartletIntegrity", at: "Sources/Member/Integrity", ["Base", "Platform", "MartletBackend", "MartletMVCC"]),
     layer(
-        "MemberCore", at: "Sources/Member/MemberCore",
+        "MartletMembership", at: "Sources/Member/Membership", ["Base", "MartletBackend", "MartletEtcdProto", crypto]),
+    layer(
+        "MartletAuth", at: "Sources/Member/Auth",
+        ["Base", "Platform", "MartletBackend", "MartletMVCC", "MartletEtcdProto"]),
+    layer(
+        "MartletApply", at: "Sources/Member/Apply",
         [
-            "Base", "Platform", "RaftCore", "Backend", "MVCC", "Watch", "Leasing", "Integrity", "Auth", "Membership",
-            "Apply", "EtcdProto", protobuf,
+            "Base", "RaftCore", "MartletRaftProto", "MartletBackend", "MartletMVCC", "MartletLeasing", "MartletAuth",
+            "MartletMembership", "MartletEtcdProto",
         ]),
     layer(
-        "MemberRuntime", at: "Sources/Member/MemberRuntime",
+        "MartletMemberCore", at: "Sources/Member/MemberCore",
         [
-            "Base", "Platform", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt", "Backend", "MVCC", "Integrity",
-            "Auth", "Membership", "Apply", "MemberCore", "EtcdProto", logging,
+            "Base", "Platform", "RaftCore", "MartletBackend", "MartletMVCC", "MartletWatch", "MartletLeasing",
+            "MartletIntegrity", "MartletAuth", "MartletMembership",
+            "MartletApply", "MartletEtcdProto", protobuf,
         ]),
-    layer("Connections", at: "Sources/Network/Connections", [nioCore, nioPosix, nioHTTP1, logging]),
     layer(
-        "TLS", at: "Sources/Network/TLS",
-        ["Base", "Platform", "Connections", crypto, cryptoExtras, asn1, nioCore, nioPosix, nioTLS, nioSSL, logging]),
-    layer(
-        "PeerTransport", at: "Sources/Network/PeerTransport",
+        "MartletMemberRuntime", at: "Sources/Member/MemberRuntime",
         [
-            "Base", "Platform", "RaftCore", "RaftProto", "Backend", "Integrity", "Membership", "MemberCore",
-            "Connections", "TLS", "EtcdProto", nioCore, nioPosix, nioHTTP1, logging,
+            "Base", "Platform", "RaftCore", "MartletRaftProto", "MartletWAL", "MartletSnapshotStore", "MartletBolt",
+            "MartletBackend", "MartletMVCC", "MartletIntegrity",
+            "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore", "MartletEtcdProto", logging,
+        ]),
+    layer("MartletConnections", at: "Sources/Network/Connections", [nioCore, nioPosix, nioHTTP1, logging]),
+    layer(
+        "MartletTLS", at: "Sources/Network/TLS",
+        [
+            "Base", "Platform", "MartletConnections", crypto, cryptoExtras, asn1, nioCore, nioPosix, nioTLS, nioSSL,
+            logging,
+        ]),
+    layer(
+        "MartletPeerTransport", at: "Sources/Network/PeerTransport",
+        [
+            "Base", "Platform", "RaftCore", "MartletRaftProto", "MartletBackend", "MartletIntegrity",
+            "MartletMembership", "MartletMemberCore",
+            "MartletConnections", "MartletTLS", "MartletEtcdProto", nioCore, nioPosix, nioHTTP1, logging,
         ]),
     .systemLibrary(
-        name: "CNGHTTP2", path: "Sources/Support/CNGHTTP2", pkgConfig: "libnghttp2",
+        name: "CMartletNGHTTP2", path: "Sources/Support/CNGHTTP2", pkgConfig: "libnghttp2",
         providers: [.apt(["libnghttp2-dev"]), .brew(["nghttp2"])]),
     .systemLibrary(
-        name: "CZlib", path: "Sources/Support/CZlib", pkgConfig: "zlib",
+        name: "CMartletZlib", path: "Sources/Support/CZlib", pkgConfig: "zlib",
         providers: [.apt(["zlib1g-dev"]), .brew(["zlib"])]),
     layer(
-        "HTTP2", at: "Sources/Network/HTTP2",
-        ["Base", "Connections", "CNGHTTP2", "CZlib", nioCore, nioPosix, nioHTTP1, logging]),
+        "MartletHTTP2", at: "Sources/Network/HTTP2",
+        ["Base", "MartletConnections", "CMartletNGHTTP2", "CMartletZlib", nioCore, nioPosix, nioHTTP1, logging]),
     layer(
-        "ClientAPI", at: "Sources/Network/ClientAPI",
+        "MartletClientAPI", at: "Sources/Network/ClientAPI",
         [
-            "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity", "Connections", "TLS",
-            "HTTP2", "EtcdProto", "ProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore, nioPosix, nioHTTP1,
+            "Base", "Platform", "MartletAuth", "MartletMemberCore", "MartletBackend", "MartletMVCC", "MartletWatch",
+            "MartletIntegrity", "MartletConnections", "MartletTLS",
+            "MartletHTTP2", "MartletEtcdProto", "MartletProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore,
+            nioPosix, nioHTTP1,
             nioWebSocket, logging, tracing,
         ]),
     layer(
-        "OTLP", at: "Sources/Network/OTLP", ["Base", "Connections", "HTTP2", "EtcdProto", nioCore, logging, tracing]),
+        "MartletOTLP", at: "Sources/Network/OTLP",
+        ["Base", "MartletConnections", "MartletHTTP2", "MartletEtcdProto", nioCore, logging, tracing]),
     .systemLibrary(
-        name: "CLibYAML", path: "Sources/Support/CLibYAML", pkgConfig: "yaml-0.1",
+        name: "CMartletLibYAML", path: "Sources/Support/CLibYAML", pkgConfig: "yaml-0.1",
         providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]),
     .executableTarget(
         name: "martlet",
         dependencies: [
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "Membership", "MemberCore",
-            "MemberRuntime", "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "CLibYAML", protobuf,
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletIntegrity", "MartletMembership",
+            "MartletMemberCore",
+            "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletPeerTransport", "MartletHTTP2",
+            "MartletClientAPI", "MartletOTLP", "CMartletLibYAML", protobuf,
             nioCore, nioPosix, logging,
         ], path: "Sources/Commands/martlet",
         swiftSettings: strict),
     .executableTarget(
-        name: "HTTP2Echo", dependencies: ["HTTP2", nioCore, nioPosix], path: "Benchmarks/HTTP2Echo",
+        name: "HTTP2Echo", dependencies: ["MartletHTTP2", nioCore, nioPosix], path: "Benchmarks/HTTP2Echo",
         swiftSettings: strict),
     .executableTarget(
         name: "martlet-bench",
         dependencies: [
-            "Platform", "PlatformLinux", "EtcdProto", "TLS", "HTTP2", nioCore, nioPosix, logging, arguments,
+            "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletTLS", "MartletHTTP2", nioCore, nioPosix,
+            logging, arguments,
         ], path: "Sources/Commands/martlet-bench",
         swiftSettings: strict),
     .executableTarget(
-        name: "martletutl", dependencies: ["PlatformLinux", "MemberCore", "MemberRuntime", arguments],
+        name: "martletutl",
+        dependencies: ["MartletPlatformLinux", "MartletMemberCore", "MartletMemberRuntime", arguments],
         path: "Sources/Commands/martletutl",
         swiftSettings: strict),
-    layer("Checkers", at: "Sources/Simulation/Checkers", ["EtcdProto", protobuf]),
+    layer("Checkers", at: "Sources/Simulation/Checkers", ["MartletEtcdProto", protobuf]),
     // Without dependencies, so that the tests of a low layer compile little.
     layer("TestSupport", at: "Tests/Support/TestSupport"),
     // Generated forms of the messages that the server encodes by hand.
     layer(
-        "EtcdProtoTestSupport", at: "Tests/Support/EtcdProtoTestSupport", ["EtcdProto", protobuf], settings: generated),
+        "EtcdProtoTestSupport", at: "Tests/Support/EtcdProtoTestSupport", ["MartletEtcdProto", protobuf],
+        settings: generated),
     layer("RaftTestSupport", at: "Tests/Support/RaftTestSupport", ["Base", "RaftCore"]),
     layer("LoggingTestSupport", at: "Tests/Support/LoggingTestSupport", [logging]),
     layer(
         "StoreTestSupport", at: "Tests/Support/StoreTestSupport",
-        ["Base", "Platform", "PlatformSim", "Bolt", "Backend", "MVCC", "EtcdProto", protobuf]),
-    layer("HTTP2TestSupport", at: "Tests/Support/HTTP2TestSupport", ["CNGHTTP2"]),
+        [
+            "Base", "Platform", "PlatformSim", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletEtcdProto",
+            protobuf,
+        ]),
+    layer("HTTP2TestSupport", at: "Tests/Support/HTTP2TestSupport", ["CMartletNGHTTP2"]),
     layer("HTTPTestSupport", at: "Tests/Support/HTTPTestSupport", [nioCore, nioPosix]),
     layer("Simulation", at: "Sources/Simulation/Simulation", ["Base", "Platform"]),
     layer(
         "ClusterSimulation", at: "Sources/Simulation/ClusterSimulation",
         [
-            "Base", "Platform", "PlatformLinux", "PlatformSim", "RaftCore", "Backend", "MVCC", "Watch", "Integrity",
-            "Auth", "Membership", "Apply", "MemberCore", "MemberRuntime", "EtcdProto", "Checkers", "Simulation",
+            "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletBackend", "MartletMVCC",
+            "MartletWatch", "MartletIntegrity",
+            "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore", "MartletMemberRuntime",
+            "MartletEtcdProto", "Checkers", "Simulation",
             "StoreTestSupport", protobuf, yams,
         ], resources: [.embedInCode("Scenarios.yaml")]),
     .executableTarget(
@@ -169,10 +201,13 @@ var targets: [Target] = [
         exclude: ["count.c", "allocations"], swiftSettings: strict),
     .executableTarget(
         name: "StoreBenchmark",
-        dependencies: ["Base", "Platform", "PlatformLinux", "Bolt", "Backend", "MVCC", "EtcdProto"],
+        dependencies: [
+            "Base", "Platform", "MartletPlatformLinux", "MartletBolt", "MartletBackend", "MartletMVCC",
+            "MartletEtcdProto",
+        ],
         path: "Benchmarks/StoreBenchmark", exclude: ["compare"], swiftSettings: strict),
     .executableTarget(
-        name: "HandshakeBenchmark", dependencies: ["PlatformLinux", "TLS", nioCore, nioPosix, logging],
+        name: "HandshakeBenchmark", dependencies: ["MartletPlatformLinux", "MartletTLS", nioCore, nioPosix, logging],
         path: "Benchmarks/HandshakeBenchmark", exclude: ["run"], swiftSettings: strict),
     .executableTarget(
         name: "martlet-transcripts", dependencies: ["TestSupport", "RaftTestSupport"],
@@ -187,78 +222,106 @@ var targets: [Target] = [
     tests("BaseTests", ["Base"]),
     tests("TestSupportTests", ["TestSupport"]),
     tests("CheckersTests", ["Base", "Checkers"]),
-    tests("PlatformTests", ["Base", "Platform", "PlatformLinux", "PlatformSim"]),
-    tests("EtcdProtoTests", ["Base", "EtcdProto", "EtcdProtoTestSupport", "TestSupport", protobuf]),
-    tests("ProtoJSONTests", ["Base", "EtcdProto", "ProtoJSON", protobuf]),
+    tests("PlatformTests", ["Base", "Platform", "MartletPlatformLinux", "PlatformSim"]),
+    tests("EtcdProtoTests", ["Base", "MartletEtcdProto", "EtcdProtoTestSupport", "TestSupport", protobuf]),
+    tests("ProtoJSONTests", ["Base", "MartletEtcdProto", "MartletProtoJSON", protobuf]),
     tests("RaftCoreTests", ["Base", "RaftCore", "RaftTestSupport", "TestSupport", "replicated-counter"]),
     tests(
         "WALTests",
         [
-            "Base", "Platform", "PlatformLinux", "PlatformSim", "RaftCore", "RaftProto", "WAL", "EtcdProto",
+            "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletRaftProto", "MartletWAL",
+            "MartletEtcdProto",
             "TestSupport",
         ]),
     tests(
         "SnapshotStoreTests",
-        ["Base", "Platform", "PlatformLinux", "PlatformSim", "RaftCore", "SnapshotStore", "TestSupport"]),
-    tests("BoltTests", ["Base", "Platform", "PlatformLinux", "PlatformSim", "Bolt", "TestSupport"]),
+        ["Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletSnapshotStore", "TestSupport"]),
+    tests("BoltTests", ["Base", "Platform", "MartletPlatformLinux", "PlatformSim", "MartletBolt", "TestSupport"]),
     tests(
-        "BackendTests", ["Base", "PlatformSim", "Bolt", "Backend", "MVCC", "StoreTestSupport"]),
+        "BackendTests", ["Base", "PlatformSim", "MartletBolt", "MartletBackend", "MartletMVCC", "StoreTestSupport"]),
     tests(
         "MVCCTests",
         [
-            "Base", "Platform", "PlatformSim", "Bolt", "Backend", "MVCC", "EtcdProto", "StoreTestSupport",
+            "Base", "Platform", "PlatformSim", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletEtcdProto",
+            "StoreTestSupport",
             "TestSupport", protobuf,
         ]),
     tests(
         "WatchTests",
-        ["Base", "MVCC", "Watch", "EtcdProto", "StoreTestSupport", "Checkers", "TestSupport", protobuf]),
-    tests("OTLPTests", ["OTLP"]),
-    tests("LeasingTests", ["Base", "Platform", "MVCC", "Leasing"]),
-    tests("IntegrityTests", ["Base", "Platform", "MVCC", "Integrity"]),
-    tests("MembershipTests", ["Base", "Membership"]),
-    tests("AuthTests", ["Platform", "PlatformLinux", "PlatformSim", "Backend", "MVCC", "Auth", "EtcdProto"]),
+        [
+            "Base", "MartletMVCC", "MartletWatch", "MartletEtcdProto", "StoreTestSupport", "Checkers", "TestSupport",
+            protobuf,
+        ]),
+    tests("OTLPTests", ["MartletOTLP"]),
+    tests("LeasingTests", ["Base", "Platform", "MartletMVCC", "MartletLeasing"]),
+    tests("IntegrityTests", ["Base", "Platform", "MartletMVCC", "MartletIntegrity"]),
+    tests("MembershipTests", ["Base", "MartletMembership"]),
+    tests(
+        "AuthTests",
+        [
+            "Platform", "MartletPlatformLinux", "PlatformSim", "MartletBackend", "MartletMVCC", "MartletAuth",
+            "MartletEtcdProto",
+        ]),
     tests(
         "ApplyTests",
         [
-            "Base", "PlatformLinux", "PlatformSim", "RaftCore", "Backend", "MVCC", "Auth", "Membership", "Apply",
-            "EtcdProto", "TestSupport", protobuf,
+            "Base", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletBackend", "MartletMVCC", "MartletAuth",
+            "MartletMembership", "MartletApply",
+            "MartletEtcdProto", "TestSupport", protobuf,
         ]),
     tests(
         "MemberTests",
         [
-            "Base", "Platform", "PlatformLinux", "PlatformSim", "RaftCore", "WAL", "Backend", "MVCC", "Watch",
-            "Integrity", "Auth", "Membership", "Apply", "MemberCore", "MemberRuntime", "EtcdProto", "StoreTestSupport",
+            "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletWAL", "MartletBackend",
+            "MartletMVCC", "MartletWatch",
+            "MartletIntegrity", "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore",
+            "MartletMemberRuntime", "MartletEtcdProto", "StoreTestSupport",
             "Checkers", "Simulation", "ClusterSimulation", "TestSupport", logging, protobuf,
         ]),
     tests(
         "PeerTransportTests",
         [
-            "Base", "Platform", "PlatformLinux", "PlatformSim", "RaftCore", "RaftProto", "Backend", "Integrity",
-            "Membership", "MemberCore", "MemberRuntime", "PeerTransport", "TLS", "EtcdProto", "LoggingTestSupport",
+            "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletRaftProto", "MartletBackend",
+            "MartletIntegrity",
+            "MartletMembership", "MartletMemberCore", "MartletMemberRuntime", "MartletPeerTransport", "MartletTLS",
+            "MartletEtcdProto", "LoggingTestSupport",
             "TestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging,
         ]),
     tests(
-        "ConnectionsTests", ["Connections", "LoggingTestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging]),
-    tests("TLSTests", ["Base", "Platform", "PlatformLinux", "TLS", "TestSupport", nioCore, nioPosix, logging]),
+        "ConnectionsTests",
+        ["MartletConnections", "LoggingTestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging]),
+    tests(
+        "TLSTests",
+        ["Base", "Platform", "MartletPlatformLinux", "MartletTLS", "TestSupport", nioCore, nioPosix, logging]),
     tests(
         "HTTP2Tests",
-        ["Base", "Connections", "HTTP2", "HTTP2TestSupport", "TestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1]),
+        [
+            "Base", "MartletConnections", "MartletHTTP2", "HTTP2TestSupport", "TestSupport", nioCore, nioPosix,
+            nioEmbedded, nioHTTP1,
+        ]),
     tests(
         "ClientAPITests",
         [
-            "Base", "Platform", "PlatformLinux", "Backend", "MVCC", "Watch", "Integrity", "Auth", "MemberCore",
-            "MemberRuntime", "Connections", "TLS", "HTTP2", "ClientAPI", "EtcdProto", "StoreTestSupport",
+            "Base", "Platform", "MartletPlatformLinux", "MartletBackend", "MartletMVCC", "MartletWatch",
+            "MartletIntegrity", "MartletAuth", "MartletMemberCore",
+            "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletHTTP2", "MartletClientAPI",
+            "MartletEtcdProto", "StoreTestSupport",
             "HTTPTestSupport", "TestSupport", crypto, cryptoExtras, protobuf, nioCore, nioPosix, nioEmbedded, nioHTTP1,
             logging,
         ]),
     tests(
         "MartletTests",
-        ["Base", "MemberCore", "MemberRuntime", "PlatformLinux", "TLS", "HTTP2", "martlet", "TestSupport", logging]),
+        [
+            "Base", "MartletMemberCore", "MartletMemberRuntime", "MartletPlatformLinux", "MartletTLS", "MartletHTTP2",
+            "martlet", "TestSupport", logging,
+        ]),
     tests(
         "Conformance",
         [
-            "Base", "Platform", "PlatformLinux", "RaftCore", "RaftProto", "Auth", "Membership", "MemberCore", "TLS",
-            "HTTP2", "ClientAPI", "EtcdProto", "ClusterSimulation", "StoreTestSupport", "Checkers", "HTTP2TestSupport",
+            "Base", "Platform", "MartletPlatformLinux", "RaftCore", "MartletRaftProto", "MartletAuth",
+            "MartletMembership", "MartletMemberCore", "MartletTLS",
+            "MartletHTTP2", "MartletClientAPI", "MartletEtcdProto", "ClusterSimulation", "StoreTestSupport", "Checkers",
+            "HTTP2TestSupport",
             "HTTPTestSupport", "TestSupport", protobuf, nioCore, nioPosix, logging,
         ]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),
@@ -274,23 +337,21 @@ let package = Package(
         .library(name: "RaftCore", targets: ["RaftCore"]),
         .library(name: "Simulation", targets: ["Simulation", "Platform", "Base"]),
     ],
-    // Exact, so that a release can be built again as it was. What these packages depend on themselves follows their own
-    // manifests.
     dependencies: [
-        .package(url: "https://github.com/apple/swift-nio", exact: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-protobuf", exact: "1.39.0", traits: []),
-        .package(url: "https://github.com/apple/swift-crypto", exact: "4.5.2"),
-        .package(url: "https://github.com/apple/swift-nio-ssl", exact: "2.37.6"),
-        .package(url: "https://github.com/apple/swift-asn1", exact: "1.7.4"),
-        .package(url: "https://github.com/apple/swift-log", exact: "1.16.2"),
-        .package(url: "https://github.com/apple/swift-distributed-tracing", exact: "1.7.3"),
-        .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
-        .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),
+        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
+        .package(url: "https://github.com/apple/swift-crypto", "3.0.0"..<"5.0.0"),
+        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
+        .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
+        .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
+        .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
+        .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
+        .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
     ],
     targets: targets
 )
 
-// `MARTLET_TARGETS=Bolt,BoltTests swift test` builds only that slice and what it needs; CI builds everything.
+// `MARTLET_TARGETS=MartletBolt,BoltTests swift test` builds only that slice and what it needs; CI builds everything.
 if let wanted = Context.environment["MARTLET_TARGETS"]?.split(separator: ",").map(String.init) {
     var keep = Set(wanted)
     for target in targets.reversed() where keep.contains(target.name) {

@@ -4,7 +4,7 @@
 //     h2load -t1 -c 10 -m 10 -n 100000 -H 'content-type: application/grpc' -H 'te: trailers' \
 //         --data frame.bin http://127.0.0.1:33100/bench.Echo/Echo
 
-import HTTP2
+import MartletHTTP2
 import NIOCore
 import NIOPosix
 

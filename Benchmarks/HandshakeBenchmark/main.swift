@@ -7,10 +7,10 @@
 
 import Glibc
 import Logging
+import MartletPlatformLinux
+import MartletTLS
 import NIOCore
 import NIOPosix
-import PlatformLinux
-import TLS
 
 struct Usage: Error, CustomStringConvertible {
     var description: String { "wrong arguments; Benchmarks/HandshakeBenchmark/run starts this program" }

@@ -1,6 +1,6 @@
 internal import Base
-internal import Bolt
-internal import PlatformLinux
+internal import MartletBolt
+internal import MartletPlatformLinux
 
 let batchSize = 10_000
 let total = 1_000_000

@@ -1,9 +1,9 @@
-internal import Backend
 internal import Base
 internal import Foundation
-internal import MVCC
+internal import MartletBackend
+internal import MartletMVCC
+internal import MartletPlatformLinux
 internal import Platform
-internal import PlatformLinux
 internal import Synchronization
 
 /// Writes a batch on a thread of its own, as a member does.

@@ -1,8 +1,8 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import MVCC
-internal import PlatformLinux
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletPlatformLinux
 
 /// A key-value store over a file, driven as a member drives it: commits when they are due.
 final class Store {

@@ -1,8 +1,8 @@
-import Apply
 import Base
-import EtcdProto
 import Foundation
-import Membership
+import MartletApply
+import MartletEtcdProto
+import MartletMembership
 import RaftCore
 import SwiftProtobuf
 import TestSupport

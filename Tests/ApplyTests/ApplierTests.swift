@@ -1,11 +1,11 @@
-import Apply
-import Auth
-import Backend
 import Base
-import EtcdProto
 import Foundation
-import MVCC
-import Membership
+import MartletApply
+import MartletAuth
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
+import MartletMembership
 import PlatformSim
 import RaftCore
 import SwiftProtobuf

@@ -1,11 +1,11 @@
-import Apply
-import Backend
 import Base
-import EtcdProto
 import Foundation
-import MVCC
-import Membership
-import PlatformLinux
+import MartletApply
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
+import MartletMembership
+import MartletPlatformLinux
 import RaftCore
 import TestSupport
 import Testing

@@ -1,9 +1,9 @@
-import Apply
-import Backend
 import Base
-import EtcdProto
 import Foundation
-import MVCC
+import MartletApply
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
 import PlatformSim
 import SwiftProtobuf
 import Testing

@@ -1,8 +1,8 @@
-import Apply
 import Base
-import EtcdProto
 import Foundation
-import MVCC
+import MartletApply
+import MartletEtcdProto
+import MartletMVCC
 import TestSupport
 import Testing
 

@@ -1,10 +1,10 @@
-import Apply
-import Backend
 import Base
-import EtcdProto
 import Foundation
-import MVCC
-import Membership
+import MartletApply
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
+import MartletMembership
 import PlatformSim
 import RaftCore
 import SwiftProtobuf

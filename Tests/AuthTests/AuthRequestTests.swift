@@ -1,5 +1,5 @@
-import Auth
-import EtcdProto
+import MartletAuth
+import MartletEtcdProto
 import Testing
 
 @Suite("Changes of users and roles in the log") struct AuthRequestTests {

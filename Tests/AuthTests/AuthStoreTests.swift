@@ -1,8 +1,8 @@
-import Auth
-import Backend
-import EtcdProto
-import MVCC
-import PlatformLinux
+import MartletAuth
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
+import MartletPlatformLinux
 import PlatformSim
 import Testing
 

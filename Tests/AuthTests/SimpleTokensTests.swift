@@ -1,7 +1,7 @@
-import Auth
-import Backend
-import EtcdProto
-import MVCC
+import MartletAuth
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
 import Platform
 import PlatformSim
 import Testing

@@ -1,5 +1,5 @@
-import Backend
 import Base
+import MartletBackend
 import PlatformSim
 import Testing
 

@@ -1,7 +1,7 @@
-import Backend
 import Base
-import Bolt
-import MVCC
+import MartletBackend
+import MartletBolt
+import MartletMVCC
 import PlatformSim
 import StoreTestSupport
 import Testing

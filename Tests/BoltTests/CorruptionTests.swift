@@ -1,6 +1,6 @@
 import Base
-import Bolt
 import Foundation
+import MartletBolt
 import Platform
 import PlatformSim
 import TestSupport

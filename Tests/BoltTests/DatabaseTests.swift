@@ -1,8 +1,8 @@
 import Base
-import Bolt
 import Foundation
+import MartletBolt
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import PlatformSim
 import Synchronization
 import TestSupport

@@ -1,4 +1,4 @@
-import Bolt
+import MartletBolt
 import PlatformSim
 import Testing
 

@@ -1,7 +1,7 @@
 import Base
-import Bolt
 import Foundation
-import PlatformLinux
+import MartletBolt
+import MartletPlatformLinux
 import TestSupport
 import Testing
 

@@ -1,6 +1,6 @@
-import Bolt
 import Foundation
-import PlatformLinux
+import MartletBolt
+import MartletPlatformLinux
 import PlatformSim
 import Synchronization
 import TestSupport

@@ -1,6 +1,6 @@
 import Base
-import Bolt
 import Foundation
+import MartletBolt
 
 /// What a bucket should hold.
 struct Model: Equatable {

@@ -1,5 +1,5 @@
 import Base
-import Bolt
+import MartletBolt
 import Platform
 import PlatformSim
 import Testing

@@ -1,11 +1,11 @@
 import Base
-import ClientAPI
-import Connections
-import EtcdProto
 import Foundation
-import HTTP2
-import MemberCore
-import MemberRuntime
+import MartletClientAPI
+import MartletConnections
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMemberCore
+import MartletMemberRuntime
 import NIOCore
 import NIOEmbedded
 import Platform

@@ -1,9 +1,9 @@
 import Base
-import ClientAPI
-import EtcdProto
-import HTTP2
-import MemberCore
-import MemberRuntime
+import MartletClientAPI
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMemberCore
+import MartletMemberRuntime
 import NIOCore
 import NIOHTTP1
 import NIOPosix

@@ -1,6 +1,6 @@
-import ClientAPI
-import EtcdProto
-import MemberCore
+import MartletClientAPI
+import MartletEtcdProto
+import MartletMemberCore
 import NIOEmbedded
 import Testing
 

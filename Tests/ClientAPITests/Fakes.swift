@@ -1,14 +1,14 @@
 import Base
-import ClientAPI
-import EtcdProto
-import HTTP2
 import Logging
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletClientAPI
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPlatformLinux
 import NIOCore
 import NIOEmbedded
-import PlatformLinux
 import Synchronization
 
 /// A member that keeps what it is asked until the test answers it.

@@ -1,10 +1,10 @@
 import Base
-import ClientAPI
-import EtcdProto
 import Foundation
 import HTTPTestSupport
-import MemberCore
-import MemberRuntime
+import MartletClientAPI
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
 import NIOCore
 import NIOPosix
 import Platform

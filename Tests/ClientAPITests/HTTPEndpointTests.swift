@@ -1,10 +1,10 @@
-import Backend
 import Base
-import ClientAPI
-import EtcdProto
-import Integrity
-import MemberCore
-import MemberRuntime
+import MartletBackend
+import MartletClientAPI
+import MartletEtcdProto
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1

@@ -1,18 +1,18 @@
 import Base
-import ClientAPI
-import EtcdProto
 import Foundation
-import HTTP2
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletClientAPI
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletWatch
 import NIOCore
 import NIOPosix
 import Platform
 import SwiftProtobuf
 import Synchronization
 import Testing
-import Watch
 
 /// `Lock` at a server whose member the test plays.
 @Suite struct LockWaitTests {

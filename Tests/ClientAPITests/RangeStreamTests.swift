@@ -1,9 +1,9 @@
-import ClientAPI
-import EtcdProto
-import HTTP2
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletClientAPI
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
 import NIOCore
 import NIOEmbedded
 import StoreTestSupport

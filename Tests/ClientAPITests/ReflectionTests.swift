@@ -1,9 +1,9 @@
-import ClientAPI
-import EtcdProto
 import Foundation
-import HTTP2
-import MemberCore
-import MemberRuntime
+import MartletClientAPI
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMemberCore
+import MartletMemberRuntime
 import NIOCore
 import NIOEmbedded
 import SwiftProtobuf

@@ -1,6 +1,6 @@
-import ClientAPI
-import EtcdProto
 import Foundation
+import MartletClientAPI
+import MartletEtcdProto
 import SwiftProtobuf
 import Testing
 

@@ -1,11 +1,11 @@
-import Auth
-import ClientAPI
 import Crypto
-import CryptoExtras
 import Foundation
-import PlatformLinux
-import TLS
+import MartletAuth
+import MartletClientAPI
+import MartletPlatformLinux
+import MartletTLS
 import Testing
+import _CryptoExtras
 
 @Suite("Signed tokens") struct SignedTokensTests {
     private struct KeyPair: Sendable {

@@ -1,8 +1,8 @@
-import ClientAPI
-import EtcdProto
-import HTTP2
-import MemberCore
-import MemberRuntime
+import MartletClientAPI
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMemberCore
+import MartletMemberRuntime
 import NIOCore
 import NIOEmbedded
 import Platform

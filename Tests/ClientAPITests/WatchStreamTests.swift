@@ -1,13 +1,13 @@
-import ClientAPI
-import EtcdProto
 import Foundation
-import HTTP2
-import MemberCore
+import MartletClientAPI
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMemberCore
+import MartletWatch
 import NIOEmbedded
 import SwiftProtobuf
 import Synchronization
 import Testing
-import Watch
 
 /// Calls of the watch service on their way to the member.
 @Suite struct WatchStreamTests {

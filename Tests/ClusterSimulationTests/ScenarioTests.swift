@@ -1,7 +1,7 @@
 import Checkers
 import ClusterSimulation
 import Foundation
-import MemberCore
+import MartletMemberCore
 import Simulation
 import Testing
 

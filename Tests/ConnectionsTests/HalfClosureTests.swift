@@ -1,4 +1,4 @@
-import Connections
+import MartletConnections
 import NIOCore
 import NIOHTTP1
 import NIOPosix

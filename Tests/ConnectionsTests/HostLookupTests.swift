@@ -1,5 +1,5 @@
-import Connections
 import Dispatch
+import MartletConnections
 import NIOCore
 import NIOPosix
 import Synchronization

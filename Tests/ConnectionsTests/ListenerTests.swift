@@ -1,8 +1,8 @@
-import Connections
 import Foundation
 import Glibc
 import Logging
 import LoggingTestSupport
+import MartletConnections
 import NIOCore
 import NIOPosix
 import Synchronization

@@ -1,4 +1,4 @@
-import Connections
+import MartletConnections
 import NIOCore
 import NIOPosix
 import Testing

@@ -1,4 +1,4 @@
-import Connections
+import MartletConnections
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1

@@ -1,6 +1,6 @@
-import EtcdProto
 import EtcdProtoTestSupport
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 import TestSupport
 import Testing

@@ -1,5 +1,5 @@
 import Base
-import EtcdProto
+import MartletEtcdProto
 import Testing
 
 /// What is refused before raft, with which error, and in which order.

@@ -1,4 +1,4 @@
-import EtcdProto
+import MartletEtcdProto
 
 /// A transaction in a form that tests can write down, and etcd's rules over it in their plainest form.
 struct TxnModel: Sendable, CustomStringConvertible {

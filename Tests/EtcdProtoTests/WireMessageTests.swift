@@ -1,4 +1,4 @@
-import EtcdProto
+import MartletEtcdProto
 import TestSupport
 import Testing
 

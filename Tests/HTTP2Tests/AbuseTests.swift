@@ -1,7 +1,7 @@
-import Connections
 import Foundation
-import HTTP2
 import HTTP2TestSupport
+import MartletConnections
+import MartletHTTP2
 import NIOCore
 import NIOEmbedded
 import NIOPosix

@@ -1,5 +1,5 @@
-import HTTP2
 import HTTP2TestSupport
+import MartletHTTP2
 import NIOCore
 import NIOEmbedded
 import Testing

@@ -1,6 +1,6 @@
 import Base
-import HTTP2
 import HTTP2TestSupport
+import MartletHTTP2
 import NIOCore
 import NIOEmbedded
 import Testing

@@ -1,5 +1,5 @@
-import HTTP2
 import HTTP2TestSupport
+import MartletHTTP2
 import Testing
 
 /// Requests over HTTP/2 that are not gRPC.

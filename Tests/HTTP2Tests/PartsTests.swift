@@ -1,5 +1,5 @@
 import Base
-import HTTP2
+import MartletHTTP2
 import NIOCore
 import Testing
 

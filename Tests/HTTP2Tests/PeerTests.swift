@@ -1,6 +1,6 @@
 import Foundation
 import Glibc
-import HTTP2
+import MartletHTTP2
 import NIOCore
 import NIOPosix
 import TestSupport

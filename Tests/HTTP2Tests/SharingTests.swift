@@ -1,7 +1,7 @@
 import Base
-import Connections
-import HTTP2
 import HTTP2TestSupport
+import MartletConnections
+import MartletHTTP2
 import NIOCore
 import Testing
 

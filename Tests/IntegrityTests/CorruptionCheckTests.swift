@@ -1,6 +1,6 @@
 import Base
-import Integrity
-import MVCC
+import MartletIntegrity
+import MartletMVCC
 import Testing
 
 private func mine(_ hash: UInt32, compacted: Int64 = -1, revision: Int64 = 10) -> CorruptionCheck.Own {

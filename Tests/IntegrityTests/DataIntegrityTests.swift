@@ -1,6 +1,6 @@
 import Base
-import Integrity
-import MVCC
+import MartletIntegrity
+import MartletMVCC
 import Platform
 import Testing
 

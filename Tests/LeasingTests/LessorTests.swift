@@ -1,6 +1,6 @@
 import Base
-import Leasing
-import MVCC
+import MartletLeasing
+import MartletMVCC
 import Platform
 import Testing
 

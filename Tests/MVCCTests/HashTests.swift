@@ -1,7 +1,7 @@
-import Backend
 import Base
-import EtcdProto
-import MVCC
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
 import StoreTestSupport
 import TestSupport
 import Testing

@@ -1,7 +1,7 @@
 import Base
-import EtcdProto
 import Foundation
-import MVCC
+import MartletEtcdProto
+import MartletMVCC
 import StoreTestSupport
 import SwiftProtobuf
 import Testing

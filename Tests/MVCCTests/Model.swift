@@ -1,6 +1,6 @@
 import Base
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 
 /// The rules of the key space, written as plainly as possible: a copy of everything for each revision.

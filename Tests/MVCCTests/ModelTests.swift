@@ -1,8 +1,8 @@
-import Backend
 import Base
-import EtcdProto
 import Foundation
-import MVCC
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
 import PlatformSim
 import StoreTestSupport
 import SwiftProtobuf

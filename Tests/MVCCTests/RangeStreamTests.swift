@@ -1,6 +1,6 @@
-import EtcdProto
 import Foundation
-import MVCC
+import MartletEtcdProto
+import MartletMVCC
 import StoreTestSupport
 import SwiftProtobuf
 import Testing

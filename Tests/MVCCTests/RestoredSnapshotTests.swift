@@ -1,9 +1,9 @@
-import Backend
 import Base
-import Bolt
-import EtcdProto
 import Foundation
-import MVCC
+import MartletBackend
+import MartletBolt
+import MartletEtcdProto
+import MartletMVCC
 import PlatformSim
 import StoreTestSupport
 import TestSupport

@@ -1,5 +1,5 @@
 import Base
-import MVCC
+import MartletMVCC
 import Testing
 
 /// The former revisions of keys with few and with very many of them, against a list.

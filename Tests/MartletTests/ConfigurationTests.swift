@@ -1,6 +1,6 @@
 import Base
-import MemberCore
-import TLS
+import MartletMemberCore
+import MartletTLS
 import Testing
 import martlet
 

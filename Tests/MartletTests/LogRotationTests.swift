@@ -1,6 +1,6 @@
 import Foundation
-import HTTP2
 import Logging
+import MartletHTTP2
 import TestSupport
 import Testing
 import martlet

@@ -1,17 +1,17 @@
-import Auth
 import Base
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletAuth
+import MartletEtcdProto
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletWatch
 import Platform
 import PlatformSim
 import Simulation
 import SwiftProtobuf
 import Testing
-import Watch
 
 /// What each kind of request gets in each state of a member, while authentication is on.
 @Suite struct AdmissionTests {

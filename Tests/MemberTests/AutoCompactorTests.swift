@@ -1,5 +1,5 @@
-import MemberCore
-import MemberRuntime
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import Testing
 

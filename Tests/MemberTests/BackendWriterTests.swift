@@ -1,10 +1,10 @@
-import Apply
-import Backend
 import ClusterSimulation
-import MemberCore
-import MemberRuntime
+import MartletApply
+import MartletBackend
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import PlatformSim
 import Simulation
 import Testing

@@ -1,10 +1,10 @@
-import Apply
 import Base
 import ClusterSimulation
-import EtcdProto
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletApply
+import MartletEtcdProto
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import PlatformSim
 import Simulation

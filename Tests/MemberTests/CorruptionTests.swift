@@ -1,11 +1,11 @@
-import Backend
 import Base
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import Integrity
-import MemberCore
-import MemberRuntime
+import MartletBackend
+import MartletEtcdProto
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import PlatformSim
 import SwiftProtobuf

@@ -1,11 +1,11 @@
-import Apply
 import Base
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletApply
+import MartletEtcdProto
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import PlatformSim
 import Simulation

@@ -1,7 +1,7 @@
 import Foundation
-import MemberCore
-import MemberRuntime
-import PlatformLinux
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPlatformLinux
 import PlatformSim
 import TestSupport
 import Testing

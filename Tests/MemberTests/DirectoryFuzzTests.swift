@@ -1,6 +1,6 @@
 import Foundation
-import MemberCore
-import MemberRuntime
+import MartletMemberCore
+import MartletMemberRuntime
 import PlatformSim
 import Synchronization
 import TestSupport

@@ -1,10 +1,10 @@
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import MemberCore
-import MemberRuntime
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import PlatformSim
 import Simulation
 import SwiftProtobuf

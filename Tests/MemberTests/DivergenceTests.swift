@@ -1,10 +1,10 @@
-import Backend
 import Base
 import ClusterSimulation
-import EtcdProto
-import Integrity
-import MemberCore
-import MemberRuntime
+import MartletBackend
+import MartletEtcdProto
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import PlatformSim
 import Simulation

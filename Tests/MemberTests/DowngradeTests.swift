@@ -1,10 +1,10 @@
 import Base
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import MemberCore
-import MemberRuntime
-import Membership
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletMembership
 import Platform
 import PlatformSim
 import RaftCore

@@ -1,7 +1,7 @@
 import Base
 import ClusterSimulation
-import MemberCore
-import MemberRuntime
+import MartletMemberCore
+import MartletMemberRuntime
 import PlatformSim
 import Testing
 

@@ -1,6 +1,6 @@
 import ClusterSimulation
-import MemberCore
-import MemberRuntime
+import MartletMemberCore
+import MartletMemberRuntime
 import PlatformSim
 import Simulation
 import Testing

@@ -1,5 +1,5 @@
-import MemberCore
-import MemberRuntime
+import MartletMemberCore
+import MartletMemberRuntime
 import Testing
 
 /// When a loop syncs the log by itself.

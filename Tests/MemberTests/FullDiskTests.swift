@@ -1,9 +1,9 @@
-import Apply
 import Base
 import ClusterSimulation
-import EtcdProto
-import MemberCore
-import MemberRuntime
+import MartletApply
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import PlatformSim
 import Simulation

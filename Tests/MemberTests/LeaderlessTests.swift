@@ -1,10 +1,10 @@
-import Apply
 import Base
 import ClusterSimulation
-import EtcdProto
-import MemberCore
-import MemberRuntime
-import Membership
+import MartletApply
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletMembership
 import Platform
 import PlatformSim
 import RaftCore

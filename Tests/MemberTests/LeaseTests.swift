@@ -1,9 +1,9 @@
 import Base
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import MemberCore
-import MemberRuntime
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import PlatformSim
 import RaftCore

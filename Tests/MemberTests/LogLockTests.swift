@@ -1,14 +1,14 @@
 import Base
 import ClusterSimulation
-import EtcdProto
-import MemberCore
-import MemberRuntime
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletWAL
 import Platform
 import PlatformSim
 import RaftCore
 import Simulation
 import Testing
-import WAL
 
 /// What a member lets go of its log. It holds a lock on each segment that it may need; after a snapshot it gives up
 /// those on older ones, so that whoever purges, itself or another program, may remove them.

@@ -1,7 +1,7 @@
 import ClusterSimulation
-import EtcdProto
-import MemberCore
-import MemberRuntime
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import Simulation
 import Testing

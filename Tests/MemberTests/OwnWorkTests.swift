@@ -1,16 +1,16 @@
-import Backend
-import EtcdProto
 import Foundation
 import Logging
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletBackend
+import MartletEtcdProto
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPlatformLinux
+import MartletWatch
 import Platform
-import PlatformLinux
 import PlatformSim
 import Synchronization
 import Testing
-import Watch
 
 /// Clients that take all the room there is, on a member's real threads: the work that its threads owe each other is
 /// done all the same, and every call is answered.

@@ -1,11 +1,11 @@
 import Base
-import EtcdProto
-import MemberCore
-import MemberRuntime
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletWatch
 import Platform
 import RaftCore
 import Testing
-import Watch
 
 @Suite("The member's queues") struct QueueTests {
     private func at(_ seconds: Int) -> Instant { Instant(nanoseconds: UInt64(seconds) * 1_000_000_000) }

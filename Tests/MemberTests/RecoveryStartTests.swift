@@ -1,8 +1,8 @@
 import Base
 import ClusterSimulation
 import Foundation
-import MemberCore
-import MemberRuntime
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import PlatformSim
 import Simulation

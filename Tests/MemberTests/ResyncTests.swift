@@ -1,16 +1,16 @@
-import Backend
 import Base
 import ClusterSimulation
-import EtcdProto
-import Integrity
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletBackend
+import MartletEtcdProto
+import MartletIntegrity
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletWatch
 import Platform
 import PlatformSim
 import SwiftProtobuf
 import Testing
-import Watch
 
 /// A member whose data are proven to differ takes another's database, at any moment of which it may crash.
 @Suite struct ResyncTests {

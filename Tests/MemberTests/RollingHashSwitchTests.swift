@@ -1,9 +1,9 @@
-import Backend
 import Base
 import ClusterSimulation
-import Integrity
-import MemberCore
-import MemberRuntime
+import MartletBackend
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import Simulation
 import Testing

@@ -1,8 +1,8 @@
-import Backend
 import ClusterSimulation
-import EtcdProto
-import MemberCore
-import MemberRuntime
+import MartletBackend
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
 import Testing
 
 /// Asks a member, and runs the cluster until it has answered.

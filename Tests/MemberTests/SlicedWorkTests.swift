@@ -1,10 +1,10 @@
-import Apply
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import MVCC
-import MemberCore
-import MemberRuntime
+import MartletApply
+import MartletEtcdProto
+import MartletMVCC
+import MartletMemberCore
+import MartletMemberRuntime
 import PlatformSim
 import Simulation
 import SwiftProtobuf

@@ -1,9 +1,9 @@
 import Base
 import ClusterSimulation
-import EtcdProto
-import MemberCore
-import MemberRuntime
-import Membership
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletMembership
 import Platform
 import PlatformSim
 import RaftCore

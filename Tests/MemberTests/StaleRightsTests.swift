@@ -1,10 +1,10 @@
-import Auth
 import Base
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import MemberCore
-import MemberRuntime
+import MartletAuth
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import Simulation
 import SwiftProtobuf

@@ -1,8 +1,8 @@
 import Base
 import ClusterSimulation
-import EtcdProto
-import MemberCore
-import MemberRuntime
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMemberRuntime
 import Platform
 import PlatformSim
 import Simulation

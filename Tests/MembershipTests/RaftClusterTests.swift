@@ -1,5 +1,5 @@
 import Base
-import Membership
+import MartletMembership
 import Testing
 
 @Suite("RaftCluster") struct RaftClusterTests {

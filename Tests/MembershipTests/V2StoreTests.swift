@@ -1,5 +1,5 @@
 import Base
-import Membership
+import MartletMembership
 import Testing
 
 @Suite("The legacy tree in raft snapshots") struct V2StoreTests {

@@ -1,4 +1,4 @@
-import OTLP
+import MartletOTLP
 import Testing
 
 /// The header `traceparent`, as W3C Trace Context has it.

@@ -1,11 +1,11 @@
 import Base
 import Foundation
 import LoggingTestSupport
-import MemberCore
-import MemberRuntime
-import PeerTransport
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
+import MartletRaftProto
 import RaftCore
-import RaftProto
 import Synchronization
 import Testing
 

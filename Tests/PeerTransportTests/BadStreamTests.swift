@@ -1,8 +1,8 @@
 import Base
 import LoggingTestSupport
-import MemberCore
-import MemberRuntime
-import PeerTransport
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
 import RaftCore
 import Testing
 

@@ -1,9 +1,9 @@
 import Base
-import MemberCore
-import MemberRuntime
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
 import NIOCore
 import NIOPosix
-import PeerTransport
 import RaftCore
 import Testing
 

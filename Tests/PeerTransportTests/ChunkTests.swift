@@ -1,7 +1,7 @@
+import MartletPeerTransport
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
-import PeerTransport
 import Testing
 
 /// HTTP's chunked coding, as streams use it past HTTP's own handlers.

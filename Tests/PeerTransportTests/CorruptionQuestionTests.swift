@@ -1,12 +1,12 @@
-import Backend
 import Base
-import EtcdProto
-import Integrity
-import MemberCore
-import MemberRuntime
-import PeerTransport
+import MartletBackend
+import MartletEtcdProto
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import Testing
 
 /// What members ask each other when their data may differ.

@@ -1,9 +1,9 @@
-import Backend
+import MartletBackend
+import MartletPeerTransport
+import MartletPlatformLinux
 import NIOCore
 import NIOPosix
-import PeerTransport
 import Platform
-import PlatformLinux
 import PlatformSim
 import Synchronization
 import Testing

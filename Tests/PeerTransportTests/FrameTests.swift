@@ -1,6 +1,6 @@
 import Base
+import MartletPeerTransport
 import NIOCore
-import PeerTransport
 import RaftCore
 import TestSupport
 import Testing

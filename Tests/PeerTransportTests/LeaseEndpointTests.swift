@@ -1,8 +1,8 @@
 import Base
 import Foundation
-import MemberCore
-import MemberRuntime
-import PeerTransport
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
 import Testing
 
 /// Questions about leases between members: as etcd asks them, and as it answers them.

@@ -1,10 +1,10 @@
-import Backend
 import Base
-import Integrity
-import MemberCore
-import MemberRuntime
-import Membership
-import PeerTransport
+import MartletBackend
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletMembership
+import MartletPeerTransport
 import Testing
 
 /// The life of a stream that is dialled, event by event.

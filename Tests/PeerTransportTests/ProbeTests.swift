@@ -1,11 +1,11 @@
 import Base
-import Integrity
 import LoggingTestSupport
-import MemberCore
-import MemberRuntime
-import PeerTransport
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import RaftCore
 import TestSupport
 import Testing

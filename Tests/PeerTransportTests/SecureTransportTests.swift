@@ -1,15 +1,15 @@
-import Backend
 import Base
 import Foundation
-import Integrity
 import Logging
-import MemberCore
-import MemberRuntime
+import MartletBackend
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
+import MartletPlatformLinux
+import MartletTLS
 import NIOCore
-import PeerTransport
-import PlatformLinux
 import RaftCore
-import TLS
 import TestSupport
 import Testing
 

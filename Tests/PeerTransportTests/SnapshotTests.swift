@@ -1,12 +1,12 @@
-import Backend
 import Base
 import Foundation
 import LoggingTestSupport
-import MemberCore
-import MemberRuntime
-import PeerTransport
+import MartletBackend
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import RaftCore
 import Testing
 

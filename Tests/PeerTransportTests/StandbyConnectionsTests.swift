@@ -1,7 +1,7 @@
 import Base
-import MemberCore
-import MemberRuntime
-import PeerTransport
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
 import RaftCore
 import Testing
 

@@ -1,10 +1,10 @@
-import Backend
 import Base
-import EtcdProto
-import Integrity
-import MemberCore
-import MemberRuntime
-import PeerTransport
+import MartletBackend
+import MartletEtcdProto
+import MartletIntegrity
+import MartletMemberCore
+import MartletMemberRuntime
+import MartletPeerTransport
 import RaftCore
 import Testing
 

@@ -1,7 +1,7 @@
 import Base
 import Glibc
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import Synchronization
 import Testing
 

@@ -1,6 +1,6 @@
 import Foundation
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import Testing
 
 @Suite("LinuxDisk") struct LinuxDiskTests {

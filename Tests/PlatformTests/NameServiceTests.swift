@@ -1,5 +1,5 @@
 import Base
-import PlatformLinux
+import MartletPlatformLinux
 import Testing
 
 @Suite struct NameServiceTests {

@@ -1,4 +1,4 @@
-import PlatformLinux
+import MartletPlatformLinux
 import PlatformSim
 import Testing
 

@@ -1,6 +1,6 @@
 import Base
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import PlatformSim
 import Synchronization
 import Testing

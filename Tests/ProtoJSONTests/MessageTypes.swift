@@ -1,5 +1,5 @@
-import EtcdProto
-import ProtoJSON
+import MartletEtcdProto
+import MartletProtoJSON
 import SwiftProtobuf
 
 /// The services whose messages are tested.

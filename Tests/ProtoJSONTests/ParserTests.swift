@@ -1,6 +1,6 @@
 import Base
-import EtcdProto
-import ProtoJSON
+import MartletEtcdProto
+import MartletProtoJSON
 import SwiftProtobuf
 import Testing
 

@@ -1,6 +1,6 @@
 import Base
-import EtcdProto
-import ProtoJSON
+import MartletEtcdProto
+import MartletProtoJSON
 
 /// Makes messages of any type of the catalog in protobuf's binary form, as an encoder would write them.
 struct RandomMessage {

@@ -1,7 +1,7 @@
 import Base
-import EtcdProto
 import Foundation
-import ProtoJSON
+import MartletEtcdProto
+import MartletProtoJSON
 import SwiftProtobuf
 import Testing
 

@@ -1,10 +1,10 @@
 import Base
 import Foundation
+import MartletPlatformLinux
+import MartletSnapshotStore
 import Platform
-import PlatformLinux
 import PlatformSim
 import RaftCore
-import SnapshotStore
 import TestSupport
 import Testing
 

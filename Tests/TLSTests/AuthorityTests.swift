@@ -1,9 +1,9 @@
 import Base
 import Foundation
 import Logging
-import PlatformLinux
+import MartletPlatformLinux
+import MartletTLS
 import Synchronization
-import TLS
 import TestSupport
 import Testing
 

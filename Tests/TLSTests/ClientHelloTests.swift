@@ -1,9 +1,9 @@
 import Base
+import MartletPlatformLinux
+import MartletTLS
 import NIOCore
 import NIOPosix
-import PlatformLinux
 import Synchronization
-import TLS
 import TestSupport
 import Testing
 

@@ -1,10 +1,10 @@
 import Logging
+import MartletPlatformLinux
+import MartletTLS
 import NIOCore
 import NIOPosix
 import Platform
-import PlatformLinux
 import Synchronization
-import TLS
 
 /// Answers what it gets, and notes what each connection ended with.
 final class EchoServer {

@@ -1,11 +1,11 @@
 import Foundation
 import Logging
+import MartletPlatformLinux
+import MartletTLS
 import NIOCore
 import NIOPosix
 import Platform
-import PlatformLinux
 import Synchronization
-import TLS
 import TestSupport
 import Testing
 

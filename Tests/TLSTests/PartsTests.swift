@@ -1,6 +1,6 @@
+import MartletTLS
 import NIOCore
 import Platform
-import TLS
 import Testing
 
 /// The parts that need no socket: names in certificates, revocation lists, cipher suites.

@@ -1,7 +1,7 @@
 import Foundation
+import MartletTLS
 import NIOCore
 import NIOPosix
-import TLS
 import TestSupport
 import Testing
 

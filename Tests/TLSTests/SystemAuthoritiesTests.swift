@@ -1,8 +1,8 @@
 import Foundation
+import MartletPlatformLinux
+import MartletTLS
 import NIOCore
 import NIOPosix
-import PlatformLinux
-import TLS
 import TestSupport
 import Testing
 

@@ -1,8 +1,8 @@
 import Foundation
 import Logging
-import PlatformLinux
+import MartletPlatformLinux
+import MartletTLS
 import Synchronization
-import TLS
 import TestSupport
 
 /// An authority and the certificates of a test, in a directory that goes with it.

@@ -41,7 +41,7 @@ enum LayerRules {
         ],
         "Connections": sockets.union(["Dispatch", "Glibc", "Logging", "Synchronization"]),
         "TLS": sockets.union([
-            "Base", "Platform", "Connections", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "CryptoExtras", "Dispatch",
+            "Base", "Platform", "Connections", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "_CryptoExtras", "Dispatch",
             "Glibc", "Logging", "Synchronization",
         ]),
         "PeerTransport": sockets.union([
@@ -51,7 +51,7 @@ enum LayerRules {
         "HTTP2": sockets.union(["Base", "Connections", "CNGHTTP2", "CZlib", "Logging", "Synchronization"]),
         "ClientAPI": sockets.union([
             "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity", "Connections", "TLS",
-            "HTTP2", "EtcdProto", "ProtoJSON", "SwiftProtobuf", "NIOWebSocket", "Crypto", "CryptoExtras", "SwiftASN1",
+            "HTTP2", "EtcdProto", "ProtoJSON", "SwiftProtobuf", "NIOWebSocket", "Crypto", "_CryptoExtras", "SwiftASN1",
             "Logging", "Tracing", "Foundation", "Synchronization",
         ]),
         "OTLP": ["Base", "Connections", "HTTP2", "EtcdProto", "NIOCore", "Logging", "Tracing", "Synchronization"],
@@ -90,7 +90,8 @@ enum LayerRules {
         }
         var found: [Finding] = []
         for (number, line) in file.lines.enumerated() {
-            if let module = importedModule(line.code), !allowed.contains(module), !standard.contains(module) {
+            if let module = importedModule(line.code).map(folder), !allowed.contains(module), !standard.contains(module)
+            {
                 found.append(
                     Finding(
                         path: file.path, line: number + 1, message: "\(file.target) may not import \(module)"))
@@ -102,6 +103,11 @@ enum LayerRules {
             }
         }
         return found
+    }
+
+    /// The table has the names of the folders, which lack the modules' prefix.
+    private static func folder(of module: String) -> String {
+        ["MartletServer", "MartletClient"].contains(module) ? module : module.replacing("Martlet", with: "")
     }
 
     /// `WAL` for `public import WAL`, `import struct WAL.Record`; nil for other lines.

@@ -1,9 +1,9 @@
 import Base
+import MartletWAL
 import Platform
 import PlatformSim
 import RaftCore
 import Testing
-import WAL
 
 /// The checksum covers neither the length nor the type of a record.
 @Suite struct BitFlipTests {

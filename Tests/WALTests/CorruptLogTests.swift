@@ -1,10 +1,10 @@
 import Base
+import MartletPlatformLinux
+import MartletWAL
 import Platform
-import PlatformLinux
 import RaftCore
 import TestSupport
 import Testing
-import WAL
 
 /// The damaged golden logs, which etcd itself was shown: `corrupt/outcomes.json`.
 @Suite("Damaged golden logs") struct CorruptLogTests {

@@ -1,10 +1,10 @@
 import Base
 import Foundation
+import MartletWAL
 import Platform
 import PlatformSim
 import RaftCore
 import Testing
-import WAL
 
 /// How many seeds: the long form runs where `MARTLET_SOAK` is set.
 func longForm(_ long: UInt64, short: UInt64) -> UInt64 {

@@ -1,13 +1,13 @@
 import Base
-import EtcdProto
 import Foundation
+import MartletEtcdProto
+import MartletPlatformLinux
+import MartletRaftProto
+import MartletWAL
 import Platform
-import PlatformLinux
 import RaftCore
-import RaftProto
 import TestSupport
 import Testing
-import WAL
 
 /// A golden data directory with a dump of its log.
 struct GoldenLog: CustomTestStringConvertible, Sendable {

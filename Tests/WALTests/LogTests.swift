@@ -1,10 +1,10 @@
 import Base
+import MartletPlatformLinux
+import MartletWAL
 import Platform
-import PlatformLinux
 import PlatformSim
 import RaftCore
 import Testing
-import WAL
 
 @Suite("WriteAheadLog") struct LogTests {
     private let directory = "/data/wal"

@@ -1,7 +1,7 @@
 import Base
-import EtcdProto
+import MartletEtcdProto
+import MartletRaftProto
 import RaftCore
-import RaftProto
 import TestSupport
 import Testing
 

@@ -1,10 +1,10 @@
-import EtcdProto
 import Foundation
-import MVCC
+import MartletEtcdProto
+import MartletMVCC
+import MartletWatch
 import StoreTestSupport
 import SwiftProtobuf
 import Testing
-import Watch
 
 @Suite struct QuietSinksTests {
     private func publication(of key: String, _ store: TestStore) throws -> FeedMessage {

@@ -1,6 +1,6 @@
+import MartletWatch
 import TestSupport
 import Testing
-import Watch
 
 /// Whatever happens to a watch, it tells every event of its range once, in order, and in whole revisions.
 @Suite struct RandomWatchTests {

@@ -1,11 +1,11 @@
 import Base
 import Checkers
-import EtcdProto
 import Foundation
-import MVCC
+import MartletEtcdProto
+import MartletMVCC
+import MartletWatch
 import StoreTestSupport
 import SwiftProtobuf
-import Watch
 
 /// Random changes, compactions, watches, slow clients, lost streams and late reports, drawn from a seed; what the
 /// watches say goes to a `WatchChecker`.

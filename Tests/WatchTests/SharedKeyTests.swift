@@ -1,8 +1,8 @@
-import EtcdProto
-import MVCC
+import MartletEtcdProto
+import MartletMVCC
+import MartletWatch
 import StoreTestSupport
 import Testing
-import Watch
 
 /// Watches of one key in several ways, which stand in several groups.
 @Suite struct SharedKeyTests {

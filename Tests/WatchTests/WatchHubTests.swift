@@ -1,11 +1,11 @@
 import Base
-import EtcdProto
 import Foundation
-import MVCC
+import MartletEtcdProto
+import MartletMVCC
+import MartletWatch
 import StoreTestSupport
 import SwiftProtobuf
 import Testing
-import Watch
 
 /// A hub at a store, whose responses are decoded and kept for each stream.
 final class TestWatches {

@@ -1,5 +1,5 @@
 internal import ArgumentParser
-internal import HTTP2
+internal import MartletHTTP2
 internal import NIOCore
 internal import NIOPosix
 

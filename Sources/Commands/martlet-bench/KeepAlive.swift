@@ -1,6 +1,6 @@
 internal import ArgumentParser
-internal import EtcdProto
-internal import HTTP2
+internal import MartletEtcdProto
+internal import MartletHTTP2
 internal import NIOCore
 
 extension MartletBench {

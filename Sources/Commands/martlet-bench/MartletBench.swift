@@ -1,5 +1,5 @@
 internal import ArgumentParser
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// Generates load on any server of etcd's v3 API, with one kind of request at a time. Every request has a distinct key,
 /// which general HTTP load generators do not support.

@@ -1,5 +1,5 @@
+internal import MartletPlatformLinux
 internal import Platform
-internal import PlatformLinux
 
 /// The resources that a process on this machine has used so far, from `/proc`. Server and load generator share the
 /// processors, so elapsed time alone does not show which of them is the bottleneck.

@@ -1,8 +1,8 @@
 internal import ArgumentParser
-internal import EtcdProto
+internal import MartletEtcdProto
+internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
-internal import PlatformLinux
 
 extension MartletBench {
     /// The clients do as little work as possible, so that the server dominates the measurement: each sends its whole

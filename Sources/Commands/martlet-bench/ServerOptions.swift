@@ -1,9 +1,9 @@
 internal import ArgumentParser
-internal import HTTP2
 internal import Logging
+internal import MartletHTTP2
+internal import MartletPlatformLinux
+internal import MartletTLS
 internal import NIOCore
-internal import PlatformLinux
-internal import TLS
 
 /// The server under load and the connection settings.
 struct ServerOptions: ParsableArguments {

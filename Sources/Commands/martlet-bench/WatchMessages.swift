@@ -1,4 +1,4 @@
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// The messages of puts and watches. A value begins with the number of its put, which identifies its events.
 enum WatchMessages {

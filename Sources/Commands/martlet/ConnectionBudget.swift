@@ -1,4 +1,4 @@
-internal import PeerTransport
+internal import MartletPeerTransport
 
 /// The limits for accepted connections, which reserve file descriptors for the log, snapshots and peers.
 package struct ConnectionBudget: Equatable {

@@ -1,9 +1,9 @@
 internal import Base
-internal import Integrity
 internal import Logging
-internal import MemberCore
-internal import MemberRuntime
-internal import PeerTransport
+internal import MartletIntegrity
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletPeerTransport
 
 /// Compares a member's data with the other members' before it serves clients: etcd's initial corruption check, with the
 /// same log messages.

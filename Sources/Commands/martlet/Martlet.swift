@@ -1,6 +1,6 @@
 internal import Foundation
 internal import Logging
-internal import PlatformLinux
+internal import MartletPlatformLinux
 
 /// The server's process: settings, log, member, listeners and clean shutdown.
 @main enum Martlet {

@@ -1,8 +1,8 @@
 internal import Base
-internal import ClientAPI
 internal import Foundation
 internal import Logging
-internal import PlatformLinux
+internal import MartletClientAPI
+internal import MartletPlatformLinux
 
 extension Authentication {
     private static let passwordCosts: ClosedRange<UInt64> = 4...31

@@ -1,15 +1,15 @@
 internal import Base
-public import ClientAPI
-internal import Connections
 internal import Logging
-package import MemberCore
-package import MemberRuntime
-internal import Membership
+public import MartletClientAPI
+internal import MartletConnections
+package import MartletMemberCore
+package import MartletMemberRuntime
+internal import MartletMembership
+internal import MartletPeerTransport
+internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
-internal import PeerTransport
 internal import Platform
-internal import PlatformLinux
 
 /// A member that runs in this process.
 protocol RunningMember: MemberHandle {

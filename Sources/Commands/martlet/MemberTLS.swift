@@ -1,10 +1,10 @@
 internal import Base
-internal import ClientAPI
 internal import Foundation
 internal import Logging
+internal import MartletClientAPI
+internal import MartletPlatformLinux
+internal import MartletTLS
 internal import Platform
-internal import PlatformLinux
-internal import TLS
 
 /// The TLS settings of a member from the flags. Created before anything is opened, so that an invalid certificate is
 /// reported first.

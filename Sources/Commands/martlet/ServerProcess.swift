@@ -1,16 +1,16 @@
 internal import Base
-internal import ClientAPI
-internal import Connections
 internal import Foundation
 internal import Logging
-internal import MemberCore
-internal import MemberRuntime
+internal import MartletClientAPI
+internal import MartletConnections
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletOTLP
+internal import MartletPeerTransport
+internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
-internal import OTLP
-internal import PeerTransport
 internal import Platform
-internal import PlatformLinux
 
 /// A member with its listeners, from the start to a signal. Log messages that tools wait for are the same as etcd's.
 struct ServerProcess {

@@ -1,8 +1,8 @@
 internal import ArgumentParser
 internal import Foundation
-internal import MemberCore
-internal import MemberRuntime
-internal import PlatformLinux
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletPlatformLinux
 
 /// The operator's tool for data directories that no server is using.
 @main

@@ -1,7 +1,7 @@
-public import Backend
 public import Base
-public import EtcdProto
-public import MVCC
+public import MartletBackend
+public import MartletEtcdProto
+public import MartletMVCC
 
 /// The kind of an alarm. Unknown values are stored and listed unchanged.
 public struct AlarmKind: RawRepresentable, Sendable, Hashable {

@@ -1,9 +1,9 @@
-public import Backend
 public import Base
-public import EtcdProto
-public import Leasing
-public import MVCC
-public import Membership
+public import MartletBackend
+public import MartletEtcdProto
+public import MartletLeasing
+public import MartletMVCC
+public import MartletMembership
 
 /// The result of applying an entry.
 public struct AppliedEntry {

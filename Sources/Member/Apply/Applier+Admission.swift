@@ -1,7 +1,7 @@
 internal import Base
-internal import EtcdProto
-internal import MVCC
-internal import Membership
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
 public import RaftCore
 
 /// Why an entry from another member must not be appended to the log.

@@ -1,8 +1,8 @@
-internal import Auth
 internal import Base
-internal import EtcdProto
-internal import MVCC
-internal import Membership
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
 internal import RaftCore
 
 // Users, roles and permissions. An entry is checked against the permissions at its position in the log.

@@ -1,7 +1,7 @@
 internal import Base
-internal import EtcdProto
-internal import MVCC
-internal import Membership
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
 
 // Alarms, and the attributes that members publish.
 extension Applier {

@@ -1,8 +1,8 @@
 internal import Base
-internal import EtcdProto
-internal import Leasing
-internal import MVCC
-internal import Membership
+internal import MartletEtcdProto
+internal import MartletLeasing
+internal import MartletMVCC
+internal import MartletMembership
 
 // Applies changes of leases and their keys. `Lessor` tracks their expiry.
 extension Applier {

@@ -1,9 +1,9 @@
-public import Auth
-public import Backend
 internal import Base
-internal import EtcdProto
-public import MVCC
-public import Membership
+public import MartletAuth
+public import MartletBackend
+internal import MartletEtcdProto
+public import MartletMVCC
+public import MartletMembership
 public import RaftCore
 
 /// Applies committed entries in order and each at most once: the same log produces the same state on every member.

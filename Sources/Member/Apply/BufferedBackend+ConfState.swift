@@ -1,5 +1,5 @@
-public import Backend
 internal import Base
+public import MartletBackend
 public import RaftCore
 
 extension BufferedBackend {

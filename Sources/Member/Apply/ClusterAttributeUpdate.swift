@@ -1,7 +1,7 @@
 internal import Base
-internal import EtcdProto
-internal import MVCC
-internal import Membership
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
 
 /// An update of the cluster's attributes outside of configuration changes. Members since 3.6 log it as a separate
 /// request, older ones as a put into the tree of the v2 API.

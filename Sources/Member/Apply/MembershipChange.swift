@@ -1,5 +1,5 @@
 internal import Base
-public import Membership
+public import MartletMembership
 public import RaftCore
 
 extension MembershipChange {

@@ -1,7 +1,7 @@
 internal import Base
-internal import EtcdProto
-internal import MVCC
-public import Membership
+internal import MartletEtcdProto
+internal import MartletMVCC
+public import MartletMembership
 public import RaftCore
 
 /// Computes the membership from a snapshot and the log, without the rest of the state, for data directories whose

@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import MVCC
+internal import MartletEtcdProto
+internal import MartletMVCC
 
 /// The fields and encodings that every version of etcd can decode in an entry. An etcd that cannot decode an entry
 /// exits when it applies it, and again at each start.

@@ -1,6 +1,6 @@
 public import Base
-public import EtcdProto
-public import MVCC
+public import MartletEtcdProto
+public import MartletMVCC
 
 /// The user of a request and the auth revision at which the user was authenticated. Entries contain it in their header.
 public struct ClientIdentity: Sendable, Equatable {

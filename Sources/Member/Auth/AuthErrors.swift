@@ -1,4 +1,4 @@
-public import EtcdProto
+public import MartletEtcdProto
 
 /// The errors of changes of users and roles, and of requests without permission.
 extension EtcdError {

@@ -1,5 +1,5 @@
 internal import Base
-public import EtcdProto
+public import MartletEtcdProto
 
 /// A user as stored in bucket `authUsers`: `authpb.User`. Format: docs/formats/backend.md, "Users and roles".
 public struct UserRecord: Sendable, Equatable {

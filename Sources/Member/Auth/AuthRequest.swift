@@ -1,4 +1,4 @@
-public import EtcdProto
+public import MartletEtcdProto
 
 /// A change of users and roles as stored in the log: the public API's message of the same name.
 public enum AuthRequest: Sendable, Equatable {

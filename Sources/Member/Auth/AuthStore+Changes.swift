@@ -1,6 +1,6 @@
-public import Backend
 internal import Base
-public import EtcdProto
+public import MartletBackend
+public import MartletEtcdProto
 
 /// The rules for changes of users and roles that differ between releases of etcd.
 public struct AuthRules: Sendable, Equatable {

@@ -1,7 +1,7 @@
-public import Backend
 internal import Base
-internal import EtcdProto
-public import MVCC
+public import MartletBackend
+internal import MartletEtcdProto
+public import MartletMVCC
 
 /// Computes the stored form, bcrypt text, of a clear-text password in an old log entry.
 /// - Parameters:

@@ -1,4 +1,4 @@
-public import EtcdProto
+public import MartletEtcdProto
 public import Platform
 
 /// The credentials of a client. They are ignored while authentication is disabled.

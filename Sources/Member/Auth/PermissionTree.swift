@@ -1,5 +1,5 @@
 internal import Base
-internal import MVCC
+internal import MartletMVCC
 
 /// A user's ranges as a red-black tree of the shape that etcd's has.
 ///

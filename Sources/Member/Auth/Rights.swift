@@ -1,5 +1,5 @@
 internal import Base
-internal import MVCC
+internal import MartletMVCC
 
 /// The keys that a user may read and write: the union of its roles' permissions.
 struct Rights: Sendable {

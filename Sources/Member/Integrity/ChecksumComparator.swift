@@ -1,5 +1,5 @@
-public import Backend
 public import Base
+public import MartletBackend
 
 /// The apply checksums that a member sends to the others.
 public struct PeerChecksums: Sendable, Equatable {

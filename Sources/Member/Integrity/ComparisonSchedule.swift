@@ -1,5 +1,5 @@
 internal import Base
-internal import MVCC
+internal import MartletMVCC
 internal import Platform
 
 /// When the members' data are compared next, and the comparison under way: at most one.

@@ -1,5 +1,5 @@
 package import Base
-package import MVCC
+package import MartletMVCC
 
 /// Finds the members whose data differ, given their responses. Which responses are comparable is as in etcd:
 /// docs/formats/backend.md, "Hashes"; the consequences are in docs/operating/corruption.md.

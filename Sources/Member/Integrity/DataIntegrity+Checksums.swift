@@ -1,5 +1,5 @@
-package import Backend
 package import Base
+package import MartletBackend
 
 // Checksums of what applied entries did, compared with those of the peers: docs/internals/member.md.
 extension DataIntegrity {

@@ -1,5 +1,5 @@
 package import Base
-package import MVCC
+package import MartletMVCC
 package import Platform
 
 // The checks are etcd's; what follows from them: docs/operating/corruption.md.

@@ -1,5 +1,5 @@
-public import Backend
 public import Base
+public import MartletBackend
 
 /// State divergence: applying the same entries gave different results on another member.
 public struct Divergence: Sendable, Equatable {

@@ -1,5 +1,5 @@
 package import Base
-package import MVCC
+package import MartletMVCC
 package import Platform
 
 /// One event of `DataIntegrity`: the facts about the member on which it decides, and its decisions.

@@ -1,5 +1,5 @@
 internal import Base
-internal import MVCC
+internal import MartletMVCC
 internal import Platform
 
 /// The expiry time of each lease and the time of its next checkpoint.

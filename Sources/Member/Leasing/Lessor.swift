@@ -1,5 +1,5 @@
 public import Base
-public import MVCC
+public import MartletMVCC
 public import Platform
 
 /// Tracks the expiry of leases, only on the leader, where it is primary. On all other members it is secondary: it holds

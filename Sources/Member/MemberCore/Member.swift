@@ -1,13 +1,13 @@
-package import Apply
-package import Backend
 package import Base
-internal import EtcdProto
-package import Integrity
-internal import MVCC
-package import Membership
+package import MartletApply
+package import MartletBackend
+internal import MartletEtcdProto
+package import MartletIntegrity
+internal import MartletMVCC
+package import MartletMembership
+internal import MartletWatch
 package import Platform
 internal import RaftCore
-internal import Watch
 
 /// A member of a cluster as a pure state machine: events and the time in, output out. It reads no clock, file or random
 /// number. `MemberLoop` drives it on a thread, the simulation on virtual time.

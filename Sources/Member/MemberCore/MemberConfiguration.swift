@@ -1,7 +1,7 @@
 public import Base
-internal import Leasing
-internal import MVCC
-public import Membership
+internal import MartletLeasing
+internal import MartletMVCC
+public import MartletMembership
 internal import Platform
 
 #if DEBUG

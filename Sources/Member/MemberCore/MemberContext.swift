@@ -1,10 +1,10 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import Integrity
-internal import MVCC
-internal import Membership
+internal import MartletApply
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletIntegrity
+internal import MartletMVCC
+internal import MartletMembership
 internal import Platform
 internal import RaftCore
 internal import SwiftProtobuf

@@ -1,5 +1,5 @@
-package import Backend
 internal import Base
+package import MartletBackend
 internal import Platform
 internal import RaftCore
 

@@ -1,6 +1,6 @@
-package import Apply
 internal import Base
-internal import Membership
+package import MartletApply
+internal import MartletMembership
 
 /// Faults that can be injected in a debug build, to show that the scenarios of the simulation detect them.
 ///

@@ -1,6 +1,6 @@
-package import Backend
 internal import Base
-package import Integrity
+package import MartletBackend
+package import MartletIntegrity
 package import Platform
 package import RaftCore
 

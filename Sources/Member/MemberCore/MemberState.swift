@@ -1,4 +1,4 @@
-package import EtcdProto
+package import MartletEtcdProto
 
 /// What a member knows of its cluster and what it can do, as one value. ``Condition/admission(of:requiresLeader:)`` is
 /// the table of what a client's request gets.

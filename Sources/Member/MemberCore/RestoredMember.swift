@@ -1,6 +1,6 @@
-package import Apply
 package import Base
-package import Membership
+package import MartletApply
+package import MartletMembership
 package import RaftCore
 
 /// A member's state as read from disk, before its first iteration.

@@ -1,6 +1,6 @@
-internal import Apply
 internal import Base
-internal import Membership
+internal import MartletApply
+internal import MartletMembership
 
 /// How much of the cluster's state a member has had since its start.
 enum Startup {

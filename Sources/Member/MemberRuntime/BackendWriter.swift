@@ -1,10 +1,10 @@
-package import Backend
 internal import Base
-package import Integrity
-package import MemberCore
+package import MartletBackend
+package import MartletIntegrity
+package import MartletMemberCore
+package import MartletWAL
 package import Platform
 package import RaftCore
-package import WAL
 
 /// Writes the backend file: owned by the backend thread, or by the simulator.
 ///

@@ -1,10 +1,10 @@
-internal import Apply
-internal import Backend
 public import Base
-public import Integrity
-internal import MVCC
-public import MemberCore
-public import Membership
+internal import MartletApply
+internal import MartletBackend
+public import MartletIntegrity
+internal import MartletMVCC
+public import MartletMemberCore
+public import MartletMembership
 
 /// A member whose data directory is open and locked, before it communicates with the cluster.
 public struct BootstrappedMember {

@@ -1,6 +1,6 @@
 internal import Base
-internal import MemberCore
-internal import Membership
+internal import MartletMemberCore
+internal import MartletMembership
 internal import RaftCore
 
 // A member that joins a running cluster.

@@ -1,10 +1,10 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import MemberCore
-internal import Membership
+internal import MartletApply
+internal import MartletBackend
+internal import MartletMemberCore
+internal import MartletMembership
+internal import MartletWAL
 internal import RaftCore
-internal import WAL
 
 // `--force-new-cluster`: the last resort when most members of a cluster are permanently lost.
 extension Bootstrapper {

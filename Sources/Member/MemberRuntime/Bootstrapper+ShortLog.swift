@@ -1,10 +1,10 @@
-internal import Backend
 internal import Base
-internal import MemberCore
-internal import Membership
+internal import MartletBackend
+internal import MartletMemberCore
+internal import MartletMembership
+internal import MartletSnapshotStore
+internal import MartletWAL
 internal import RaftCore
-internal import SnapshotStore
-internal import WAL
 
 // A log that ends before the backend's last entry, as in a copy of a running member's directory.
 extension Bootstrapper {

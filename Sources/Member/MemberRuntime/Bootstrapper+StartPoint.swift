@@ -1,12 +1,12 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import MemberCore
-internal import Membership
+internal import MartletApply
+internal import MartletBackend
+internal import MartletMemberCore
+internal import MartletMembership
+internal import MartletSnapshotStore
+internal import MartletWAL
 internal import Platform
 internal import RaftCore
-internal import SnapshotStore
-internal import WAL
 
 // Chooses the snapshot at which a restart begins, and the membership that counts:
 // docs/internals/storage.md.

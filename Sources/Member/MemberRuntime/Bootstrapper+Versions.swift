@@ -1,6 +1,6 @@
-internal import Backend
-internal import MemberCore
-internal import Membership
+internal import MartletBackend
+internal import MartletMemberCore
+internal import MartletMembership
 internal import Platform
 
 /// An existing backend file, its schema and its version.

@@ -1,14 +1,14 @@
-internal import Apply
-internal import Auth
-package import Backend
 internal import Base
-internal import MVCC
-package import MemberCore
-internal import Membership
+internal import MartletApply
+internal import MartletAuth
+package import MartletBackend
+internal import MartletMVCC
+package import MartletMemberCore
+internal import MartletMembership
+internal import MartletSnapshotStore
+internal import MartletWAL
 package import Platform
 package import RaftCore
-internal import SnapshotStore
-internal import WAL
 
 /// A member's files, open and locked.
 package struct OpenFiles {

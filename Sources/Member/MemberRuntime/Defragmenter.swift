@@ -1,5 +1,5 @@
-internal import Backend
-internal import MemberCore
+internal import MartletBackend
+internal import MartletMemberCore
 internal import Platform
 
 /// The backend thread's part of a defragmentation.

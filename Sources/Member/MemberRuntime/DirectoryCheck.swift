@@ -1,16 +1,16 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import Bolt
-internal import EtcdProto
-internal import MVCC
-internal import MemberCore
-internal import Membership
+internal import MartletApply
+internal import MartletBackend
+internal import MartletBolt
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletMembership
+internal import MartletRaftProto
+internal import MartletSnapshotStore
+internal import MartletWAL
 public import Platform
 internal import RaftCore
-internal import RaftProto
-internal import SnapshotStore
-internal import WAL
 
 /// A full check of a data directory that no server uses: every record of the log, every snapshot file, every page and
 /// row of the backend, and their consistency. Changes nothing. `martletutl check` prints the result.

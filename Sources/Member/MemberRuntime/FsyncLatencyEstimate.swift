@@ -1,4 +1,4 @@
-internal import MemberCore
+internal import MartletMemberCore
 
 /// An estimate of the usual duration of a sync of the log: it decides whether an idle event loop syncs the log itself
 /// instead of waking a thread.

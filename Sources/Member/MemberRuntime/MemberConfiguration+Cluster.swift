@@ -1,8 +1,8 @@
 public import Base
-public import MemberCore
-internal import Membership
+public import MartletMemberCore
+internal import MartletMembership
+internal import MartletWAL
 public import Platform
-internal import WAL
 
 // Checks of `--initial-cluster` before a member founds or joins a cluster, with etcd's error texts.
 extension MemberConfiguration {

@@ -1,7 +1,7 @@
-internal import Backend
 public import Base
-public import MemberCore
-internal import Membership
+internal import MartletBackend
+public import MartletMemberCore
+internal import MartletMembership
 public import Platform
 
 /// The database of a received snapshot is unusable.

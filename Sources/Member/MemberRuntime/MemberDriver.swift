@@ -1,12 +1,12 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import Integrity
 internal import Logging
-internal import MemberCore
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletIntegrity
+internal import MartletMemberCore
+internal import MartletWAL
 internal import Platform
 internal import RaftCore
-internal import WAL
 
 /// Drives a `Member`: passes events to it, and processes its output. Owned by the thread that runs the current
 /// iteration.

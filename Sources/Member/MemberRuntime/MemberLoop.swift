@@ -1,11 +1,11 @@
 public import Base
 public import Logging
-internal import MVCC
-public import MemberCore
+internal import MartletMVCC
+public import MartletMemberCore
+internal import MartletWAL
 public import Platform
 internal import RaftCore
 internal import Synchronization
-internal import WAL
 
 /// The platform services that a member uses.
 public struct MemberPlatform: Sendable {

@@ -1,14 +1,14 @@
-internal import Apply
-internal import Auth
-package import Backend
 internal import Base
-package import Integrity
-internal import MVCC
-package import MemberCore
-internal import Membership
+internal import MartletApply
+internal import MartletAuth
+package import MartletBackend
+package import MartletIntegrity
+internal import MartletMVCC
+package import MartletMemberCore
+internal import MartletMembership
+internal import MartletSnapshotStore
 package import Platform
 package import RaftCore
-internal import SnapshotStore
 internal import Synchronization
 
 /// The backend file in use: replaced on the backend thread when a leader's snapshot is installed.

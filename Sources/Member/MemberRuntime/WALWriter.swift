@@ -1,9 +1,9 @@
 internal import Base
-package import MemberCore
+package import MartletMemberCore
+package import MartletSnapshotStore
+package import MartletWAL
 package import Platform
 internal import RaftCore
-package import SnapshotStore
-package import WAL
 
 /// Writes the log: owned by the WAL thread, or by the simulator.
 package final class WALWriter {

@@ -1,5 +1,5 @@
-public import Backend
 public import Base
+public import MartletBackend
 
 /// The membership on disk: buckets `members`, `members_removed` and `cluster`. Format: docs/formats/backend.md.
 extension RaftCluster {

@@ -1,5 +1,5 @@
-public import EtcdProto
-public import MVCC
+public import MartletEtcdProto
+public import MartletMVCC
 
 /// A request of the watch hub to the member.
 public enum FeedRequest: Sendable, Equatable {

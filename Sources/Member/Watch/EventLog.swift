@@ -1,5 +1,5 @@
 internal import Base
-internal import MVCC
+internal import MartletMVCC
 
 /// The newest changes, in memory. Watchers that are slightly behind read them from here instead of from the store.
 ///

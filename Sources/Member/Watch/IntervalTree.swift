@@ -1,5 +1,5 @@
 internal import Base
-internal import MVCC
+internal import MartletMVCC
 
 /// Key ranges with the numbers of the groups that watch them: a treap ordered by the start of the ranges, in which each
 /// node stores the last end of its subtree. Nodes are numbered and stored in an array.

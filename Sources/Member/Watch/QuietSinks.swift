@@ -1,4 +1,4 @@
-internal import MVCC
+internal import MartletMVCC
 
 /// Holds back the publications that none of a sink's watches match, so that a put does not wake every event loop. The
 /// sink gets them, in order, with its next message or with the next tick.

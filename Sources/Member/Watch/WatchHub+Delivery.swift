@@ -1,5 +1,5 @@
 internal import Base
-internal import MVCC
+internal import MartletMVCC
 
 // Delivers changes to the watches.
 extension WatchHub {

@@ -1,4 +1,4 @@
-internal import MVCC
+internal import MartletMVCC
 
 // Client requests, handled in order. A request that needs the member's revision delays the following ones on its
 // stream, so that the responses keep the order.

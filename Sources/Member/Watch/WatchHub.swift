@@ -1,6 +1,6 @@
 internal import Base
-public import EtcdProto
-public import MVCC
+public import MartletEtcdProto
+public import MartletMVCC
 
 /// The watches of the streams that one owner serves, as a pure state machine. Its inputs are changes of the store and
 /// requests of clients; its outputs are responses and requests to the member.

@@ -1,4 +1,4 @@
-public import MVCC
+public import MartletMVCC
 
 /// A client request on a watch stream.
 public enum WatchRequest: Sendable, Equatable {

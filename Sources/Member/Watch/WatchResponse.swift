@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import MVCC
+internal import MartletEtcdProto
+internal import MartletMVCC
 
 /// Encodes `WatchResponse`s. The fields that differ from watch to watch come last, so that all before them is encoded
 /// once for a group; readers take fields in any order.

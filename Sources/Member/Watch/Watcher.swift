@@ -1,5 +1,5 @@
 internal import Base
-internal import MVCC
+internal import MartletMVCC
 
 /// One watch.
 struct Watcher: Sendable {

@@ -1,11 +1,11 @@
-public import Connections
-internal import HTTP2
 public import Logging
+public import MartletConnections
+internal import MartletHTTP2
+package import MartletTLS
 public import NIOCore
 internal import NIOPosix
 public import Platform
 internal import Synchronization
-package import TLS
 public import Tracing
 
 /// Serves a member's clients: gRPC and HTTP on the client addresses, together or apart, metrics and health on further

@@ -1,4 +1,4 @@
-internal import Connections
+internal import MartletConnections
 internal import NIOCore
 
 /// Where to listen.

@@ -1,4 +1,4 @@
-public import MemberCore
+public import MartletMemberCore
 
 /// The member as the client API sees it: requests are submitted in batches, responses are delivered to a sink.
 public protocol MemberHandle: Sendable {

@@ -1,5 +1,5 @@
-internal import HTTP2
 internal import Logging
+internal import MartletHTTP2
 internal import NIOCore
 
 /// The services of all event loops; each is created on its loop at its first use.

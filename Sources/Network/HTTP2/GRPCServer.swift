@@ -1,4 +1,4 @@
-public import Connections
+public import MartletConnections
 public import NIOCore
 internal import NIOPosix
 internal import Synchronization

@@ -1,4 +1,4 @@
-public import Connections
+public import MartletConnections
 public import NIOCore
 
 /// Limits and times of the server side. The defaults are etcd's where etcd has one.

@@ -1,4 +1,4 @@
-internal import Connections
+internal import MartletConnections
 internal import NIOCore
 
 // Events from nghttp2, and the path of a call from its headers to the service. All of it runs inside the session, so it

@@ -1,5 +1,5 @@
-internal import Connections
 internal import Logging
+internal import MartletConnections
 public import NIOCore
 
 /// The server side of one HTTP/2 connection. Used on its event loop only.

@@ -1,4 +1,4 @@
-internal import Connections
+internal import MartletConnections
 internal import NIOCore
 
 /// State shared by all connections of one event loop. Used on that loop only.

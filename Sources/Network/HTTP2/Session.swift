@@ -1,5 +1,5 @@
 internal import Base
-internal import CNGHTTP2
+internal import CMartletNGHTTP2
 internal import NIOCore
 internal import NIOHTTP1
 

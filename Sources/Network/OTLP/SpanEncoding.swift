@@ -1,4 +1,4 @@
-internal import EtcdProto
+internal import MartletEtcdProto
 internal import Tracing
 
 /// The messages of OpenTelemetry's protocol (`opentelemetry/proto/trace/v1/trace.proto`, version 1.0), by field number.

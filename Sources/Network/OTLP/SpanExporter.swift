@@ -1,6 +1,6 @@
-internal import Connections
-internal import HTTP2
 package import Logging
+internal import MartletConnections
+internal import MartletHTTP2
 package import NIOCore
 internal import Synchronization
 

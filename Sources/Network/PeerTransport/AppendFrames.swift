@@ -1,8 +1,8 @@
 package import Base
-internal import EtcdProto
+internal import MartletEtcdProto
+internal import MartletRaftProto
 package import NIOCore
 package import RaftCore
-internal import RaftProto
 
 /// The frames of the append stream ("msgAppV2"). A short frame omits what follows from the one before it: sender,
 /// receiver, term and previous index. Format: docs/formats/peer.md.

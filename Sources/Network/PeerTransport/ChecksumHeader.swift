@@ -1,6 +1,6 @@
-internal import Backend
 package import Base
-package import Integrity
+internal import MartletBackend
+package import MartletIntegrity
 
 /// The apply checksums that Martlet members exchange in addition to etcd's protocol, in a header of the response to a
 /// probe that requests it. Format: docs/formats/peer.md.

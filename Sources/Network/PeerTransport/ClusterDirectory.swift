@@ -1,10 +1,10 @@
 package import Base
-package import Integrity
-package import MemberCore
-package import Membership
+package import MartletIntegrity
+package import MartletMemberCore
+package import MartletMembership
+package import MartletTLS
 package import NIOCore
 internal import NIOHTTP1
-package import TLS
 
 /// Queries the members of a cluster before the local member has started.
 package struct ClusterDirectory: Sendable {

@@ -1,5 +1,5 @@
-package import Backend
 internal import Base
+package import MartletBackend
 package import NIOCore
 package import NIOPosix
 internal import Synchronization

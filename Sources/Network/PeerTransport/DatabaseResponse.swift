@@ -1,6 +1,6 @@
-internal import Backend
 internal import Base
-internal import MemberCore
+internal import MartletBackend
+internal import MartletMemberCore
 internal import NIOCore
 internal import NIOHTTP1
 internal import Platform

@@ -1,7 +1,7 @@
 internal import Base
-internal import Connections
-internal import Integrity
-internal import MemberCore
+internal import MartletConnections
+internal import MartletIntegrity
+internal import MartletMemberCore
 internal import NIOCore
 internal import NIOHTTP1
 

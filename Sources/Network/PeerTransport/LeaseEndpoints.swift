@@ -1,6 +1,6 @@
 internal import Base
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import NIOHTTP1
 
 // Lease requests that members forward to the leader for their clients: the server and the client side. Format:

@@ -1,7 +1,7 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import MemberCore
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import NIOCore
 internal import Platform
 internal import Synchronization

@@ -1,8 +1,8 @@
 package import Base
-package import EtcdProto
+package import MartletEtcdProto
+internal import MartletRaftProto
 package import NIOCore
 package import RaftCore
-internal import RaftProto
 
 /// Why a stream cannot be decoded. The connection is closed, and dialled again.
 package enum StreamError: Error, Equatable, CustomStringConvertible {

@@ -1,6 +1,6 @@
 internal import Base
 internal import Logging
-internal import MemberCore
+internal import MartletMemberCore
 internal import NIOCore
 internal import Platform
 internal import RaftCore

@@ -1,10 +1,10 @@
 internal import Base
-internal import Connections
-internal import Membership
+internal import MartletConnections
+internal import MartletMembership
+internal import MartletTLS
 package import NIOCore
 package import NIOHTTP1
 internal import NIOPosix
-internal import TLS
 
 /// Receives the responses on a connection to a peer. Called on the event loop.
 package protocol ResponseReceiver: AnyObject {

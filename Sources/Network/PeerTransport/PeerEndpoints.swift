@@ -1,8 +1,8 @@
 internal import Base
-internal import EtcdProto
-internal import Integrity
-package import MemberCore
-internal import Membership
+internal import MartletEtcdProto
+internal import MartletIntegrity
+package import MartletMemberCore
+internal import MartletMembership
 internal import NIOCore
 internal import NIOHTTP1
 internal import Platform

@@ -1,5 +1,5 @@
 package import Base
-package import Membership
+package import MartletMembership
 
 /// The properties that a member sends its peers with every request.
 package struct PeerIdentity: Sendable, Equatable {

@@ -1,5 +1,5 @@
 internal import Base
-internal import MemberCore
+internal import MartletMemberCore
 
 /// Traffic counters of one peer, or of a sender that is not a peer yet. Shared by everything that counts for it, and
 /// kept when the sender becomes a peer. Used on the transport's event loop only.

@@ -1,8 +1,8 @@
 internal import Base
-internal import Connections
-internal import Integrity
 internal import Logging
-internal import MemberCore
+internal import MartletConnections
+internal import MartletIntegrity
+internal import MartletMemberCore
 internal import NIOCore
 internal import NIOHTTP1
 internal import Platform

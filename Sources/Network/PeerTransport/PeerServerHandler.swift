@@ -1,13 +1,13 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
 internal import Logging
-internal import MemberCore
-internal import Membership
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMemberCore
+internal import MartletMembership
+internal import MartletRaftProto
 internal import NIOCore
 internal import NIOHTTP1
 internal import RaftCore
-internal import RaftProto
 
 /// Serves one connection of a peer: one request after the other, until one of them becomes a stream. Used on its event
 /// loop only.

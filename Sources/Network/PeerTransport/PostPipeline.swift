@@ -1,9 +1,9 @@
 internal import Base
-internal import MemberCore
+internal import MartletMemberCore
+internal import MartletRaftProto
 internal import NIOCore
 internal import NIOHTTP1
 internal import RaftCore
-internal import RaftProto
 
 /// Posts messages one by one to a peer that has no streams open yet, over one connection that is kept. Used on its
 /// event loop only.

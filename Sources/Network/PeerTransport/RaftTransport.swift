@@ -1,13 +1,13 @@
 internal import Base
-package import Connections
 package import Logging
-package import MemberCore
+package import MartletConnections
+package import MartletMemberCore
+package import MartletTLS
 package import NIOCore
 internal import NIOHTTP1
 package import NIOPosix
 package import Platform
 internal import Synchronization
-package import TLS
 
 /// The transport between the members of a cluster: raft messages, snapshots and other requests over HTTP/1.1, in the
 /// protocol of etcd's members. Format: docs/formats/peer.md.

@@ -1,11 +1,11 @@
 internal import Base
 internal import Logging
-internal import MemberCore
+internal import MartletMemberCore
+internal import MartletRaftProto
 internal import NIOCore
 internal import NIOPosix
 internal import Platform
 internal import RaftCore
-internal import RaftProto
 
 /// Receives the body of a posted snapshot: the envelope into memory, the database onto the disk. Used on its event loop
 /// only.

@@ -1,13 +1,13 @@
-internal import Backend
 internal import Base
-internal import Connections
 internal import Logging
-internal import MemberCore
+internal import MartletBackend
+internal import MartletConnections
+internal import MartletMemberCore
+internal import MartletRaftProto
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
 internal import RaftCore
-internal import RaftProto
 
 /// Sends one snapshot to a peer: the message, then the database as it is read from the file. Used on its event loop
 /// only.

@@ -1,8 +1,8 @@
 internal import Base
-internal import Connections
 internal import Logging
-internal import MemberCore
-internal import Membership
+internal import MartletConnections
+internal import MartletMemberCore
+internal import MartletMembership
 internal import NIOCore
 internal import NIOHTTP1
 internal import RaftCore

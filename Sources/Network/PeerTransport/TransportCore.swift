@@ -1,9 +1,9 @@
-internal import Backend
 internal import Base
-internal import Connections
-internal import Integrity
 internal import Logging
-internal import MemberCore
+internal import MartletBackend
+internal import MartletConnections
+internal import MartletIntegrity
+internal import MartletMemberCore
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix

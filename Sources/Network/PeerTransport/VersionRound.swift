@@ -1,5 +1,5 @@
 internal import Base
-internal import MemberCore
+internal import MartletMemberCore
 internal import NIOCore
 internal import NIOHTTP1
 

@@ -1,5 +1,5 @@
-internal import Connections
 internal import Logging
+internal import MartletConnections
 internal import NIOCore
 internal import NIOSSL
 internal import NIOTLS

@@ -1,7 +1,7 @@
 internal import Base
 internal import Crypto
-internal import CryptoExtras
 internal import SwiftASN1
+internal import _CryptoExtras
 
 /// The fields of a certificate that its verification needs: RFC 5280 section 4.
 struct X509Certificate: Sendable {

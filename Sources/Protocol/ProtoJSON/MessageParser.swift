@@ -1,5 +1,5 @@
 package import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// Converts messages from JSON to protobuf's binary form, without intermediate objects.
 ///

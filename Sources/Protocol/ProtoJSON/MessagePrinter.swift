@@ -1,5 +1,5 @@
 internal import Base
-package import EtcdProto
+package import MartletEtcdProto
 
 /// Converts messages from protobuf's binary form to JSON, without intermediate objects, and piece by piece, so that a
 /// large message is not in memory twice.

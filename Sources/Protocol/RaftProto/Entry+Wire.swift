@@ -1,5 +1,5 @@
 public import Base
-public import EtcdProto
+public import MartletEtcdProto
 public import RaftCore
 
 // raftpb.Entry { Type = 1; Term = 2; Index = 3; Data = 4 } and raftpb.HardState { term = 1; vote = 2; commit = 3 }.

@@ -1,5 +1,5 @@
 internal import Base
-public import EtcdProto
+public import MartletEtcdProto
 public import RaftCore
 
 // raftpb.Message { type = 1; to = 2; from = 3; term = 4; logTerm = 5; index = 6; entries = 7; commit = 8; snapshot = 9;

@@ -1,5 +1,5 @@
 internal import Base
-public import EtcdProto
+public import MartletEtcdProto
 public import RaftCore
 
 // raftpb.ConfState { voters = 1; learners = 2; voters_outgoing = 3; learners_next = 4; auto_leave = 5 }, its lists not

@@ -1,6 +1,6 @@
 internal import Base
 internal import Checkers
-internal import MemberCore
+internal import MartletMemberCore
 internal import Platform
 internal import PlatformSim
 internal import Simulation

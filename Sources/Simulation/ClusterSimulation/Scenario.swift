@@ -1,6 +1,6 @@
 internal import Base
 internal import Foundation
-internal import MemberCore
+internal import MartletMemberCore
 internal import Platform
 internal import Yams
 

@@ -1,6 +1,6 @@
-package import MemberCore
+package import MartletMemberCore
+package import MartletWatch
 package import RaftCore
-package import Watch
 
 /// A bug that can be put into the members, to show that the scenarios find it. Builds without `DEBUG` have none.
 package enum SeededBug: Hashable, Sendable, CustomStringConvertible {

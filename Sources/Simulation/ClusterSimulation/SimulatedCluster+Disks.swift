@@ -1,6 +1,6 @@
 internal import Base
-internal import Integrity
-internal import MemberCore
+internal import MartletIntegrity
+internal import MartletMemberCore
 internal import Platform
 package import PlatformSim
 internal import StoreTestSupport

@@ -1,17 +1,17 @@
-internal import Apply
-internal import Backend
 internal import Base
-package import EtcdProto
-package import Integrity
-package import MVCC
-package import MemberCore
-internal import MemberRuntime
+internal import MartletApply
+internal import MartletBackend
+package import MartletEtcdProto
+package import MartletIntegrity
+package import MartletMVCC
+package import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletPlatformLinux
+package import MartletWatch
 package import Platform
-internal import PlatformLinux
 internal import PlatformSim
 internal import RaftCore
 package import Simulation
-package import Watch
 
 /// A whole member on a simulated disk in virtual time, its three threads played by one: the same core, log writer and
 /// backend commits as in the real loop, in an order that the test chooses.

@@ -1,16 +1,16 @@
-internal import Apply
-internal import Auth
 internal import Base
 package import Checkers
-internal import EtcdProto
-internal import Integrity
-internal import MVCC
-internal import MemberCore
-internal import MemberRuntime
-internal import Membership
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletIntegrity
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletMembership
+internal import MartletWatch
 package import Platform
 package import Simulation
-internal import Watch
 
 /// One run of a scenario with a seed: first clients and faults, then the cluster must heal, and what the clients were
 /// told is judged.

@@ -1,14 +1,14 @@
-internal import Auth
 internal import Base
 internal import Checkers
-internal import EtcdProto
-internal import MVCC
-internal import MemberCore
-internal import MemberRuntime
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+package import MartletWatch
 internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
-package import Watch
 
 /// The watches of one member's clients. It does with a ``Watch/WatchHub`` what the server does on an event loop. Each
 /// stream has one watch.

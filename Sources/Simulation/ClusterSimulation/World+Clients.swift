@@ -1,7 +1,7 @@
-package import Auth
-package import EtcdProto
-package import MemberCore
-internal import MemberRuntime
+package import MartletAuth
+package import MartletEtcdProto
+package import MartletMemberCore
+internal import MartletMemberRuntime
 internal import Platform
 internal import Simulation
 

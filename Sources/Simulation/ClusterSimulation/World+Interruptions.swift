@@ -1,6 +1,6 @@
-internal import Apply
-internal import Backend
-internal import MemberCore
+internal import MartletApply
+internal import MartletBackend
+internal import MartletMemberCore
 internal import PlatformSim
 
 /// An operation that changes a disk in several steps.

@@ -1,16 +1,16 @@
-internal import Apply
-internal import Auth
 package import Base
 internal import Checkers
-internal import EtcdProto
-package import MemberCore
-internal import MemberRuntime
-internal import Membership
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
+package import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletMembership
+package import MartletWatch
 package import Platform
 package import PlatformSim
 internal import RaftCore
 package import Simulation
-package import Watch
 
 /// A cluster of whole members with its machines, network and clients, in virtual time on one thread. All that happens
 /// follows from the seed.

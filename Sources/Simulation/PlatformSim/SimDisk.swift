@@ -1,6 +1,6 @@
 internal import Base
+internal import MartletPlatformLinux
 package import Platform
-internal import PlatformLinux
 internal import Synchronization
 
 /// A disk in memory that distinguishes synced from unsynced changes and simulates crashes and faults.

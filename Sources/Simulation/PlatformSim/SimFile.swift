@@ -1,5 +1,5 @@
+internal import MartletPlatformLinux
 internal import Platform
-internal import PlatformLinux
 internal import Synchronization
 
 /// An open file of a simulated disk. Stays usable when the file is removed or renamed.

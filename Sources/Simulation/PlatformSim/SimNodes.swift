@@ -1,6 +1,6 @@
 internal import Base
+internal import MartletPlatformLinux
 internal import Platform
-internal import PlatformLinux
 
 /// A change of a file that no sync has covered yet.
 struct FileChange: Sendable {

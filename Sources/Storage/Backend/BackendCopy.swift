@@ -1,4 +1,4 @@
-internal import Bolt
+internal import MartletBolt
 
 /// A copy of one committed version of the backend's file, read in pieces while commits continue. Saved snapshots are
 /// made from it. Together the pieces form a complete file. Safe to use from any thread.

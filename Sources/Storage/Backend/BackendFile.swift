@@ -1,5 +1,5 @@
 internal import Base
-public import Bolt
+public import MartletBolt
 public import Platform
 
 /// The backend's file, `member/snap/db`. May be used from any thread, by one commit at a time.

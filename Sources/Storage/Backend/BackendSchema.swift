@@ -1,5 +1,5 @@
 internal import Base
-internal import Bolt
+internal import MartletBolt
 
 /// The versions recorded in a backend file. Read before the first write, so that a file of a newer version stays
 /// unchanged.

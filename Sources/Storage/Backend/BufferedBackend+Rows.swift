@@ -1,5 +1,5 @@
 package import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 // Bucket `key`: rows are only ever appended at the end and removed by compaction.
 extension BufferedBackend {

@@ -1,5 +1,5 @@
 internal import Base
-internal import Bolt
+internal import MartletBolt
 public import Platform
 
 /// A dense copy of the backend's file, written in steps between the commits to that file. Used by the thread that

@@ -1,4 +1,4 @@
-package import EtcdProto
+package import MartletEtcdProto
 
 /// The value of a row of bucket `key`, an encoded `mvccpb.KeyValue`, as offsets into the row's bytes. Format:
 /// docs/formats/backend.md, "Bucket key".

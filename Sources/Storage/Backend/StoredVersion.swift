@@ -1,6 +1,6 @@
 internal import Base
-internal import Bolt
-internal import EtcdProto
+internal import MartletBolt
+internal import MartletEtcdProto
 internal import Platform
 
 /// An immutable version of the backend's file, for reading. While it exists, the pages of that version are not reused.

@@ -1,6 +1,6 @@
 // The only file of this module that uses pointers. All other code works on the bounds-checked views below.
 
-internal import CPrefetch
+internal import CMartletPrefetch
 internal import Platform
 
 /// A view of bytes that another object owns: a page in the mapping, an item of a node, a caller's key.

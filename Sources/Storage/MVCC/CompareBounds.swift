@@ -1,5 +1,5 @@
 internal import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// The bounds that the compares of one target set for every key in their ranges.
 ///

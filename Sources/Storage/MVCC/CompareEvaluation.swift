@@ -1,6 +1,6 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
+internal import MartletBackend
+internal import MartletEtcdProto
 
 /// Evaluates all compares of a transaction that cover key ranges in one walk over the index.
 ///

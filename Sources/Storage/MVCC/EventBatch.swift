@@ -1,5 +1,5 @@
 internal import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// The changes of complete revisions in order, each encoded once for all its watchers.
 public struct EventBatch: Sendable {

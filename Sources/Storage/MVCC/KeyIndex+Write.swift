@@ -1,5 +1,5 @@
-internal import Backend
 internal import Base
+internal import MartletBackend
 
 extension KeyIndex {
     /// Records a put of `key` at `revision`, which must be after all revisions of the key.

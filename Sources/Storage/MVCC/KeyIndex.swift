@@ -1,5 +1,5 @@
-internal import Backend
 internal import Base
+internal import MartletBackend
 
 /// All keys that have a revision after the last compaction, in order: a B+tree in memory whose leaves hold the key
 /// bytes packed and a `KeyRecord` for each.

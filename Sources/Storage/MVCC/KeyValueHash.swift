@@ -1,5 +1,5 @@
-internal import Backend
 internal import Base
+internal import MartletBackend
 
 /// A hash over the rows of bucket `key` up to a revision. Format: docs/formats/backend.md, "Hashes".
 public struct KeyValueHash: Sendable, Equatable {

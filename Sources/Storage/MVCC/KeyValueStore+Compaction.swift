@@ -1,6 +1,6 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
+internal import MartletBackend
+internal import MartletEtcdProto
 
 extension KeyValueStore {
     /// Drops the history at or below `revision`, except for what a read at `revision` needs. Reads below it fail

@@ -1,6 +1,6 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
+internal import MartletBackend
+internal import MartletEtcdProto
 
 extension KeyValueStore {
     /// Default size of a slice of `readEvents`: about 0.3 ms of work.

@@ -1,6 +1,6 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
+internal import MartletBackend
+internal import MartletEtcdProto
 
 /// A hash of the rows up to a revision, computed in slices. The store may change between them. Format:
 /// docs/formats/backend.md, "Hashes".

@@ -1,6 +1,6 @@
-internal import Backend
 internal import Base
-public import EtcdProto
+internal import MartletBackend
+public import MartletEtcdProto
 
 /// The progress of a range read.
 struct RangeWalk: Sendable {

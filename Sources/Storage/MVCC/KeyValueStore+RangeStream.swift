@@ -1,5 +1,5 @@
 internal import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// The position in a range whose results are sent in parts. It is the complete state between two parts; the store keeps
 /// nothing for it.

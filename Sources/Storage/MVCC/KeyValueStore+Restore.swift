@@ -1,6 +1,6 @@
-internal import Backend
 internal import Base
-internal import EtcdProto
+internal import MartletBackend
+internal import MartletEtcdProto
 
 extension KeyValueStore {
     /// Builds the index and the leases from the backend and determines the revisions (docs/formats/backend.md,

@@ -1,6 +1,6 @@
-internal import Backend
 internal import Base
-public import EtcdProto
+internal import MartletBackend
+public import MartletEtcdProto
 
 extension KeyValueStore {
     /// Executes a transaction and appends an encoded `TxnResponse`. Its reads have no time limit.

@@ -1,6 +1,6 @@
-internal import Backend
 public import Base
-public import EtcdProto
+internal import MartletBackend
+public import MartletEtcdProto
 
 // Changes. Each public function is one transaction; the `execute…` functions are the operations inside one.
 extension KeyValueStore {

@@ -1,5 +1,5 @@
-public import Backend
 internal import Base
+public import MartletBackend
 
 /// The key-value store of a member: the index of all keys in memory, their rows in the backend, the leases that keys
 /// are attached to, and the compaction of history. One thread owns it; it reads no clock and starts no tasks.

@@ -1,5 +1,5 @@
 public import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// A lease as stored in bucket `lease`.
 public struct LeaseRecord: Sendable, Equatable {

@@ -1,4 +1,4 @@
-public import EtcdProto
+public import MartletEtcdProto
 
 /// The estimated growth of the backend's file by a request, in bytes, for the quota check.
 public enum QuotaCost {

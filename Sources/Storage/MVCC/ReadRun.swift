@@ -1,5 +1,5 @@
 internal import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// The reads of a request, in slices between which the store may change. All of them see the state at the time the
 /// request was executed. Compactions beyond `revision` must wait until it ends.

@@ -1,5 +1,5 @@
 public import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// The header of a response. Fields that are zero are not encoded.
 public struct ResponseHeader: Sendable, Equatable {

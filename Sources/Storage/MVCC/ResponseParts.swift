@@ -1,5 +1,5 @@
 internal import Base
-package import EtcdProto
+package import MartletEtcdProto
 
 /// The response to one operation, described by its pending reads.
 enum ResponsePart: Sendable {

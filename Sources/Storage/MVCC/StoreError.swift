@@ -1,5 +1,5 @@
-public import Backend
-public import EtcdProto
+public import MartletBackend
+public import MartletEtcdProto
 
 /// Why the store did not execute a request.
 public enum StoreError: Error, Equatable, Sendable, CustomStringConvertible {

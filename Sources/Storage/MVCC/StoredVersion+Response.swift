@@ -1,5 +1,5 @@
-public import Backend
-internal import EtcdProto
+public import MartletBackend
+internal import MartletEtcdProto
 
 extension StoredVersion {
     /// The hash as an encoded `HashResponse`.

@@ -1,4 +1,4 @@
-package import EtcdProto
+package import MartletEtcdProto
 package import Platform
 
 /// Why a snapshot file cannot be written or read. The texts begin as etcd's do.

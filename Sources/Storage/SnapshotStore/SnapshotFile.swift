@@ -1,7 +1,7 @@
 internal import Base
-internal import EtcdProto
+internal import MartletEtcdProto
+internal import MartletRaftProto
 package import RaftCore
-internal import RaftProto
 
 /// The content of a `.snap` file: `{ crc = 1; data = 2 }`, the CRC-32C of the data and an encoded `raftpb.Snapshot`.
 /// `docs/formats/snap.md`.

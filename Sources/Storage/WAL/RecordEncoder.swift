@@ -1,7 +1,7 @@
 package import Base
-internal import EtcdProto
+internal import MartletEtcdProto
+internal import MartletRaftProto
 package import RaftCore
-internal import RaftProto
 
 /// Encodes records as frames, one after another, in a reused buffer.
 ///

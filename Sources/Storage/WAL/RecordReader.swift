@@ -1,5 +1,5 @@
 package import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 package import Platform
 
 /// An open segment.

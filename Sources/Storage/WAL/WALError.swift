@@ -1,5 +1,5 @@
 public import Base
-public import EtcdProto
+public import MartletEtcdProto
 public import Platform
 
 /// Why a log cannot be created, read or written. The texts begin as etcd's do, then give the place and the remedy.

@@ -1,7 +1,7 @@
 public import Base
-package import EtcdProto
+package import MartletEtcdProto
+internal import MartletRaftProto
 public import RaftCore
-internal import RaftProto
 
 /// The type of a record, with walpb's raw values.
 package enum RecordType: Int64, Sendable {

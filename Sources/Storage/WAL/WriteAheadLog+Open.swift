@@ -1,8 +1,8 @@
 public import Base
-internal import EtcdProto
+internal import MartletEtcdProto
+internal import MartletRaftProto
 public import Platform
 public import RaftCore
-internal import RaftProto
 
 /// The content of a log after a snapshot.
 public struct WALContents: Sendable {

@@ -1,4 +1,4 @@
-internal import CCRC32C
+internal import CMartletCRC32C
 
 /// CRC-32C (Castagnoli): reflected polynomial 0x82F63B78, initial value and final xor 0xFFFFFFFF.
 /// The check value of the nine bytes `123456789` is 0xE3069283.

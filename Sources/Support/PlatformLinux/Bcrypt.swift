@@ -1,4 +1,4 @@
-internal import CCrypt
+internal import CMartletCrypt
 public import Platform
 
 /// bcrypt from libxcrypt, which Debian and Fedora install for their own logins.

@@ -1,4 +1,4 @@
-internal import CResolv
+internal import CMartletResolv
 internal import Glibc
 
 /// A DNS record of type SRV (RFC 2782).

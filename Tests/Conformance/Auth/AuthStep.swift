@@ -1,6 +1,6 @@
 import Base
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 
 /// One call of one user in a random session about users and roles.

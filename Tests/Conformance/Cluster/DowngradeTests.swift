@@ -1,5 +1,5 @@
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import NIOCore
 import SwiftProtobuf
 import TestSupport

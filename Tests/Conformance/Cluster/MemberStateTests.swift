@@ -1,6 +1,6 @@
-import ClientAPI
-import EtcdProto
 import Foundation
+import MartletClientAPI
+import MartletEtcdProto
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -19,7 +19,7 @@ import Testing
 
     /// Waits for the calls that must end; those that must be held get another half second to show that they are not.
     private func expect(
-        _ walk: MethodWalk, _ state: String, _ expected: (ClientAPI.Method) -> Expected
+        _ walk: MethodWalk, _ state: String, _ expected: (MartletClientAPI.Method) -> Expected
     ) async throws {
         func wanted(_ call: MethodWalk.Call) -> Expected {
             call.method.service.hasPrefix("grpc.") ? .served : expected(call.method)
@@ -40,7 +40,7 @@ import Testing
 
     private func walk(
         _ options: TestServer.Options, _ state: String, token: String?, requiresLeader: Bool = false,
-        _ expected: (ClientAPI.Method) -> Expected
+        _ expected: (MartletClientAPI.Method) -> Expected
     ) async throws {
         let walk = try await MethodWalk(at: options, token: token, requiresLeader: requiresLeader)
         try await expect(walk, "\(state) \(token == nil ? "without" : "with") a token", expected)
@@ -57,7 +57,8 @@ import Testing
             #expect(try await RawHTTP.ask("GET", path, port: options.clientPort)?.status == 200, "\(path)")
         }
         let client = try await UnaryClient.connect(to: options)
-        #expect(try await client.call(ClientAPI.Method.healthCheck.path, []) == .message([0x08, 2]), "NOT_SERVING")
+        #expect(
+            try await client.call(MartletClientAPI.Method.healthCheck.path, []) == .message([0x08, 2]), "NOT_SERVING")
         await client.close()
     }
 
@@ -123,7 +124,7 @@ import Testing
         for i in 1...3 { await cluster.crash(i) }
         let client = try await UnaryClient.connect(to: options[0])
         try await cluster.wait("the loss of the leader") {
-            try await client.call(ClientAPI.Method.status.path, [], metadata: [("hasleader", "true")])
+            try await client.call(MartletClientAPI.Method.status.path, [], metadata: [("hasleader", "true")])
                 == .failure(.noLeader)
         }
         await client.close()
@@ -140,7 +141,7 @@ import Testing
         await cluster.stop(0)
         try cluster.launch(0) { _ in }
         try await awaitListener(0, cluster)
-        let stale: Set<ClientAPI.Method> = [.range, .rangeStream, .txn, .status]
+        let stale: Set<MartletClientAPI.Method> = [.range, .rangeStream, .txn, .status]
         try await walk(options[0], "returning", token: token) { stale.contains($0) ? .served : .held }
         let atReturning = try await MethodWalk(at: options[0], token: nil)
         try await expect(atReturning, "returning without a token") { stale.contains($0) ? Self.stranger : .held }

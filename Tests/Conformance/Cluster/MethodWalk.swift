@@ -1,8 +1,8 @@
-import ClientAPI
-import EtcdProto
 import Foundation
-import HTTP2
 import HTTPTestSupport
+import MartletClientAPI
+import MartletEtcdProto
+import MartletHTTP2
 import SwiftProtobuf
 import Synchronization
 import TestSupport
@@ -17,7 +17,7 @@ final class MethodWalk: Sendable {
     enum Transport: Sendable { case grpc, gateway, webSocket }
 
     struct Call: Sendable, CustomStringConvertible {
-        var method: ClientAPI.Method
+        var method: MartletClientAPI.Method
         var transport: Transport
         /// nil while there is no response.
         var outcome: @Sendable () -> Outcome?
@@ -43,7 +43,7 @@ final class MethodWalk: Sendable {
             + (requiresLeader ? "Grpc-Metadata-hasleader: true\r\n" : "")
         var calls: [Call] = []
         var sockets: [HTTPSocket] = []
-        for method in ClientAPI.Method.allCases {
+        for method in MartletClientAPI.Method.allCases {
             let request = Self.request(method)
             let slot = Slot()
             let stream = client.open(method.path, metadata: metadata) { event in
@@ -76,7 +76,7 @@ final class MethodWalk: Sendable {
         for socket in sockets { await socket.close() }
     }
 
-    private static func outcome(_ event: GRPCClientStream.Event, of method: ClientAPI.Method) -> Outcome {
+    private static func outcome(_ event: GRPCClientStream.Event, of method: MartletClientAPI.Method) -> Outcome {
         switch event {
         case .ended(let status): return .refused(status.message)
         case .message(let bytes):
@@ -93,7 +93,7 @@ final class MethodWalk: Sendable {
     }
 
     /// A request that passes the checks which need no state.
-    private static func request(_ method: ClientAPI.Method) -> any Message {
+    private static func request(_ method: MartletClientAPI.Method) -> any Message {
         let name = Data(key.utf8)
         let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.serializable) = (name, true) }
         let leader = V3electionpb_LeaderKey.with { ($0.name, $0.key, $0.rev, $0.lease) = (name, name, 2, 1) }

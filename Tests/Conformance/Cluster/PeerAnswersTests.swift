@@ -1,8 +1,8 @@
-import EtcdProto
 import Foundation
+import MartletEtcdProto
+import MartletRaftProto
 import NIOCore
 import RaftCore
-import RaftProto
 import SwiftProtobuf
 import TestSupport
 import Testing

@@ -1,7 +1,7 @@
-import EtcdProto
 import Foundation
+import MartletEtcdProto
+import MartletPlatformLinux
 import Platform
-import PlatformLinux
 import StoreTestSupport
 import SwiftProtobuf
 import TestSupport

@@ -1,11 +1,11 @@
 import Base
-import EtcdProto
 import Foundation
 import HTTP2TestSupport
 import HTTPTestSupport
+import MartletEtcdProto
+import MartletRaftProto
 import NIOCore
 import RaftCore
-import RaftProto
 import SwiftProtobuf
 import TestSupport
 import Testing

@@ -1,5 +1,5 @@
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 import TestSupport
 import Testing

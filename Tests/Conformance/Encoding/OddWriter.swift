@@ -1,5 +1,5 @@
 import Base
-import EtcdProto
+import MartletEtcdProto
 
 /// Writes a request anew in a form that its encoder would not have chosen.
 ///

@@ -1,17 +1,17 @@
-import Auth
 import Base
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import HTTP2
-import MVCC
-import MemberCore
+import MartletAuth
+import MartletEtcdProto
+import MartletHTTP2
+import MartletMVCC
+import MartletMemberCore
+import MartletWatch
 import NIOCore
 import Platform
 import SwiftProtobuf
 import Synchronization
 import TestSupport
-import Watch
 
 /// Lets the clients of the simulation work on real servers. Their users log in with a password, which is their name.
 final class ServerClients: ClientHost, @unchecked Sendable {

@@ -1,9 +1,9 @@
 import Base
 import ClusterSimulation
-import EtcdProto
 import Foundation
-import MemberCore
-import Membership
+import MartletEtcdProto
+import MartletMemberCore
+import MartletMembership
 import SwiftProtobuf
 import Synchronization
 import TestSupport

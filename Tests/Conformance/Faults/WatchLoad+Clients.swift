@@ -1,8 +1,8 @@
 import Base
 import Checkers
-import EtcdProto
 import Foundation
-import HTTP2
+import MartletEtcdProto
+import MartletHTTP2
 import NIOCore
 import NIOPosix
 import SwiftProtobuf

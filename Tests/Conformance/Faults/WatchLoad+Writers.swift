@@ -1,7 +1,7 @@
 import Base
 import Checkers
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import NIOCore
 import SwiftProtobuf
 import Synchronization

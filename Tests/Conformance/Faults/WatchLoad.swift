@@ -1,6 +1,6 @@
 import Checkers
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import Synchronization
 import TestSupport
 

@@ -1,8 +1,8 @@
 import Base
-import EtcdProto
 import Foundation
 import HTTP2TestSupport
 import HTTPTestSupport
+import MartletEtcdProto
 import NIOCore
 import SwiftProtobuf
 import TestSupport

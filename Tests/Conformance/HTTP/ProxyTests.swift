@@ -1,6 +1,6 @@
-import EtcdProto
 import Foundation
 import HTTPTestSupport
+import MartletEtcdProto
 import NIOCore
 import SwiftProtobuf
 import TestSupport

@@ -1,5 +1,5 @@
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 
 /// A unary call that the differential test sends to both servers.

@@ -1,6 +1,6 @@
 import Base
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 
 /// Seeded requests with every option and many kinds of mistake, dense enough in a small key space that they meet.

@@ -1,6 +1,6 @@
 import Base
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import NIOCore
 import NIOPosix
 import TestSupport

@@ -1,6 +1,6 @@
-import EtcdProto
 import Foundation
 import HTTP2TestSupport
+import MartletEtcdProto
 import NIOCore
 import NIOPosix
 import SwiftProtobuf

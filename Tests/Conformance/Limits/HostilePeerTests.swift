@@ -1,9 +1,9 @@
 import Base
-import EtcdProto
 import Foundation
+import MartletEtcdProto
+import MartletRaftProto
 import NIOCore
 import RaftCore
-import RaftProto
 import TestSupport
 import Testing
 

@@ -1,6 +1,6 @@
-import EtcdProto
 import Foundation
-import HTTP2
+import MartletEtcdProto
+import MartletHTTP2
 import NIOCore
 import NIOPosix
 import SwiftProtobuf

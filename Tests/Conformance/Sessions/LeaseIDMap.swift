@@ -1,5 +1,5 @@
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 
 /// Maps the lease IDs that a server has chosen to placeholders, which are the same for two servers: steps name leases

@@ -1,5 +1,5 @@
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import TestSupport
 
 /// Runs sessions at two servers in lockstep and compares the responses and events of each step.

@@ -1,5 +1,5 @@
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 
 /// A known difference between the watches of Martlet and those of etcd 3.5.1 or 3.7.1; the sections are those of the

@@ -1,6 +1,6 @@
 import Base
-import EtcdProto
 import Foundation
+import MartletEtcdProto
 import SwiftProtobuf
 
 /// Generates the steps of a session from a seed. The results of the reference server tell it which watches, leases and

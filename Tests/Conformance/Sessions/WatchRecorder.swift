@@ -1,7 +1,7 @@
 import Base
-import EtcdProto
 import Foundation
-import HTTP2
+import MartletEtcdProto
+import MartletHTTP2
 import SwiftProtobuf
 import Synchronization
 

@@ -1,4 +1,4 @@
-import EtcdProto
+import MartletEtcdProto
 
 /// Where Martlet, which speaks etcd 3.7, must answer differently from etcd 3.5.1; the sections are those of the notes
 /// on the API's behaviour. Everything that is not listed here has to be equal.

@@ -1,10 +1,10 @@
-import EtcdProto
-import HTTP2
 import Logging
+import MartletEtcdProto
+import MartletHTTP2
+import MartletPlatformLinux
+import MartletTLS
 import NIOCore
 import NIOPosix
-import PlatformLinux
-import TLS
 import TestSupport
 
 /// A connection to a server under test, for unary calls as `async` functions, and for streams. Usable from any number

@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CMartletNGHTTP2
 
 /// The HPACK decoder for one direction of a connection, from nghttp2.
 final class HeaderInflater {

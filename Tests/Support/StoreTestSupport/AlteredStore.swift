@@ -1,4 +1,4 @@
-internal import Bolt
+internal import MartletBolt
 public import Platform
 
 /// Changes a backend file without its member, like a bug or a faulty disk: the file stays well formed but has wrong

@@ -1,8 +1,8 @@
-package import Backend
 internal import Base
-package import EtcdProto
 internal import Foundation
-package import MVCC
+package import MartletBackend
+package import MartletEtcdProto
+package import MartletMVCC
 package import Platform
 internal import PlatformSim
 internal import SwiftProtobuf

@@ -1,13 +1,13 @@
 internal import Base
 internal import Logging
-internal import MemberCore
-internal import MemberRuntime
-internal import Membership
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletMembership
+internal import MartletPeerTransport
+internal import MartletPlatformLinux
+internal import MartletTLS
 internal import NIOCore
 internal import NIOPosix
-internal import PeerTransport
-internal import PlatformLinux
-internal import TLS
 
 /// Determines the cluster of a member without a log. The member either bootstraps a new cluster with the members named
 /// by flags, DNS or a discovery service, or joins an existing one. All network requests for this are made here.

@@ -1,6 +1,6 @@
 package import Base
-internal import MemberCore
-internal import MemberRuntime
+internal import MartletMemberCore
+internal import MartletMemberRuntime
 
 /// The data of a discovery service about one cluster that is being bootstrapped, in the layout of etcd 3.6: the number
 /// of members under `/_etcd/registry/<token>/_config/size`, and under `/_etcd/registry/<token>/members/<ID>` each

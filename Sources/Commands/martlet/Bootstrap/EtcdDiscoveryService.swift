@@ -1,13 +1,13 @@
 internal import Base
-internal import Connections
-internal import EtcdProto
 internal import Foundation
-internal import HTTP2
 internal import Logging
+internal import MartletConnections
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletPlatformLinux
+internal import MartletTLS
 internal import NIOCore
-internal import PlatformLinux
 internal import SwiftProtobuf
-internal import TLS
 
 /// A discovery service run by etcd or Martlet, with one or several endpoints. Each call opens a new connection, because
 /// there are few calls, and uses the first endpoint that responds.

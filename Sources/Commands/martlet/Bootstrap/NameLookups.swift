@@ -1,8 +1,8 @@
 internal import Base
 internal import Logging
+internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
-internal import PlatformLinux
 
 /// Resolves names with the system's blocking functions on a separate thread, with a timeout.
 struct NameLookups: Sendable {

@@ -1,5 +1,5 @@
 package import Base
-package import PlatformLinux
+package import MartletPlatformLinux
 
 /// Finds the founding members by DNS SRV records for `--discovery-srv`: `_etcd-server-ssl._tcp.<domain>` lists members
 /// with TLS, `_etcd-server._tcp.<domain>` those without. This member is the record whose address and port are those of

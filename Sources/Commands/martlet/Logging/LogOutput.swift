@@ -1,6 +1,6 @@
 internal import Foundation
 internal import Logging
-internal import PlatformLinux
+internal import MartletPlatformLinux
 
 /// A destination of log lines. A log that cannot be written must not stop the member: errors are dropped.
 protocol LogOutput: Sendable {

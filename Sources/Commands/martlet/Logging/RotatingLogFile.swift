@@ -1,6 +1,6 @@
 internal import Foundation
-internal import HTTP2
 internal import Logging
+internal import MartletHTTP2
 
 /// A log file that is renamed when it is full. Old files are compressed and deleted on a separate thread.
 struct RotatingLogFile: LogOutput {

@@ -1,4 +1,4 @@
-package import TLS
+package import MartletTLS
 
 /// The flags that begin with `--discovery-`: how the founding members find each other when `--initial-cluster` does not
 /// name them.

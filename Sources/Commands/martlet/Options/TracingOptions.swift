@@ -1,6 +1,6 @@
 internal import Logging
+internal import MartletOTLP
 internal import NIOCore
-internal import OTLP
 
 /// The flags that begin with `--distributed-tracing-`.
 package struct TracingOptions: Sendable, Equatable {

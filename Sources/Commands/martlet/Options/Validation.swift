@@ -1,8 +1,8 @@
 internal import Base
-package import MemberCore
-internal import MemberRuntime
+package import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletTLS
 internal import Platform
-internal import TLS
 
 extension ServerConfiguration {
     private static let longestElection: UInt64 = 50_000

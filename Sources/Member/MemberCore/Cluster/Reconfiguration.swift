@@ -1,8 +1,8 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import Membership
+internal import MartletApply
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMembership
 internal import Platform
 internal import RaftCore
 

@@ -1,7 +1,7 @@
-internal import Apply
 internal import Base
-internal import EtcdProto
-internal import Membership
+internal import MartletApply
+internal import MartletEtcdProto
+internal import MartletMembership
 internal import Platform
 
 // The downgrade to the minor version below: requested by an operator, begun and ended through the log, carried out by

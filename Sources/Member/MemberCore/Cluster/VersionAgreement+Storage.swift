@@ -1,9 +1,9 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import MVCC
-internal import Membership
+internal import MartletApply
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
 internal import Platform
 
 // The backend's schema follows the cluster version, up and down.

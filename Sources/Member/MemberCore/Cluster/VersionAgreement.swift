@@ -1,8 +1,8 @@
-internal import Apply
-internal import Auth
 internal import Base
-internal import EtcdProto
-internal import Membership
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMembership
 internal import Platform
 
 /// What this member publishes of itself, and the cluster version: the minor version that all members speak.

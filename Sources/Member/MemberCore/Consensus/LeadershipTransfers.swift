@@ -1,7 +1,7 @@
-internal import Apply
 internal import Base
-internal import EtcdProto
-internal import Membership
+internal import MartletApply
+internal import MartletEtcdProto
+internal import MartletMembership
 internal import Platform
 internal import RaftCore
 

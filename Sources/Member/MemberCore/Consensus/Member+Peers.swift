@@ -1,7 +1,7 @@
-internal import Apply
 internal import Base
-internal import MVCC
-internal import Membership
+internal import MartletApply
+internal import MartletMVCC
+internal import MartletMembership
 internal import Platform
 internal import RaftCore
 

@@ -1,6 +1,6 @@
-internal import Apply
 internal import Base
-internal import Membership
+internal import MartletApply
+internal import MartletMembership
 internal import Platform
 internal import RaftCore
 

@@ -1,7 +1,7 @@
-public import Backend
 public import Base
-public import EtcdProto
-public import Integrity
+public import MartletBackend
+public import MartletEtcdProto
+public import MartletIntegrity
 public import Platform
 public import RaftCore
 

@@ -1,10 +1,10 @@
-internal import Apply
-package import Backend
 package import Base
-public import EtcdProto
-package import Integrity
-internal import MVCC
-internal import Membership
+internal import MartletApply
+package import MartletBackend
+public import MartletEtcdProto
+package import MartletIntegrity
+internal import MartletMVCC
+internal import MartletMembership
 internal import Platform
 internal import RaftCore
 

@@ -1,7 +1,7 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import Membership
+internal import MartletApply
+internal import MartletBackend
+internal import MartletMembership
 internal import Platform
 
 /// Decides when a member compares its data with the others' because it has got into contact with one. That one may have

@@ -1,4 +1,4 @@
-internal import MVCC
+internal import MartletMVCC
 internal import Platform
 
 /// Hashes of the store for clients (`HashKV`) and for the member's own checks. They read every row, so they are

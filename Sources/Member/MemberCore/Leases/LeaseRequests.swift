@@ -1,7 +1,7 @@
-package import Auth
 public import Base
-public import EtcdProto
-internal import MVCC
+package import MartletAuth
+public import MartletEtcdProto
+internal import MartletMVCC
 package import Platform
 
 /// A request about a lease to the leader, which keeps the leases' time.

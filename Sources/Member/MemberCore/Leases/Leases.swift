@@ -1,8 +1,8 @@
-internal import Apply
 internal import Base
-internal import EtcdProto
-internal import Leasing
-internal import MVCC
+internal import MartletApply
+internal import MartletEtcdProto
+internal import MartletLeasing
+internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 

@@ -1,6 +1,6 @@
-internal import Apply
 internal import Base
-internal import MVCC
+internal import MartletApply
+internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 

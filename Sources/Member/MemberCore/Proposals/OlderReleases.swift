@@ -1,8 +1,8 @@
-internal import Apply
-internal import Auth
-internal import EtcdProto
-internal import MVCC
-package import Membership
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMVCC
+package import MartletMembership
 
 // Some transactions are applied by older releases of etcd, but refused by this or other releases
 // (docs/internals/compatibility.md).

@@ -1,9 +1,9 @@
-package import Apply
-package import Auth
 package import Base
-package import EtcdProto
-package import Leasing
-internal import MVCC
+package import MartletApply
+package import MartletAuth
+package import MartletEtcdProto
+package import MartletLeasing
+internal import MartletMVCC
 
 /// The kinds of proposals, of clients and of the member itself.
 package typealias ProposalKind = InternalRequest.Kind

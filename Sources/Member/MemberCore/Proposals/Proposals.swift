@@ -1,7 +1,7 @@
-internal import Apply
-internal import Auth
 internal import Base
-internal import EtcdProto
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
 internal import Platform
 internal import RaftCore
 

@@ -1,5 +1,5 @@
 package import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// Log entries in the form of the v2 API, `etcdserverpb.Request`, as members up to 3.5 write them for their own
 /// proposals. Format: docs/formats/backend.md, "Raft entries".

@@ -1,6 +1,6 @@
-package import Auth
 internal import Base
-public import EtcdProto
+package import MartletAuth
+public import MartletEtcdProto
 public import Platform
 
 /// The age of a member's state, and the limit that a client sets for it.

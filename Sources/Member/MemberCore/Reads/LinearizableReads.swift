@@ -1,6 +1,6 @@
-package import Auth
 package import Base
-internal import EtcdProto
+package import MartletAuth
+internal import MartletEtcdProto
 package import Platform
 
 /// Pending linearizable reads: those that wait for a read index, and those that wait until the member has applied their

@@ -1,6 +1,6 @@
-internal import Apply
-internal import EtcdProto
-internal import MVCC
+internal import MartletApply
+internal import MartletEtcdProto
+internal import MartletMVCC
 internal import Platform
 
 /// Ranges and read-only transactions. One that reads many keys is answered in slices, one slice in an iteration, so

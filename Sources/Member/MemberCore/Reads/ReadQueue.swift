@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import MVCC
+internal import MartletEtcdProto
+internal import MartletMVCC
 internal import Platform
 
 /// A client's read that takes more than one slice.

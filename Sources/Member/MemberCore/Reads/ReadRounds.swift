@@ -1,8 +1,8 @@
-internal import Apply
-internal import Auth
 internal import Base
-internal import EtcdProto
-internal import MVCC
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 

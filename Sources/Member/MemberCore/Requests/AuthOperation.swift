@@ -1,6 +1,6 @@
-public import Auth
-public import EtcdProto
-internal import MVCC
+public import MartletAuth
+public import MartletEtcdProto
+internal import MartletMVCC
 
 /// Requests of the Auth service to a member.
 public enum AuthOperation: Sendable {

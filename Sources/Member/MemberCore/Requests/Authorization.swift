@@ -1,8 +1,8 @@
-internal import Apply
-internal import Auth
-internal import EtcdProto
-internal import MVCC
-internal import Watch
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletWatch
 
 // The rights of clients while authentication is on.
 extension MemberContext {

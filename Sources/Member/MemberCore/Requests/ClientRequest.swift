@@ -1,10 +1,10 @@
-public import Auth
-public import Backend
 public import Base
-public import EtcdProto
-public import MVCC
+public import MartletAuth
+public import MartletBackend
+public import MartletEtcdProto
+public import MartletMVCC
+public import MartletWatch
 public import Platform
-public import Watch
 
 /// A client's request to a member. The caller has checked everything that needs no state (empty keys, number of
 /// operations, duplicates); the member checks the rest.

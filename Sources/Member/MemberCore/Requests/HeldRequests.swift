@@ -1,5 +1,5 @@
 internal import Base
-internal import EtcdProto
+internal import MartletEtcdProto
 internal import Platform
 
 /// Requests that wait until the member's state changes, in the order of their arrival.

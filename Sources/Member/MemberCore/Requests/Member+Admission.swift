@@ -1,9 +1,9 @@
-internal import Apply
 internal import Base
-internal import EtcdProto
-internal import Membership
+internal import MartletApply
+internal import MartletEtcdProto
+internal import MartletMembership
+internal import MartletWatch
 internal import Platform
-internal import Watch
 
 // Requests pass the table of `MemberState` before anything else looks at them.
 extension Member {

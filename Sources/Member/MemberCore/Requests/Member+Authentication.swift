@@ -1,10 +1,10 @@
-internal import Apply
-internal import Auth
 internal import Base
-internal import EtcdProto
-internal import MVCC
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletWatch
 internal import Platform
-internal import Watch
 
 // The identity of clients while authentication is on. Their rights:
 // `Authorization.swift`.

@@ -1,13 +1,13 @@
-internal import Apply
-internal import Auth
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import MVCC
-internal import Membership
+internal import MartletApply
+internal import MartletAuth
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
+internal import MartletWatch
 internal import Platform
 internal import RaftCore
-internal import Watch
 
 // Requests of clients: reads are answered or wait for a read index, changes are proposed.
 extension Member {

@@ -1,11 +1,11 @@
-internal import Apply
-internal import Auth
 internal import Base
-internal import EtcdProto
-internal import MVCC
-internal import Membership
+internal import MartletApply
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
+internal import MartletWatch
 internal import Platform
-internal import Watch
 
 // Requests of watches, and the publication of changes to them. See `EventFeed`.
 extension Member {

@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import Watch
+internal import MartletEtcdProto
+internal import MartletWatch
 
 /// The requests that a ``MemberState`` treats alike.
 package enum RequestKind: Sendable, CaseIterable {

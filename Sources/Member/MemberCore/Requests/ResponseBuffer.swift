@@ -1,7 +1,7 @@
 internal import Base
-package import EtcdProto
-package import MVCC
-package import Watch
+package import MartletEtcdProto
+package import MartletMVCC
+package import MartletWatch
 
 /// The number of a sink, assigned at its first request. Counted from 0.
 package typealias SinkID = Int

@@ -1,13 +1,13 @@
-package import Apply
-internal import Auth
-internal import Backend
 package import Base
-internal import EtcdProto
-internal import MVCC
-internal import Membership
+package import MartletApply
+internal import MartletAuth
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
+internal import MartletWatch
 internal import Platform
 internal import RaftCore
-internal import Watch
 
 /// The state of another member's database, opened and read on the backend thread.
 package struct InstalledSnapshot: @unchecked Sendable {

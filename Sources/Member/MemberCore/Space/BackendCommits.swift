@@ -1,8 +1,8 @@
-internal import Apply
-package import Backend
 package import Base
-internal import EtcdProto
-internal import MVCC
+internal import MartletApply
+package import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMVCC
 internal import Platform
 
 /// A copy of the backend file for a client.

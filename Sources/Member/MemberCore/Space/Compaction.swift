@@ -1,8 +1,8 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import MVCC
+internal import MartletApply
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMVCC
 internal import Platform
 
 /// Removes the history of compacted revisions, a slice in each iteration, and proposes the compactions that the

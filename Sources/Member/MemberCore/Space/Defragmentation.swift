@@ -1,8 +1,8 @@
-internal import Apply
-package import Backend
 internal import Base
-internal import EtcdProto
-internal import MVCC
+internal import MartletApply
+package import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMVCC
 internal import Platform
 
 /// What the backend thread reports after a step of a defragmentation.

@@ -1,7 +1,7 @@
-internal import Apply
-internal import Backend
 internal import Base
-internal import EtcdProto
+internal import MartletApply
+internal import MartletBackend
+internal import MartletEtcdProto
 internal import Platform
 
 /// The space for the member's data: its quota with the NOSPACE alarm, and the disk.

@@ -1,6 +1,6 @@
-internal import Apply
 internal import Base
-internal import EtcdProto
+internal import MartletApply
+internal import MartletEtcdProto
 internal import Platform
 
 /// Durations of committed requests, by kind and result. The applier has no clock, so each request counts with its share

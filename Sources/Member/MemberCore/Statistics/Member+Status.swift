@@ -1,11 +1,11 @@
-internal import Apply
-internal import Auth
-internal import Backend
 internal import Base
-internal import EtcdProto
-internal import Integrity
-internal import MVCC
-internal import Membership
+internal import MartletApply
+internal import MartletAuth
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletIntegrity
+internal import MartletMVCC
+internal import MartletMembership
 internal import SwiftProtobuf
 
 // What a member reports about itself.

@@ -1,6 +1,6 @@
-public import Backend
 public import Base
-public import Integrity
+public import MartletBackend
+public import MartletIntegrity
 
 /// A member's metrics and status at one moment: the source of `/metrics`, `/version`, `/health` and of `Status`.
 ///

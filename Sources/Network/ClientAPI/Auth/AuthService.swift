@@ -1,8 +1,8 @@
-internal import Auth
-internal import EtcdProto
 internal import Foundation
 internal import Logging
-internal import MemberCore
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import SwiftProtobuf
 
 /// The calls of `etcdserverpb.Auth` that need more than one request to the member, because passwords are hashed and

@@ -1,7 +1,7 @@
-internal import Auth
 internal import Foundation
-package import HTTP2
-internal import TLS
+internal import MartletAuth
+package import MartletHTTP2
+internal import MartletTLS
 
 /// State for logins, shared by the services of all event loops.
 package struct Logins: Sendable {

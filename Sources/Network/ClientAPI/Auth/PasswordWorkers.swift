@@ -1,4 +1,4 @@
-internal import EtcdProto
+internal import MartletEtcdProto
 internal import NIOCore
 internal import NIOPosix
 internal import Platform

@@ -1,8 +1,8 @@
 internal import Crypto
-internal import CryptoExtras
 internal import Foundation
+internal import MartletTLS
 internal import SwiftASN1
-internal import TLS
+internal import _CryptoExtras
 
 /// Why tokens cannot be signed or verified with the configured keys.
 public struct SignatureSetupError: Error, CustomStringConvertible {

@@ -1,5 +1,5 @@
-package import Auth
 public import Foundation
+package import MartletAuth
 
 /// JSON Web Tokens (RFC 7519) as etcd makes them: the claims are `username`, `revision` (of users and roles) and `exp`.
 public struct SignedTokens: Sendable {

@@ -1,8 +1,8 @@
-internal import Auth
-internal import EtcdProto
-internal import HTTP2
-internal import MVCC
-internal import MemberCore
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletMVCC
+internal import MartletMemberCore
 internal import NIOCore
 internal import Platform
 

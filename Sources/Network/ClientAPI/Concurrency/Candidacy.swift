@@ -1,5 +1,5 @@
-internal import EtcdProto
 internal import Foundation
+internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 /// A client's place in the queue for a lock or an election: a key below the name, bound to a lease. The key with the

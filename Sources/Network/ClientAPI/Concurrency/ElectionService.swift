@@ -1,5 +1,5 @@
-internal import EtcdProto
 internal import Foundation
+internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 /// `v3electionpb.Election`, made of transactions, ranges and watches.

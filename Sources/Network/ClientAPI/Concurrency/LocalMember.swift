@@ -1,6 +1,6 @@
-internal import EtcdProto
 internal import Foundation
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import SwiftProtobuf
 
 /// The interface of the Lock and Election services to the member: internal calls and watches on behalf of one client.

@@ -1,5 +1,5 @@
-package import Connections
-package import HTTP2
+package import MartletConnections
+package import MartletHTTP2
 package import NIOCore
 
 /// The interface between the services and a client's connection.

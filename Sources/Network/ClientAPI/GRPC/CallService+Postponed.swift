@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import HTTP2
+internal import MartletEtcdProto
+internal import MartletHTTP2
 internal import NIOCore
 
 // Reads whose response finds no room. It is dropped, and read again when there is room: waiting takes no memory then.

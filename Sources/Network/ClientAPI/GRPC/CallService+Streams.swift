@@ -1,8 +1,8 @@
-internal import Auth
 internal import Base
-internal import EtcdProto
-package import HTTP2
-internal import MemberCore
+internal import MartletAuth
+internal import MartletEtcdProto
+package import MartletHTTP2
+internal import MartletMemberCore
 internal import NIOCore
 
 /// The client's properties in the headers of a streaming call.

@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import HTTP2
+internal import MartletEtcdProto
+internal import MartletHTTP2
 internal import NIOCore
 internal import NIOPosix
 

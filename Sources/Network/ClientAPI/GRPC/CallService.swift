@@ -1,13 +1,13 @@
-internal import Backend
-internal import Connections
-package import EtcdProto
-package import HTTP2
 package import Logging
-internal import MVCC
-package import MemberCore
+internal import MartletBackend
+internal import MartletConnections
+package import MartletEtcdProto
+package import MartletHTTP2
+internal import MartletMVCC
+package import MartletMemberCore
+internal import MartletWatch
 package import NIOCore
 internal import Platform
-internal import Watch
 
 /// Besides its request: see `Call.memory`.
 private let bytesOfEachCall = 8 << 10

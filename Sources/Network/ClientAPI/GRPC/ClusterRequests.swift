@@ -1,6 +1,6 @@
 internal import Base
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 
 extension CallService {
     /// The request to the member for a unary call of `etcdserverpb.Cluster`, or of `etcdserverpb.Maintenance` except

@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import HTTP2
+internal import MartletEtcdProto
+internal import MartletHTTP2
 internal import NIOCore
 
 /// One call of `etcdserverpb.Lease/LeaseKeepAlive`, and the number of its renewals in progress. Used on its event loop

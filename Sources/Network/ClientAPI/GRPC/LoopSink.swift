@@ -1,5 +1,5 @@
 internal import Base
-package import MemberCore
+package import MartletMemberCore
 package import NIOCore
 internal import Synchronization
 

@@ -1,5 +1,5 @@
-internal import EtcdProto
 internal import Foundation
+internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 /// What the log says about a call in `request stats`, as in etcd: keys, ranges and counts, and never a value.

@@ -1,9 +1,9 @@
-internal import Backend
 internal import Crypto
-package import EtcdProto
-package import HTTP2
 package import Logging
-package import MemberCore
+internal import MartletBackend
+package import MartletEtcdProto
+package import MartletHTTP2
+package import MartletMemberCore
 package import NIOCore
 internal import NIOPosix
 

@@ -1,4 +1,4 @@
-internal import EtcdProto
+internal import MartletEtcdProto
 
 /// An error without a code in etcd's list, for which etcd sends UNKNOWN. gRPC clients get UNKNOWN here, too. Clients of
 /// the JSON gateway get `code`, because UNKNOWN is status 500 there, an error of the server.

@@ -1,4 +1,4 @@
-internal import HTTP2
+internal import MartletHTTP2
 internal import NIOCore
 
 /// The calls whose next response is not produced until their client's share of the memory has room for it. Used on one

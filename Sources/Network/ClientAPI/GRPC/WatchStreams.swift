@@ -1,12 +1,12 @@
-internal import Auth
 internal import Base
-internal import EtcdProto
-internal import HTTP2
-internal import MVCC
-internal import MemberCore
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletWatch
 internal import NIOCore
 internal import SwiftProtobuf
-internal import Watch
 
 /// The calls of `etcdserverpb.Watch/Watch` on one event loop: passes requests and responses between the connections and
 /// a `WatchHub`, and requests and reports between that and the member. Used on its event loop only.

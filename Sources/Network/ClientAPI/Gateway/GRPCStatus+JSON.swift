@@ -1,6 +1,6 @@
 internal import Base
-internal import EtcdProto
-internal import HTTP2
+internal import MartletEtcdProto
+internal import MartletHTTP2
 internal import NIOHTTP1
 
 // The failure of a call, as clients of the gateway get it.

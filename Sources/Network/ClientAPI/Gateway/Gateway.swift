@@ -1,10 +1,10 @@
-internal import Connections
-internal import EtcdProto
-internal import HTTP2
 internal import Logging
+internal import MartletConnections
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletProtoJSON
 internal import NIOCore
 internal import NIOHTTP1
-internal import ProtoJSON
 
 /// Serves etcd's API as JSON over HTTP on one event loop. For the services it is one more connection, whose streams are
 /// the requests of all clients: requests of one iteration of the loop are submitted to the member together. Used on

@@ -1,10 +1,10 @@
 internal import Base
-internal import Connections
-internal import EtcdProto
-internal import HTTP2
+internal import MartletConnections
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletProtoJSON
 internal import NIOCore
 internal import NIOHTTP1
-internal import ProtoJSON
 
 /// One call of the gateway: converts the JSON in a request's body to messages, and the services' responses to JSON.
 /// Used on its event loop only.

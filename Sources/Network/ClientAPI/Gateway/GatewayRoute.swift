@@ -1,6 +1,6 @@
-internal import EtcdProto
-internal import HTTP2
-internal import ProtoJSON
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletProtoJSON
 
 /// A path of the gateway, and the RPC that it stands for.
 struct GatewayRoute: Sendable {

@@ -1,5 +1,5 @@
 internal import Base
-internal import ProtoJSON
+internal import MartletProtoJSON
 
 /// Describes the gateway for client generators and other tools, based on its routes and the definitions of its
 /// messages: <https://spec.openapis.org/oas/v3.0.3>.

@@ -1,4 +1,4 @@
-internal import EtcdProto
+internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 /// The position of a browser in a watch. Its server-sent events have revisions as their IDs, and it sends the last one

@@ -1,8 +1,8 @@
-internal import Connections
+internal import MartletConnections
+internal import MartletProtoJSON
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOWebSocket
-internal import ProtoJSON
 
 // The handshake of RFC 6455 section 4.2, on any request of a connection: proxies take one from their pool for it.
 extension WebSocketHandler {

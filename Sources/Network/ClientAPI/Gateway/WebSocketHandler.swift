@@ -1,8 +1,8 @@
-internal import Connections
+internal import MartletConnections
+internal import MartletProtoJSON
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOWebSocket
-internal import ProtoJSON
 
 /// One streamed call of the gateway over a WebSocket (RFC 6455): requests come as text, and each result goes out as a
 /// text of its own. Used on the channel's event loop only.

@@ -1,7 +1,7 @@
-internal import Connections
+internal import MartletConnections
+internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
-internal import TLS
 
 /// Serves one HTTP/1.1 connection, one request after the other: those for the gateway while they arrive, the others
 /// when they have ended, without their bodies.

@@ -1,7 +1,7 @@
-internal import HTTP2
+internal import MartletHTTP2
+internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
-internal import TLS
 
 /// A request over HTTP/2 that is not gRPC, and its response. Used on its event loop only.
 final class HTTP2Exchange: HTTPResponseWriter {

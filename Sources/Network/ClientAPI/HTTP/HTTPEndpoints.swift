@@ -1,7 +1,7 @@
 internal import Base
-internal import EtcdProto
 package import Logging
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 package import NIOCore
 internal import NIOHTTP1
 package import Platform

@@ -1,4 +1,4 @@
-internal import HTTP2
+internal import MartletHTTP2
 internal import NIOCore
 internal import NIOHTTP1
 

@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import NIOCore
 
 /// `/livez` and `/readyz`: named checks, each alone below the path, all together at the path itself.

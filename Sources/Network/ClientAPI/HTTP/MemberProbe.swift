@@ -1,5 +1,5 @@
-package import EtcdProto
-package import MemberCore
+package import MartletEtcdProto
+package import MartletMemberCore
 package import NIOCore
 
 /// The HTTP endpoints' requests to the member, from one event loop. The futures complete on that loop, within the

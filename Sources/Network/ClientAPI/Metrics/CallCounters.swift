@@ -1,5 +1,5 @@
 package import Base
-package import EtcdProto
+package import MartletEtcdProto
 package import NIOCore
 
 /// Counts of calls on one event loop, for the `grpc_server_*` and `etcd_network_client_*` metrics; those of all loops

@@ -1,7 +1,7 @@
-internal import Backend
 internal import Base
-internal import Integrity
-internal import MemberCore
+internal import MartletBackend
+internal import MartletIntegrity
+internal import MartletMemberCore
 
 // Whether the members have the same state, by their apply checksums. etcd has no counterpart.
 extension MetricsPage {

@@ -1,5 +1,5 @@
 internal import Base
-internal import MemberCore
+internal import MartletMemberCore
 
 /// The families `etcd_network_*` about other members.
 extension MetricsPage {

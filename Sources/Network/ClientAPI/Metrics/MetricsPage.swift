@@ -1,6 +1,6 @@
 internal import Base
-internal import EtcdProto
-package import MemberCore
+internal import MartletEtcdProto
+package import MartletMemberCore
 package import Platform
 
 /// `/metrics`: the names, types, labels and buckets of etcd's, for all that has a counterpart here.

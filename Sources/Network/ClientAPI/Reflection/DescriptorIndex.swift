@@ -1,4 +1,4 @@
-internal import EtcdProto
+internal import MartletEtcdProto
 package import SwiftProtobuf
 
 /// Finds the files of protobuf definitions by what is defined in them.

@@ -1,5 +1,5 @@
-internal import EtcdProto
 internal import Foundation
+internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 /// Responds to the requests of one call of gRPC's reflection service. `v1` and `v1alpha` have the same messages.

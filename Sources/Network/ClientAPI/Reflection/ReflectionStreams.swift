@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import HTTP2
+internal import MartletEtcdProto
+internal import MartletHTTP2
 internal import NIOCore
 
 /// The calls of gRPC's reflection service on one event loop. A call gets one response at a time: further requests wait

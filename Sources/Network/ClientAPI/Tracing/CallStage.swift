@@ -1,4 +1,4 @@
-internal import MemberCore
+internal import MartletMemberCore
 internal import NIOCore
 internal import Platform
 

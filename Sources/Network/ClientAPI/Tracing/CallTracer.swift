@@ -1,5 +1,5 @@
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import NIOCore
 internal import Platform
 package import Tracing

@@ -1,4 +1,4 @@
-package import EtcdProto
+package import MartletEtcdProto
 
 /// The value of the metadata `martlet-max-staleness-ms`: the largest age of the state that a read may use.
 package enum StalenessBound {

@@ -1,4 +1,4 @@
-internal import CNGHTTP2
+internal import CMartletNGHTTP2
 internal import NIOCore
 
 // The functions that nghttp2 calls for a client connection; see `ServerCallbacks.swift`.

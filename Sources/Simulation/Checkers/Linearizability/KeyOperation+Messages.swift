@@ -1,5 +1,5 @@
-internal import EtcdProto
 internal import Foundation
+internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 /// The operation as etcd's messages.

@@ -1,5 +1,5 @@
-package import EtcdProto
 internal import Foundation
+package import MartletEtcdProto
 
 extension ObservedEvent {
     package init(_ event: Mvccpb_Event) {

@@ -1,7 +1,7 @@
 internal import Base
 internal import Checkers
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 
 /// Clients append elements to lists: what was acknowledged is in the list once, and every read shows a beginning of the
 /// list that all later reads continue.

@@ -1,7 +1,7 @@
 internal import Base
 internal import Checkers
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 
 /// Clients transfer money between accounts: every read of all accounts shows the same sum, at any member, linearizable
 /// or not, and at any revision that is not compacted.

@@ -1,7 +1,7 @@
 internal import Base
 internal import Checkers
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 
 /// Writes many large values, deletes them, compacts and defragments, again and again: the log is cut often, and the
 /// backend file grows and shrinks. A read that a compaction overtakes is complete or refused.

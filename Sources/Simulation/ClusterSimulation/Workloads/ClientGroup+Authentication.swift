@@ -1,6 +1,6 @@
-internal import Auth
-internal import EtcdProto
-internal import MemberCore
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import SwiftProtobuf
 
 extension ClientGroup {

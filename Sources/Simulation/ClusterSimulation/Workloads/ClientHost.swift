@@ -1,11 +1,11 @@
-package import Auth
 package import Base
-package import EtcdProto
-package import MemberCore
-internal import Membership
+package import MartletAuth
+package import MartletEtcdProto
+package import MartletMemberCore
+internal import MartletMembership
+package import MartletWatch
 package import Platform
 internal import Simulation
-package import Watch
 
 /// An event of the stream of a client's watch.
 package enum WatchStreamEvent: Sendable {

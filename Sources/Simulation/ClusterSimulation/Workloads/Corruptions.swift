@@ -1,6 +1,6 @@
 internal import Base
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import StoreTestSupport
 internal import SwiftProtobuf
 

@@ -1,7 +1,7 @@
 internal import Base
 internal import Checkers
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import Platform
 internal import Simulation
 internal import SwiftProtobuf

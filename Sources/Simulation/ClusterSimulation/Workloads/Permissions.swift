@@ -1,9 +1,9 @@
-internal import Auth
 internal import Base
 internal import Checkers
-internal import EtcdProto
 internal import Foundation
-internal import MemberCore
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import SwiftProtobuf
 
 /// Authentication is on, and an administrator grants and revokes the permission of a user: after the response the

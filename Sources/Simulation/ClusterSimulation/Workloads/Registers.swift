@@ -1,7 +1,7 @@
 internal import Base
 package import Checkers
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import Simulation
 
 /// Clients read and change single keys: their history must have a linear order.

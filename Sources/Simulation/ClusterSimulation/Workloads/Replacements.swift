@@ -1,8 +1,8 @@
 internal import Base
 internal import Checkers
-package import EtcdProto
-package import MemberCore
-internal import Membership
+package import MartletEtcdProto
+package import MartletMemberCore
+internal import MartletMembership
 internal import SwiftProtobuf
 
 /// Replaces members: a new one joins, as a voter or as a learner that is promoted, and then an old one is removed. A

@@ -1,11 +1,11 @@
-internal import Auth
 internal import Base
 internal import Checkers
-internal import EtcdProto
-internal import MVCC
-internal import MemberCore
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletWatch
 internal import SwiftProtobuf
-internal import Watch
 
 /// Authentication is on, and clients without credentials call every member, whatever its state.
 ///

@@ -1,6 +1,6 @@
 internal import Base
-internal import EtcdProto
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import SwiftProtobuf
 
 /// Lowers the cluster's version to 3.5, one minor version at a time, and raises it to 3.7 again. Between the two it

@@ -1,13 +1,13 @@
 internal import Base
 internal import Checkers
-internal import EtcdProto
 internal import Foundation
-internal import MVCC
-internal import MemberCore
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletWatch
 internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
-internal import Watch
 
 /// Some clients write a few keys, others watch them, at one member after the other: each watch must receive every event
 /// once, in order, and in whole revisions.

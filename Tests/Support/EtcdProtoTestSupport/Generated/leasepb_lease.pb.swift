@@ -10,7 +10,7 @@
 
 // Leases, as stored and as asked for between members.
 
-public import EtcdProto
+public import MartletEtcdProto
 public import SwiftProtobuf
 
 // If the compiler emits an error on this type, it is because this file

@@ -248,7 +248,7 @@ package final class Member {
         let backend = context.applier.backend
         precondition(context.node.applied <= context.node.committed, "applied beyond committed")
         precondition(backend.committedIndex <= backend.consistentIndex, "the backend file is ahead of the backend")
-        assert(context.node.applied <= context.appliedIndex, "raft has applied more than the store")
+        precondition(context.node.applied <= context.appliedIndex, "raft has applied more than the store")
         precondition(context.appliedIndex <= context.node.committed, "the store holds an entry that is not committed")
         // After an error the iteration has ended early.
         guard context.failure == nil else { return }

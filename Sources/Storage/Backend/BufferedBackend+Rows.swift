@@ -4,15 +4,15 @@ internal import MartletEtcdProto
 // Bucket `key`: rows are only ever appended at the end and removed by compaction.
 extension BufferedBackend {
     package func putRow(_ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>) {
-        assert(row.modRevision == revision.main, "row \(revision) says revision \(row.modRevision)")
+        precondition(row.modRevision == revision.main, "row \(revision) says revision \(row.modRevision)")
         assert(row.version > 0, "row \(revision) has version \(row.version), as a tombstone has")
-        assert(followsFrozenRows(revision), "row \(revision) is before a row that is being written")
+        precondition(followsFrozenRows(revision), "row \(revision) is before a row that is being written")
         pending.rows.append(revision, row, key: key, value: value)
         pending.operations += 1
     }
 
     package func putTombstone(_ revision: Revision, key: ArraySlice<UInt8>) {
-        assert(followsFrozenRows(revision), "tombstone \(revision) is before a row that is being written")
+        precondition(followsFrozenRows(revision), "tombstone \(revision) is before a row that is being written")
         pending.rows.appendTombstone(revision, key: key)
         pending.operations += 1
     }

@@ -156,7 +156,7 @@ public final class BufferedBackend {
             }
         }
         swap(&pending, &frozen)
-        assert(pending.isEmpty && pending.byteCount == 0, "the buffer of the batch before was not emptied")
+        precondition(pending.isEmpty && pending.byteCount == 0, "the buffer of the batch before was not emptied")
         isCommitting = true
         frozenIndex = consistentIndex
         return CommitBatch(changes: frozen)

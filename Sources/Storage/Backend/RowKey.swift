@@ -66,7 +66,7 @@ public struct RowKey: Hashable, Comparable, Sendable {
         var out: [UInt8] = []
         out.reserveCapacity(encodedSize)
         append(to: &out)
-        assert(out.count == encodedSize, "a row key of \(out.count) bytes instead of \(encodedSize)")
+        precondition(out.count == encodedSize, "a row key of \(out.count) bytes instead of \(encodedSize)")
         return out
     }
 }

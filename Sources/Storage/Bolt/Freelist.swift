@@ -47,11 +47,9 @@ struct Freelist: Sendable {
         if words.count < needed { words.append(contentsOf: repeatElement(0, count: needed - words.count)) }
         for page in run.start..<end {
             let bit: UInt64 = 1 << (page % 64)
-            assert(words[Int(page / 64)] & bit == 0, "a page was freed twice")
-            if words[Int(page / 64)] & bit == 0 {
-                words[Int(page / 64)] |= bit
-                freeCount += 1
-            }
+            precondition(words[Int(page / 64)] & bit == 0, "a page was freed twice")
+            words[Int(page / 64)] |= bit
+            freeCount += 1
         }
         firstWord = min(firstWord, Int(run.start / 64))
         missingRun = .max
@@ -72,7 +70,7 @@ struct Freelist: Sendable {
             let word = Int((page - 1) / 64)
             page = page % 64 == 0 && words[word] == .max ? page - 64 : page - 1
         }
-        assert(page >= Layout.firstPage, "a free run reaches into the meta pages")
+        precondition(page >= Layout.firstPage, "a free run reaches into the meta pages")
         return Int(pageCount - page)
     }
 
@@ -95,9 +93,8 @@ struct Freelist: Sendable {
     }
 
     private mutating func remove(_ page: UInt64) {
-        assert(isFree(page), "a page in use was allocated")
+        precondition(isFree(page), "a page in use was allocated")
         let bit: UInt64 = 1 << (page % 64)
-        guard words[Int(page / 64)] & bit != 0 else { return }
         words[Int(page / 64)] &= ~bit
         freeCount -= 1
     }
@@ -110,7 +107,7 @@ struct Freelist: Sendable {
         if count == 1 {
             while words[firstWord] == 0 { firstWord += 1 }
             let page = UInt64(firstWord * 64 + words[firstWord].trailingZeroBitCount)
-            assert(page >= Layout.firstPage, "a meta page is in the freelist")
+            precondition(page >= Layout.firstPage, "a meta page is in the freelist")
             guard page < limit else { return nil }
             remove(page)
             return page

@@ -103,7 +103,7 @@ final class Leaf {
 
     private func replace(_ index: Int, _ key: PageBytes, _ value: PageBytes) {
         let old = items[index]
-        assert(Int(old.keyCount) == key.count, "the value of another key would be overwritten")
+        precondition(Int(old.keyCount) == key.count, "the value of another key would be overwritten")
         if old.isAdded, Int(old.valueCount) == value.count, let added {
             added.overwrite(at: old.start + key.count, with: value)
             return

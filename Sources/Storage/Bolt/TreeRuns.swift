@@ -163,7 +163,7 @@ extension Tree {
             data &+= key.count &+ value.count
             element &+= Layout.element
         }
-        assert(data == size, "the page was planned for another number of bytes")
+        precondition(data == size, "the page was planned for another number of bytes")
         writer.finish(from: data)
         return id
     }
@@ -180,7 +180,7 @@ extension PageWriter {
 
     /// The leaf element at byte `offset` whose key begins at byte `data`.
     @inline(__always) func leafElement(at offset: Int, isBucket: Bool, data: Int, key: Int, value: Int) {
-        assert(data >= offset + Layout.element, "keys lie behind the elements")
+        precondition(data >= offset + Layout.element, "keys lie behind the elements")
         put(isBucket ? Layout.bucketFlag : 0, at: offset)
         put(UInt32(data &- offset), at: offset &+ 4)
         put(UInt32(key), at: offset &+ 8)

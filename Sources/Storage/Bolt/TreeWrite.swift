@@ -13,7 +13,7 @@ extension Tree {
             top = above
         }
         guard case .page(let id) = top.items[0].child else { preconditionFailure("the root was not written") }
-        assert(id != originalRoot, "the root page of the committed version would be overwritten")
+        precondition(id != originalRoot, "the root page of the committed version would be overwritten")
         root = .page(id)
         return id
     }
@@ -33,7 +33,7 @@ extension Tree {
             parent.append(leaf.key(start), .page(try writePage(leaf, start..<end)))
             start = end
         }
-        assert(rest == 0, "the leaf's size is not that of its items")
+        precondition(rest == 0, "the leaf's size is not that of its items")
     }
 
     /// The end of the next page of a node: a full page in the last node of the tree, otherwise an even share of the
@@ -83,7 +83,7 @@ extension Tree {
             parent.append(branch.key(start), .page(try writePage(branch, start..<end)))
             start = end
         }
-        assert(rest == 0, "the branch's size is not that of its items")
+        precondition(rest == 0, "the branch's size is not that of its items")
     }
 
     private func writePage(_ leaf: Leaf, _ range: Range<Int>) throws(BoltError) -> UInt64 {
@@ -91,7 +91,7 @@ extension Tree {
         for index in range { size += leaf.items[index].size }
         let (id, writer) = try pages.allocate(pageNumber(size))
         let end = leaf.write(range, to: writer, id: id, pageSize: pages.pageSize)
-        assert(end == size, "the page was planned for another number of bytes")
+        precondition(end == size, "the page was planned for another number of bytes")
         writer.finish(from: end)
         return id
     }
@@ -115,7 +115,7 @@ extension Tree {
             data += key.count
             element += Layout.element
         }
-        assert(data == size, "the page was planned for another number of bytes")
+        precondition(data == size, "the page was planned for another number of bytes")
         writer.finish(from: data)
         return id
     }

@@ -116,7 +116,7 @@ final class WritePages {
     func page(_ id: UInt64) throws(BoltError) -> Page {
         if let index = slotOfPage[id] {
             let slot = slots[index]
-            assert(slot.isLive && slot.page == id, "the memory of a freed page would be read")
+            precondition(slot.isLive && slot.page == id, "the memory of a freed page would be read")
             let bytes = chunks[slot.chunk].bytes(at: slot.offset, count: slot.pages * pageSize)
             return try Page(bytes: bytes, id: id, source: source)
         }
@@ -142,8 +142,8 @@ final class WritePages {
 
     private func layOut(_ page: UInt64, _ count: Int) -> (page: UInt64, writer: PageWriter) {
         precondition(!isEnded, "the memory belongs to the next transaction")
-        assert(slotOfPage[page] == nil, "the page was allocated before")
-        assert(page + UInt64(count) <= pageCount, "a free page lies behind the high-water mark")
+        precondition(slotOfPage[page] == nil, "the page was allocated before")
+        precondition(page + UInt64(count) <= pageCount, "a free page lies behind the high-water mark")
         let length = count * pageSize
         if chunks.isEmpty || chunkUsed + length > chunks[chunks.count - 1].capacity { addChunk(length) }
         let slot = Slot(page: page, pages: count, chunk: chunks.count - 1, offset: chunkUsed)
@@ -166,10 +166,10 @@ final class WritePages {
 
     /// Frees a page with its overflow. One laid out in this transaction can be reused at once.
     func free(_ page: UInt64, count: Int) {
-        assert(page >= Layout.firstPage && page + UInt64(count) <= pageCount, "the page is not in this version")
+        precondition(page >= Layout.firstPage && page + UInt64(count) <= pageCount, "the page is not in this version")
         let run = PageRun(start: page, count: count)
         if let index = slotOfPage.removeValue(forKey: page) {
-            assert(slots[index].pages == count, "the page was allocated with another overflow")
+            precondition(slots[index].pages == count, "the page was allocated with another overflow")
             slots[index].isLive = false
             laidOutPages -= count
             space.free.insert(run)

@@ -111,7 +111,7 @@ extension KeyIndex {
     /// Whether a compaction at `revision` keeps a row from at or before it: its key's newest one, unless that is a
     /// tombstone from before `revision`.
     func keeps(_ row: RowKey, _ value: Span<UInt8>, compactedAt revision: Int64) throws(BackendError) -> Bool {
-        assert(row.revision.main <= revision, "a compaction at \(revision) decides on row \(row.revision)")
+        precondition(row.revision.main <= revision, "a compaction at \(revision) decides on row \(row.revision)")
         if row.isTombstone, row.revision.main < revision { return false }
         return try newest(of: row, value, through: revision) == row
     }

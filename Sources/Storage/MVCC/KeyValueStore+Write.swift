@@ -8,7 +8,7 @@ extension KeyValueStore {
     public func put(
         _ command: PutCommand, in bytes: [UInt8], header: ResponseHeader, into out: inout [UInt8]
     ) throws(StoreError) {
-        assert(changes == 0, "a put inside another transaction")
+        precondition(changes == 0, "a put inside another transaction")
         if command.lease != 0, leases[LeaseID(command.lease)] == nil { throw .rejected(.leaseNotFound) }
         if command.ignoresValue || command.ignoresLease, !exists(bytes.span.bytes.extracting(command.key)) {
             throw .rejected(.keyNotFound)

@@ -113,7 +113,7 @@ package struct RevisionHistory: Sendable {
     /// Drops everything of a slot. O(chunks).
     package mutating func release(_ slot: UInt32) {
         guard slot != 0 else { return }
-        assert(slots[slot].count > 0, "history \(slot) is released twice")
+        precondition(slots[slot].count > 0, "history \(slot) is released twice")
         count -= slots[slot].count
         slots[slot] = .empty
         if !older.isEmpty, let chunks = older.removeValue(forKey: slot) {

@@ -15,7 +15,7 @@ package enum SnapshotFile {
         out.reserveCapacity(size)
         Wire.appendVarintField(1, checksum, to: &out)
         Wire.appendBytesField(2, data, to: &out)
-        assert(out.count == size, "\(out.count) bytes instead of \(size)")
+        precondition(out.count == size, "\(out.count) bytes instead of \(size)")
         assert((try? decode(out, file: "")) == snapshot, "a snapshot that reads back differently")
         return out
     }

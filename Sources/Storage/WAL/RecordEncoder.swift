@@ -36,14 +36,14 @@ package struct RecordEncoder {
     }
 
     package mutating func append(_ type: RecordType, _ data: [UInt8]) {
-        assert(type != .crc, "a checksum record has no data: it would break the chain")
+        precondition(type != .crc, "a checksum record has no data: it would break the chain")
         scratch.removeAll(keepingCapacity: true)
         crc.update(data)
         appendFrame(type, tail: data)
     }
 
     package mutating func append(_ state: HardState) {
-        assert(!state.isEmpty, "an empty hard state would reset term and vote when the log is read")
+        precondition(!state.isEmpty, "an empty hard state would reset term and vote when the log is read")
         scratch.removeAll(keepingCapacity: true)
         state.encode(to: &scratch)
         crc.update(scratch)
@@ -61,7 +61,7 @@ package struct RecordEncoder {
     }
 
     package mutating func append(_ entry: Entry) {
-        assert(entry.index > .zero && entry.term > .zero, "entry \(entry.index) of term \(entry.term)")
+        precondition(entry.index > .zero && entry.term > .zero, "entry \(entry.index) of term \(entry.term)")
         scratch.removeAll(keepingCapacity: true)
         entry.encodeHeader(to: &scratch)
         crc.update(scratch)
@@ -72,7 +72,7 @@ package struct RecordEncoder {
     /// The record's data are `scratch` followed by `tail`, both already in the checksum.
     private mutating func appendFrame(_ type: RecordType, tail: [UInt8]) {
         let start = buffer.count
-        assert(start % 8 == 0, "frames are aligned to 8 bytes")
+        precondition(start % 8 == 0, "frames are aligned to 8 bytes")
         let dataCount = scratch.count + tail.count
         // Type and tags take one byte each.
         let head = 3 + Wire.varintSize(UInt64(crc.value))
@@ -89,6 +89,6 @@ package struct RecordEncoder {
             buffer.append(contentsOf: tail)
         }
         for _ in 0..<padding { buffer.append(0) }
-        assert(buffer.count == start + 8 + count + padding, "the length word does not match the frame")
+        precondition(buffer.count == start + 8 + count + padding, "the length word does not match the frame")
     }
 }

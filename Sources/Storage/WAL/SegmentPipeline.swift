@@ -78,7 +78,7 @@ public final class SegmentPipeline: Sendable {
     }
 
     private func make(_ state: inout State) throws(DiskError) -> PreparedSegment {
-        assert(state.ready == nil, "with two prepared segments one could replace the file that a cut is using")
+        precondition(state.ready == nil, "with two prepared segments one could replace the file that a cut is using")
         let path = join(directory, "\(state.made % 2).tmp")
         // A crash may have left a file with records under this name.
         let file = try disk.open(path, .truncate)

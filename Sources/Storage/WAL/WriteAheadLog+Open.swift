@@ -262,7 +262,7 @@ private struct Reading {
                 found: entry.index)
         }
         if position < UInt64(entries.count) { entries.removeSubrange(Int(position)...) }
-        assert((entries.last?.index ?? start.index).next() == entry.index, "a gap before entry \(entry.index)")
+        precondition((entries.last?.index ?? start.index).next() == entry.index, "a gap before entry \(entry.index)")
         entries.append(entry)
     }
 }

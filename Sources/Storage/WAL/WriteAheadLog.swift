@@ -187,7 +187,7 @@ public final class WriteAheadLog {
             throw .disk(error)
         }
         offset += Int64(statistics.bytes)
-        assert(offset <= reserved, "a write beyond the allocated blocks")
+        precondition(offset <= reserved, "a write beyond the allocated blocks")
         encoder.clear()
         let written = clock.now()
         statistics.writeDuration = written - start

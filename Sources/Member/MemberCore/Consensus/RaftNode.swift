@@ -95,7 +95,7 @@ package struct RaftNode {
             softState: ready.softState, readStates: ready.readStates, messages: ready.messages, committed: ready.apply)
         guard let work = ready.append else { return output }
         if work.isCommitOnly, let state = work.hardState, !(appending.isEmpty && work.reportsEntries) {
-            assert(heldState.map { $0.commit <= state.commit } ?? true, "the held commit index falls")
+            precondition(heldState.map { $0.commit <= state.commit } ?? true, "the held commit index falls")
             heldState = state
             if let last = appending.last {
                 appending.append(Appending(sequence: last.sequence, work: work))
@@ -126,7 +126,7 @@ package struct RaftNode {
     /// so before any snapshot, which must not be ahead of it in the log.
     package mutating func releaseHeldState() -> WALWork? {
         guard let state = heldState else { return nil }
-        assert(state.commit <= raw.committed, "the log would get a commit index that raft does not have")
+        precondition(state.commit <= raw.committed, "the log would get a commit index that raft does not have")
         heldState = nil
         lastSequence += 1
         // No request waits for it, and raft has its acknowledgement.
@@ -205,7 +205,7 @@ package struct RaftNode {
         var target = LogIndex(index.rawValue - min(catchUp, index.rawValue))
         if bytes < .max { target = try lastEntry(before: bytes, in: max(target, LogIndex(first.rawValue - 1))...index) }
         if target > first { try raw.storage.compact(to: target) }
-        assert(raw.storage.firstIndex <= index.next(), "entries are dropped that are not durable elsewhere")
+        precondition(raw.storage.firstIndex <= index.next(), "entries are dropped that are not durable elsewhere")
     }
 
     /// Drops the oldest applied entries from memory until the rest has no more than `bytes`, but none behind `limit`.
@@ -256,7 +256,7 @@ package struct RaftNode {
             zip(appending, appending.dropFirst()).allSatisfy { $0.sequence <= $1.sequence },
             "append work is acknowledged out of order")
         assert(appending.last.map { $0.sequence <= lastSequence } ?? true, "append work has a number of the future")
-        assert(
+        precondition(
             raw.storage.initialState.hardState.commit <= raw.storage.lastIndex,
             "the stored log ends before its commit index")
         assert(

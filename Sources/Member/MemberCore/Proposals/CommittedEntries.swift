@@ -23,7 +23,7 @@ struct CommittedEntries {
 
     mutating func append(_ work: ApplyWork) {
         precondition(!work.entries.isEmpty, "a batch without entries")
-        assert(
+        precondition(
             batches.last.map { $0.entries.last?.index.next() == work.entries.first?.index } ?? true,
             "the batch does not continue the one before")
         batches.append(work)

@@ -88,7 +88,7 @@ extension Member {
 
     /// The WAL thread has made work durable.
     func logged(_ completion: WALCompletion) {
-        assert(completion.snapshot == nil || completion.received == nil, "an own snapshot is also a leader's")
+        precondition(completion.snapshot == nil || completion.received == nil, "an own snapshot is also a leader's")
         log.finished(completion, context)
         entries.timeline.synced(through: completion.sequence, at: context.now)
         send(context.node.appended(through: completion.sequence))
@@ -125,7 +125,7 @@ extension Member {
         guard !entries.isEmpty else { return }
         entries.budget = ReadBudget(units: .max)
         applyCommitted()
-        assert(entries.isEmpty || context.failure != nil, "an entry would be applied to the new store alone")
+        precondition(entries.isEmpty || context.failure != nil, "an entry would be applied to the new store alone")
     }
 
     /// - Returns: false if the entry had no effect yet and has to be applied again in the next iteration.

@@ -44,7 +44,8 @@ extension Member {
         integrity.restoreQuarantine(context)
         send(context.node.snapshotInstalled(snapshot.metadata.index))
         context.appliedIndex = context.node.applied
-        assert(context.appliedIndex >= snapshot.metadata.index, "raft would apply entries that the snapshot holds")
+        precondition(
+            context.appliedIndex >= snapshot.metadata.index, "raft would apply entries that the snapshot holds")
         context.log(
             .info, "applied snapshot",
             [
@@ -72,7 +73,7 @@ extension Member {
             return context.fail(
                 MemberError(.corruption, "the log does not hold the entries behind \(installed.index): \(error)"))
         }
-        assert(context.applier.backend.consistentIndex == applied, "entries behind the database are missing")
+        precondition(context.applier.backend.consistentIndex == applied, "entries behind the database are missing")
         context.applier.backend.setConfState(context.confState)
         storeReplaced(installed, former)
         context.log(

@@ -133,7 +133,7 @@ struct SnapshotCoordinator {
     /// - Returns: whether the file is to be copied behind the commit.
     mutating func copiesDatabase(isCommitting: Bool, _ context: MemberContext) -> Bool {
         guard sending.isWaiting else { return false }
-        assert(!isInstalling, "the file that a peer is to get is about to be replaced")
+        precondition(!isInstalling, "the file that a peer is to get is about to be replaced")
         let backend = context.applier.backend
         guard isCommitting || (!backend.isCommitting && !backend.hasChanges), backend.consistentIndex > .zero else {
             return false
@@ -159,7 +159,7 @@ struct SnapshotCoordinator {
         guard let (messages, snapshot) = sending.copied() else {
             preconditionFailure("a copy of the database that was not requested")
         }
-        assert(
+        precondition(
             context.failure != nil || context.applier.backend.committedIndex >= snapshot.metadata.index,
             "the copy lacks changes that the snapshot at \(snapshot.metadata.index) promises")
         for var message in messages {

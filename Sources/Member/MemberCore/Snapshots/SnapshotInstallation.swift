@@ -58,8 +58,8 @@ struct SnapshotInstallation {
 
     private func checkInvariants() {
         precondition(installed <= expected, "the snapshot at \(installed) is installed, but was never in the log")
-        assert(opening.map { $0.metadata.index > installed } ?? true, "a snapshot is opened that is installed")
-        assert(
+        precondition(opening.map { $0.metadata.index > installed } ?? true, "a snapshot is opened that is installed")
+        precondition(
             next.map { $0.metadata.index > opening?.metadata.index ?? installed } ?? true,
             "an older snapshot would replace a newer one")
     }

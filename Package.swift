@@ -33,6 +33,7 @@ let nioTLS: Target.Dependency = .product(name: "NIOTLS", package: "swift-nio")
 let asn1: Target.Dependency = .product(name: "SwiftASN1", package: "swift-asn1")
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
 let arguments: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
+let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
 let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
 
 func layer(
@@ -140,15 +141,28 @@ var targets: [Target] = [
     .systemLibrary(
         name: "CMartletLibYAML", path: "Sources/Support/CLibYAML", pkgConfig: "yaml-0.1",
         providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]),
+    // Apart from the product, so that `martlet` is built without swift-service-lifecycle.
+    layer(
+        "MartletServerCore", at: "Sources/Server/ServerCore",
+        [
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletIntegrity", "MartletMembership",
+            "MartletMemberCore", "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletPeerTransport",
+            "MartletHTTP2", "MartletClientAPI", "MartletOTLP", protobuf, nioCore, nioPosix, logging,
+        ]),
+    layer(
+        "MartletServer", at: "Sources/Server/MartletServer",
+        [
+            "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletConnections",
+            "MartletPeerTransport", "MartletClientAPI", "MartletServerCore", logging, lifecycle,
+        ]),
     .executableTarget(
         name: "martlet",
         dependencies: [
-            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletIntegrity", "MartletMembership",
-            "MartletMemberCore",
-            "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletPeerTransport", "MartletHTTP2",
-            "MartletClientAPI", "MartletOTLP", "CMartletLibYAML", protobuf,
-            nioCore, nioPosix, logging,
-        ], path: "Sources/Commands/martlet",
+            "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletHTTP2", "MartletServerCore",
+            "CMartletLibYAML", logging,
+        ], path: "Sources/Commands/martlet", swiftSettings: strict),
+    .executableTarget(
+        name: "embedded-members", dependencies: ["MartletServer", logging], path: "Examples/EmbeddedMembers",
         swiftSettings: strict),
     .executableTarget(
         name: "HTTP2Echo", dependencies: ["MartletHTTP2", nioCore, nioPosix], path: "Benchmarks/HTTP2Echo",
@@ -313,7 +327,7 @@ var targets: [Target] = [
         "MartletTests",
         [
             "Base", "MartletMemberCore", "MartletMemberRuntime", "MartletPlatformLinux", "MartletTLS", "MartletHTTP2",
-            "martlet", "TestSupport", logging,
+            "MartletServerCore", "martlet", "TestSupport", logging,
         ]),
     tests(
         "Conformance",
@@ -323,6 +337,12 @@ var targets: [Target] = [
             "MartletHTTP2", "MartletClientAPI", "MartletEtcdProto", "ClusterSimulation", "StoreTestSupport", "Checkers",
             "HTTP2TestSupport",
             "HTTPTestSupport", "TestSupport", protobuf, nioCore, nioPosix, logging,
+        ]),
+    tests(
+        "EmbeddingTests",
+        [
+            "MartletServer", "MartletClientAPI", "HTTPTestSupport", "TestSupport", "embedded-members", logging,
+            lifecycle,
         ]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),
     tests(
@@ -334,6 +354,7 @@ let package = Package(
     name: "martlet",
     products: [
         .executable(name: "martlet", targets: ["martlet"]),
+        .library(name: "MartletServer", targets: ["MartletServer"]),
         .library(name: "RaftCore", targets: ["RaftCore"]),
         .library(name: "Simulation", targets: ["Simulation", "Platform", "Base"]),
     ],
@@ -346,6 +367,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
+        .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
     ],
     targets: targets

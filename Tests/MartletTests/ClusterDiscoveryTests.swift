@@ -1,5 +1,6 @@
 import Base
 import Logging
+import MartletServerCore
 import Synchronization
 import Testing
 import martlet

@@ -1,5 +1,6 @@
 import Base
 import Foundation
+import MartletServerCore
 import TestSupport
 import Testing
 import martlet

@@ -1,3 +1,5 @@
+import Base
+import MartletServerCore
 import Testing
 import martlet
 

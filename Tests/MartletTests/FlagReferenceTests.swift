@@ -1,6 +1,8 @@
+import Base
 import Foundation
 import MartletMemberCore
 import MartletMemberRuntime
+import MartletServerCore
 import TestSupport
 import Testing
 import martlet

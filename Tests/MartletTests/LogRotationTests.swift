@@ -1,6 +1,8 @@
+import Base
 import Foundation
 import Logging
 import MartletHTTP2
+import MartletServerCore
 import TestSupport
 import Testing
 import martlet

@@ -1,5 +1,8 @@
+import Base
 import Foundation
 import Logging
+import MartletPlatformLinux
+import MartletServerCore
 import TestSupport
 import Testing
 import martlet

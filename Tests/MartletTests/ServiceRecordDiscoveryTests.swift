@@ -1,5 +1,6 @@
 import Base
 import MartletPlatformLinux
+import MartletServerCore
 import Testing
 import martlet
 

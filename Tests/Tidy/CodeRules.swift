@@ -19,6 +19,8 @@ enum CodeRules {
         "Sources/Support/Platform/Disk.swift",
         // The list that getaddrinfo returns.
         "Sources/Network/Connections/HostLookups.swift",
+        // The address of a socket.
+        "Sources/Network/Connections/PortReservation.swift",
         // libyaml's parser and events.
         "Sources/Commands/martlet/Options/YAMLEvents.swift",
     ]

@@ -52,14 +52,22 @@ enum LayerRules {
         "ClientAPI": sockets.union([
             "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity", "Connections", "TLS",
             "HTTP2", "EtcdProto", "ProtoJSON", "SwiftProtobuf", "NIOWebSocket", "Crypto", "_CryptoExtras", "SwiftASN1",
-            "Logging", "Tracing", "Foundation", "Synchronization",
+            "Logging", "Tracing", "FoundationEssentials", "Synchronization",
         ]),
         "OTLP": ["Base", "Connections", "HTTP2", "EtcdProto", "NIOCore", "Logging", "Tracing", "Synchronization"],
-        "martlet": sockets.union([
+        "ServerCore": sockets.union([
             "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "MemberCore", "MemberRuntime", "Membership",
             "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "SwiftProtobuf", "Logging", "Tracing",
-            "CLibYAML", "Foundation", "Synchronization",
+            "FoundationEssentials",
         ]),
+        "MartletServer": [
+            "Base", "Platform", "PlatformLinux", "MemberCore", "Connections", "PeerTransport", "ClientAPI",
+            "ServerCore", "Logging", "ServiceLifecycle", "Synchronization",
+        ],
+        "martlet": [
+            "Base", "Platform", "PlatformLinux", "MemberCore", "HTTP2", "ServerCore", "Logging", "CLibYAML",
+            "Dispatch", "FoundationEssentials", "Glibc", "Synchronization",
+        ],
         "martlet-bench": sockets.union([
             "Platform", "PlatformLinux", "EtcdProto", "TLS", "HTTP2", "Logging", "ArgumentParser",
         ]),
@@ -74,7 +82,7 @@ enum LayerRules {
             "Checkers", "ClusterSimulation", "Simulation", "TestSupport", "ArgumentParser", "Foundation",
             "Synchronization",
         ],
-        "martletutl": ["PlatformLinux", "MemberCore", "MemberRuntime", "ArgumentParser", "Foundation"],
+        "martletutl": ["PlatformLinux", "MemberCore", "MemberRuntime", "ArgumentParser"],
     ]
 
     /// Names that reach what a pure module must not: time, chance, concurrency, output.

@@ -1,6 +1,9 @@
-internal import Foundation
+internal import Base
+internal import FoundationEssentials
+internal import Glibc
 internal import Logging
 internal import MartletPlatformLinux
+internal import MartletServerCore
 
 /// The server's process: settings, log, member, listeners and clean shutdown.
 @main enum Martlet {
@@ -55,11 +58,11 @@ internal import MartletPlatformLinux
     private static func refuse(_ refusal: Refusal) -> Never {
         let logger = Logger(label: "martlet") { _ in
             ZapLogHandler(
-                writer: LogFileWriter(outputs: [.standardError]), format: .json, threshold: LogThreshold(.info))
+                writer: LogFileWriter(outputs: [.errors]), format: .json, threshold: LogThreshold(.info))
         }
         switch refusal {
         case .usage(let reason):
-            FileHandle.standardError.write(Data("\(reason)\n\(HelpText.usage)".utf8))
+            OutputFile.errors.write("\(reason)\n\(HelpText.usage)")
         case .invalid(let reason):
             logger.warning("failed to verify flags", metadata: ["error": .string(reason)])
         case .fatal(let message, let fields):

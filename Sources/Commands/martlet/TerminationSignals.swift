@@ -1,16 +1,6 @@
-internal import Foundation
+internal import Dispatch
+internal import Glibc
 internal import Logging
-
-/// The events that a running process waits for.
-enum ProcessEvent: Sendable {
-    /// Clients may be served.
-    case memberReady
-    /// The member has failed, with the reason.
-    case memberFailed(String)
-    /// The cluster has removed the member.
-    case memberRemoved
-    case signal(TerminationSignals.Signal)
-}
 
 /// `SIGUSR1` toggles debug messages in the log.
 struct DebugSignal {
@@ -59,7 +49,7 @@ struct TerminationSignals {
     func endProcess(by signal: Signal) -> Never {
         for source in sources { source.cancel() }
         if getpid() != 1 {
-            Foundation.signal(signal.number, SIG_DFL)
+            Glibc.signal(signal.number, SIG_DFL)
             // To this thread: sources are cancelled asynchronously, and may still consume a signal to the process.
             var only: sigset_t = sigset_t()
             sigemptyset(&only)

@@ -24,7 +24,7 @@ final class MemberDriver {
     private let onRemoved: @Sendable () -> Void
     private let onLeft: @Sendable () -> Void
 
-    /// The sinks by their `SinkID`; they are kept until the process ends.
+    /// The sinks by their `SinkID`; they are kept until the member ends.
     private var sinks: [any ResponseSink] = []
     private var sinkIDs: [ObjectIdentifier: SinkID] = [:]
     private var events: [MemberEvent] = []

@@ -63,7 +63,7 @@ final class ServiceSet: Sendable {
     private func makeService<Connection>(_ eventLoop: any EventLoop) -> CallService<Connection> {
         CallService(
             eventLoop: eventLoop, member: member, limits: limits, logins: logins, logger: logger,
-            siblings: { self.counters(on: eventLoop) })
+            siblings: { [weak self] in self?.counters(on: eventLoop) ?? eventLoop.makeSucceededFuture(CallCounters()) })
     }
 
     private func counters(on eventLoop: any EventLoop) -> EventLoopFuture<CallCounters> {

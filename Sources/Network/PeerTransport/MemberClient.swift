@@ -8,7 +8,7 @@ internal import Synchronization
 
 /// Submits the requests of peers to the member, as a client would. Used on its event loop only.
 final class MemberClient {
-    private let core: TransportCore
+    private unowned let core: TransportCore
     private var sink: LoopResponseSink?
     private var waiting: [UInt64: (Result<[UInt8], EtcdError>) -> Void] = [:]
     private var waitingForCopies: [UInt64: (Result<BackendSnapshot, EtcdError>) -> Void] = [:]

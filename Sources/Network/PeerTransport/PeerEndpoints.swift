@@ -56,7 +56,7 @@ struct PeerResponse {
 
 /// Serves the requests of peers other than raft's messages. Used on its event loop only.
 final class PeerEndpoints {
-    private let core: TransportCore
+    private unowned let core: TransportCore
     let memberClient: MemberClient
 
     init(_ core: TransportCore) {

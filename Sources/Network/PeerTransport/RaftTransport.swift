@@ -221,6 +221,8 @@ package final class RaftTransport: PeerNetwork {
         for channel in channels { try? await channel.close() }
         let boxed = core
         try? await eventLoop.submit { boxed.value?.stop() }.get()
+        // It refers to the clients' server, which refers to this transport.
+        divider.withLock { $0 = nil }
     }
 }
 

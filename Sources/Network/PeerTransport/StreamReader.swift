@@ -40,7 +40,7 @@ final class StreamReader {
             core.eventLoop.scheduleTask(in: PeerLimits.redialInterval) {
                 bound.value.perform(bound.value.dial.waited(attempt))
             }
-        case .close: connection?.hangUp()
+        case .close: connection.take()?.hangUp()
         }
     }
 

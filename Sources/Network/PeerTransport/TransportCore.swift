@@ -99,11 +99,13 @@ final class TransportCore {
     func stop() {
         isStopped = true
         probes?.stop()
+        probes = nil
         leaseConnections.close()
         for peer in peers { peer.stop() }
         peers = []
         for remote in remotes { remote.remote.pipeline.stop() }
         remotes = []
+        divergenceReports = [:]
         host = nil
     }
 

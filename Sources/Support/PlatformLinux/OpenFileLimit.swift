@@ -2,6 +2,13 @@ internal import Glibc
 
 /// The limit of open files of this process (RLIMIT_NOFILE).
 public enum OpenFileLimit {
+    /// The soft limit, `Int.max` for none.
+    package static var current: Int {
+        var limit: rlimit = rlimit()
+        let result: Int32 = getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
+        return result == 0 ? Int(clamping: limit.rlim_cur) : .max
+    }
+
     /// Raises the soft limit to the hard one, as Go's runtime does: systemd's soft limit of 1024 is meant for programs
     /// that use `select`. Child processes inherit the raised limit; Martlet starts none.
     /// - Returns: the new soft limit, `Int.max` for none.

@@ -1,5 +1,7 @@
-package import Foundation
+package import Base
 internal import Logging
+package import MartletPlatformLinux
+internal import Platform
 internal import Synchronization
 
 /// Writes log lines to the outputs. Each line is a single write to each output, from any thread.
@@ -8,7 +10,7 @@ package final class LogFileWriter: Sendable {
 
     private let outputs: Mutex<[any LogOutput]>
 
-    package init(outputs: [FileHandle]) {
+    package init(outputs: [OutputFile]) {
         self.outputs = Mutex(outputs)
     }
 
@@ -23,8 +25,8 @@ package final class LogFileWriter: Sendable {
         var opened: [any LogOutput] = []
         for name in names {
             switch name {
-            case "default", "stderr": opened.append(FileHandle.standardError)
-            case "stdout": opened.append(FileHandle.standardOutput)
+            case "default", "stderr": opened.append(OutputFile.errors)
+            case "stdout": opened.append(OutputFile.output)
             case "systemd/journal": opened.append(try JournalOutput(path: journal))
             default:
                 if let rotation {
@@ -43,11 +45,9 @@ package final class LogFileWriter: Sendable {
         }
     }
 
-    static func openForAppending(_ path: String) throws(ValueError) -> FileHandle {
-        let descriptor = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644)
-        guard descriptor >= 0 else {
-            throw ValueError("couldn't open sink \"\(path)\": open \(path): \(String(cString: strerror(errno)))")
+    static func openForAppending(_ path: String) throws(ValueError) -> OutputFile {
+        do { return try OutputFile(appendingTo: path) } catch {
+            throw ValueError("couldn't open sink \"\(path)\": \(error)")
         }
-        return FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
     }
 }

@@ -1,4 +1,4 @@
-internal import Foundation
+internal import Base
 internal import Logging
 internal import MartletPlatformLinux
 
@@ -8,8 +8,8 @@ protocol LogOutput: Sendable {
     mutating func write(_ line: [UInt8], level: Logger.Level)
 }
 
-extension FileHandle: LogOutput {
-    func write(_ line: [UInt8], level: Logger.Level) { try? write(contentsOf: Data(line)) }
+extension OutputFile: LogOutput {
+    func write(_ line: [UInt8], level: Logger.Level) { write(line) }
 }
 
 /// The systemd journal, with its native protocol. Lines that it does not accept are written to standard error.
@@ -34,7 +34,7 @@ struct JournalOutput: LogOutput {
         }
         datagram += message
         datagram.append(UInt8(ascii: "\n"))
-        if !sender.send(datagram) { FileHandle.standardError.write(line, level: level) }
+        if !sender.send(datagram) { OutputFile.errors.write(line, level: level) }
     }
 
     /// As in syslog(3).

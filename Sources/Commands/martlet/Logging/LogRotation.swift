@@ -1,10 +1,10 @@
-internal import Base
-internal import Foundation
+package import Base
+internal import FoundationEssentials
+internal import MartletServerCore
 
 /// The settings of log rotation: the value of `--log-rotation-config-json`, compatible with etcd's.
 package struct LogRotation: Sendable, Equatable {
-    package static let defaultText =
-        #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#
+    package static let defaultText: String = ServerConfiguration().logRotation
 
     private struct Document: Decodable {
         var maxsize: Int?

@@ -1,6 +1,10 @@
-internal import Foundation
+internal import Base
+internal import Dispatch
+internal import Glibc
 internal import Logging
 internal import MartletHTTP2
+internal import MartletPlatformLinux
+internal import Platform
 
 /// A log file that is renamed when it is full. Old files are compressed and deleted on a separate thread.
 struct RotatingLogFile: LogOutput {
@@ -11,16 +15,16 @@ struct RotatingLogFile: LogOutput {
     private let backups: LogBackups
     private let rotation: LogRotation
     private let cleaning = DispatchQueue(label: "log-rotation", qos: .utility)
-    private var file: FileHandle
+    private var file: OutputFile
     private var bytes: Int
 
     /// Appends to an existing file.
     init(_ path: String, _ rotation: LogRotation) throws(ValueError) {
         self.path = path
         self.rotation = rotation
-        backups = LogBackups(of: (path as NSString).lastPathComponent)
+        backups = LogBackups(of: String(path.split(separator: "/").last ?? ""))
         file = try LogFileWriter.openForAppending(path)
-        bytes = (try? file.seekToEnd()).map { Int($0) } ?? 0
+        bytes = file.size
         clean()
     }
 
@@ -40,20 +44,22 @@ struct RotatingLogFile: LogOutput {
     }
 
     private var directory: String {
-        let directory = (path as NSString).deletingLastPathComponent
-        return directory.isEmpty ? "." : directory
+        path.lastIndex(of: "/").map { path[...$0] + "." } ?? "."
     }
 
     /// Milliseconds for the names of old files.
     private var now: Int64 {
-        let date = Date()
-        let shift = rotation.hasLocalTime ? TimeZone.current.secondsFromGMT(for: date) : 0
-        return Int64(date.timeIntervalSince1970 * 1000) + Int64(shift) * 1000
+        let milliseconds: Int64 = LinuxClock().unixMilliseconds()
+        guard rotation.hasLocalTime else { return milliseconds }
+        var seconds: time_t = time_t(milliseconds / 1000)
+        var local: tm = tm()
+        localtime_r(&seconds, &local)
+        return milliseconds + Int64(local.tm_gmtoff) * 1000
     }
 
     private func clean() {
         cleaning.async { [directory, backups, rotation, now] in
-            let names = (try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []
+            let names = (try? LinuxDisk().list(directory)) ?? []
             let work = backups.work(on: names, rotation, now: now)
             for name in work.expired { unlink(directory + "/" + name) }
             for name in work.uncompressed { Self.compress(directory + "/" + name) }
@@ -64,17 +70,18 @@ struct RotatingLogFile: LogOutput {
     private static func compress(_ path: String) {
         let target = LogBackups.compressedName(of: path)
         let unfinished = target + ".tmp"
-        guard let source = FileHandle(forReadingAtPath: path),
-            FileManager.default.createFile(atPath: unfinished, contents: nil),
-            let output = FileHandle(forWritingAtPath: unfinished)
+        unlink(unfinished)
+        guard let source = try? LinuxDisk().open(path, .read), let output = try? OutputFile(appendingTo: unfinished)
         else { return }
-        do {
-            while let part = try source.read(upToCount: partBytes), !part.isEmpty {
-                try output.write(contentsOf: Data(Gzip.compress(Array(part))))
+        var offset: Int64 = 0
+        while true {
+            let part: [UInt8]? = try? source.read(at: offset, count: partBytes)
+            if part?.isEmpty == true { break }
+            guard let part, output.write(Gzip.compress(part)) else {
+                unlink(unfinished)
+                return
             }
-        } catch {
-            unlink(unfinished)
-            return
+            offset += Int64(part.count)
         }
         if rename(unfinished, target) == 0 { unlink(path) }
     }

@@ -1,5 +1,5 @@
 internal import Base
-internal import Foundation
+internal import FoundationEssentials
 package import Logging
 
 /// Writes log lines in etcd's format, so that tools for etcd's log can read them: a JSON object with `level`, `ts`,

@@ -1,4 +1,5 @@
-internal import Foundation
+package import Base
+internal import Glibc
 
 /// The entries of a configuration file in YAML, of which JSON is a part.
 package enum ConfigurationFile {
@@ -117,7 +118,7 @@ extension ConfigurationFile {
         var bytes: [UInt8] = []
         var buffer: [UInt8] = Array(repeating: 0, count: 1 << 16)
         while bytes.count <= sizeLimit {
-            let count: Int = Foundation.read(descriptor, &buffer, buffer.count)
+            let count: Int = Glibc.read(descriptor, &buffer, buffer.count)
             if count == 0 { return try text(of: bytes, path: path) }
             if count > 0 { bytes += buffer[..<count] } else if errno != EINTR { throw failure() }
         }

@@ -1,3 +1,6 @@
+package import Base
+package import MartletServerCore
+
 /// Combines flags, environment and configuration file like etcd: a file replaces all other settings; a variable applies
 /// if the flag is not given; setting both flag and variable is refused.
 package struct ConfigurationReader {
@@ -7,6 +10,8 @@ package struct ConfigurationReader {
         package var message: String
         package var fields: [String: String]
     }
+
+    package typealias ReadError = ValueError
 
     package enum Result: Sendable, Equatable {
         case help
@@ -23,7 +28,7 @@ package struct ConfigurationReader {
     ///   - readFile: the text of a file, or why it cannot be read, as `open <path>: <reason>`.
     package static func read(
         arguments: [String], environment: [(name: String, value: String)],
-        readFile: (String) throws(ValueError) -> String
+        readFile: (String) throws(ReadError) -> String
     ) throws(Refusal) -> Result {
         let line = try ParsedArguments(arguments)
         if line.wantsHelp { return .help }
@@ -42,6 +47,7 @@ package struct ConfigurationReader {
             try reader.readEnvironment(environment, line)
         }
         do throws(ValueError) {
+            try reader.configuration.validateLogging()
             try reader.configuration.validate(fromFile: line.configFile ?? fromEnvironment != nil)
         } catch {
             throw .invalid(error.description)

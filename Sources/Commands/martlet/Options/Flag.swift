@@ -1,4 +1,5 @@
 internal import Base
+package import MartletServerCore
 
 /// A flag: its name, kind, description and destination.
 package struct Flag: Sendable {

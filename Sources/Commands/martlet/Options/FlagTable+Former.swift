@@ -1,3 +1,5 @@
+internal import MartletServerCore
+
 /// Flags of etcd 3.4 to 3.6 that 3.7 has renamed or removed. They remain valid, so that unit files and manifests for
 /// those releases need no change. The help text omits them.
 extension FlagTable {

@@ -1,3 +1,6 @@
+internal import Base
+internal import MartletServerCore
+
 extension FlagTable {
     static let security = FlagSection(title: "Security", flags: access + clientTLS + peerTLS + allTLS)
 

@@ -1,3 +1,6 @@
+internal import Base
+internal import MartletServerCore
+
 /// Every flag of etcd 3.7, grouped by the headings of the help text. Unsupported flags are included to distinguish them
 /// from typing errors.
 package enum FlagTable {

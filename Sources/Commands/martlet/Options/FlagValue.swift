@@ -1,10 +1,5 @@
 package import Base
-
-/// An error in the value of a flag, variable or key.
-package struct ValueError: Error, Equatable, CustomStringConvertible {
-    package var description: String
-    package init(_ description: String) { self.description = description }
-}
+package import MartletServerCore
 
 /// The kinds of value that flags take, with Go's notation for each.
 package enum FlagKind: Sendable, Equatable {
@@ -43,19 +38,16 @@ package enum FlagKind: Sendable, Equatable {
     package func parse(_ text: String) throws(ValueError) -> FlagValue {
         switch self {
         case .bool:
-            switch text {
-            case "1", "t", "T", "true", "TRUE", "True": return .bool(true)
-            case "0", "f", "F", "false", "FALSE", "False": return .bool(false)
-            default: throw ValueError("parse error")
-            }
+            guard let value = GoLiteral.bool(text) else { throw ValueError("parse error") }
+            return .bool(value)
         case .unsigned:
-            guard let value = Self.integer(text, as: UInt64.self) else { throw ValueError("parse error") }
+            guard let value = GoLiteral.integer(text, as: UInt64.self) else { throw ValueError("parse error") }
             return .unsigned(value)
         case .unsigned32:
-            guard let value = Self.integer(text, as: UInt32.self) else { throw ValueError("parse error") }
+            guard let value = GoLiteral.integer(text, as: UInt32.self) else { throw ValueError("parse error") }
             return .unsigned(UInt64(value))
         case .signed:
-            guard let value = Self.integer(text, as: Int64.self) else { throw ValueError("parse error") }
+            guard let value = GoLiteral.integer(text, as: Int64.self) else { throw ValueError("parse error") }
             return .signed(value)
         case .duration:
             guard let value = GoDuration.parse(text) else { throw ValueError("parse error") }
@@ -76,27 +68,6 @@ package enum FlagKind: Sendable, Equatable {
             }
             return .text(value)
         }
-    }
-
-    /// Decimal, or hexadecimal, octal or binary by prefix, as Go's base 0. An underscore may precede any digit but the
-    /// first.
-    static func integer<I: FixedWidthInteger>(_ text: String, as type: I.Type) -> I? {
-        var digits = Substring(text)
-        let negative = digits.hasPrefix("-")
-        if negative || digits.hasPrefix("+") { digits.removeFirst() }
-        guard let first = digits.first, first.isASCII, first.isNumber else { return nil }
-        let radix: Int
-        switch digits.prefix(2).lowercased() {
-        case "0x": (radix, digits) = (16, digits.dropFirst(2))
-        case "0o": (radix, digits) = (8, digits.dropFirst(2))
-        case "0b": (radix, digits) = (2, digits.dropFirst(2))
-        case let prefix where prefix.count == 2 && prefix.first == "0": (radix, digits) = (8, digits.dropFirst(1))
-        default: radix = 10
-        }
-        guard !digits.hasSuffix("_"), !digits.contains("__") else { return nil }
-        digits.removeAll { $0 == "_" }
-        guard let head = digits.first, head != "-", head != "+" else { return nil }
-        return I((negative ? "-" : "") + digits, radix: radix)
     }
 }
 

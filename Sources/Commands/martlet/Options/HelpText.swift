@@ -1,3 +1,5 @@
+internal import Base
+
 /// The texts of `--help` and `--version`, and the short usage that follows a bad flag.
 package enum HelpText {
     package static let usage = """

@@ -1,3 +1,5 @@
+internal import Base
+
 /// The words of a command line in Go's syntax: `-x` is `--x`; `--x=v` or `--x v`; booleans stand alone or as
 /// `--x=false`; the first word that is no flag, or `--`, ends the flags.
 package struct ParsedArguments: Sendable, Equatable {

@@ -1,3 +1,4 @@
+internal import Base
 internal import CMartletLibYAML
 
 /// The first document of a YAML text as libyaml parses it. etcd's parser is a port of that library.

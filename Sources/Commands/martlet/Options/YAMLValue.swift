@@ -1,4 +1,5 @@
-internal import Foundation
+internal import Base
+internal import FoundationEssentials
 
 /// A YAML document with the meaning that etcd's library gives it: YAML 1.1, without aliases and merge keys.
 enum YAMLValue {
@@ -101,7 +102,7 @@ private struct Composer {
         }
         guard !text.hasPrefix("_") else { return .text }
         let digits: String = text.filter { $0 != "_" }
-        if let number = FlagKind.integer(digits, as: Int128.self) { return .integer("\(number)") }
+        if let number = GoLiteral.integer(digits, as: Int128.self) { return .integer("\(number)") }
         // Swift also reads hexadecimal floats and names such as "inf".
         guard digits.allSatisfy("0123456789+-.eE".contains), let float = Double(digits),
             let number = Int128(exactly: float)

@@ -1,4 +1,4 @@
-internal import Foundation
+internal import FoundationEssentials
 internal import MartletAuth
 package import MartletHTTP2
 internal import MartletTLS

@@ -1,5 +1,5 @@
 internal import Crypto
-internal import Foundation
+internal import FoundationEssentials
 internal import MartletTLS
 internal import SwiftASN1
 internal import _CryptoExtras

@@ -1,4 +1,4 @@
-public import Foundation
+public import FoundationEssentials
 package import MartletAuth
 
 /// JSON Web Tokens (RFC 7519) as etcd makes them: the claims are `username`, `revision` (of users and roles) and `exp`.
@@ -60,12 +60,12 @@ public struct SignedTokens: Sendable {
 
     private static func base64URL(_ data: Data) -> String {
         data.base64EncodedString()
-            .replacingOccurrences(of: "+", with: "-").replacingOccurrences(of: "/", with: "_")
-            .replacingOccurrences(of: "=", with: "")
+            .replacing("+", with: "-").replacing("/", with: "_")
+            .replacing("=", with: "")
     }
 
     private static func data(_ base64URL: Substring) -> Data? {
-        let text = base64URL.replacingOccurrences(of: "-", with: "+").replacingOccurrences(of: "_", with: "/")
+        let text = base64URL.replacing("-", with: "+").replacing("_", with: "/")
         return Data(base64Encoded: text + String(repeating: "=", count: (4 - text.utf8.count % 4) % 4))
     }
 }

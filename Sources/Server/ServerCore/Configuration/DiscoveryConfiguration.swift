@@ -1,3 +1,4 @@
+internal import Base
 package import MartletTLS
 
 /// The flags that begin with `--discovery-`: how the founding members find each other when `--initial-cluster` does not

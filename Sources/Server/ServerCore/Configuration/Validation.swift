@@ -1,4 +1,4 @@
-internal import Base
+package import Base
 package import MartletMemberCore
 internal import MartletMemberRuntime
 internal import MartletTLS
@@ -12,10 +12,6 @@ extension ServerConfiguration {
     /// etcd's checks of the settings before it starts, with its error texts where they are known.
     /// - Parameter fromFile: with a configuration file, client listeners do not require advertised URLs.
     package func validate(fromFile: Bool) throws(ValueError) {
-        guard ["json", "console"].contains(logFormat) else {
-            throw ValueError("unknown log format: \(logFormat), supported values json, console")
-        }
-        try validateLogOutputs()
         for urls in [listenPeerURLs, listenClientURLs, listenClientHTTPURLs, listenMetricsURLs] {
             try validateListeners(urls)
         }
@@ -96,23 +92,6 @@ extension ServerConfiguration {
         for url in urls where !url.isUnixSocket && url.host.isEmpty {
             throw ValueError("\(flag) \"\(url)\" must be \"host:port\" (unexpected empty host (\(url)))")
         }
-    }
-
-    private func validateLogOutputs() throws(ValueError) {
-        if logOutputs.isEmpty { throw ValueError("couldn't open sink \"\": open : no such file or directory") }
-        if logOutputs.count > 1 && logOutputs.contains("default") {
-            throw ValueError("multi logoutput for \"default\" is not supported yet")
-        }
-        let streams = ["default", "stderr", "stdout"]
-        if logOutputs.count > 1, logOutputs.contains("systemd/journal") {
-            throw ValueError("--log-outputs: systemd/journal must be the only value")
-        }
-        guard enableLogRotation else { return }
-        let files = logOutputs.filter { !streams.contains($0) }
-        if files.count > 1 || files == ["systemd/journal"] || (files.isEmpty && logOutputs.count == 1) {
-            throw ValueError("--log-outputs requires a single file path when --log-rotate-config-json is defined")
-        }
-        _ = try LogRotation(logRotation)
     }
 
     /// The history that automatic compaction keeps. As in etcd, a plain number means hours or revisions.

@@ -1,4 +1,4 @@
-internal import Base
+package import Base
 
 /// etcd's feature gates, as set by `--feature-gates Name=true,Name=false`.
 package struct FeatureGates: Sendable, Equatable {
@@ -45,7 +45,7 @@ package struct FeatureGates: Sendable, Equatable {
                 String($0).trimmingWhitespace
             }
             guard parts.count == 2 else { throw ValueError("missing bool value for feature gate \(setting)") }
-            guard case .bool(let isOn) = try? FlagKind.bool.parse(parts[1]) else {
+            guard let isOn = GoLiteral.bool(parts[1]) else {
                 throw ValueError("invalid value of \(parts[0])=\(parts[1]), want true or false")
             }
             switch parts[0] {

@@ -1,10 +1,13 @@
-package import Base
-
 /// The founding members as `--initial-cluster` lists them: `name=URL` pairs, where a name may repeat.
 package enum InitialCluster {
     package struct Pair: Sendable, Equatable, CustomStringConvertible {
         package var name: String
         package var url: ServerURL
+
+        package init(name: String, url: ServerURL) {
+            self.name = name
+            self.url = url
+        }
 
         package var description: String { "\(name)=\(url)" }
     }

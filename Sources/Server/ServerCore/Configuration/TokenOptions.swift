@@ -1,4 +1,4 @@
-internal import Base
+package import Base
 
 /// The value of `--auth-token`: `simple`, or `jwt` with its options:
 /// `jwt,sign-method=RS256,priv-key=token.pem,ttl=10m`.

@@ -85,8 +85,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var logsDebug = false
     package var logFormat = "json"
     package var enableLogRotation = false
-    /// JSON; see ``LogRotation``.
-    package var logRotation = LogRotation.defaultText
+    package var logRotation = #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#
     package var enablePprof = false
     package var tracing = TracingOptions()
     package var warningUnaryRequestDuration = Duration.milliseconds(300)

@@ -1,5 +1,5 @@
-internal import Base
-internal import Foundation
+package import Base
+internal import FoundationEssentials
 internal import Logging
 internal import MartletConnections
 internal import MartletEtcdProto

@@ -1,5 +1,5 @@
 internal import Base
-internal import Foundation
+internal import FoundationEssentials
 internal import Logging
 internal import MartletClientAPI
 internal import MartletPlatformLinux

@@ -11,14 +11,7 @@ internal import NIOCore
 internal import NIOPosix
 internal import Platform
 
-/// A member that runs in this process.
-protocol RunningMember: MemberHandle {
-    /// Shuts the member down: finishes and syncs all work and closes the files. Blocks until that is done. Call it
-    /// once.
-    func stop()
-}
-
-extension MemberLoop: MemberHandle, RunningMember {}
+extension MemberLoop: MemberHandle {}
 
 /// Starts the member. The only place that derives its settings from the flags.
 enum MemberStart {
@@ -72,7 +65,7 @@ enum MemberStart {
     static func start(
         _ settings: MemberConfiguration, _ configuration: ServerConfiguration, _ tls: MemberTLS, _ logger: Logger,
         eventLoop: any EventLoop, diskThreads: NIOThreadPool, connectionLimit: ConnectionLimit,
-        onReady: @escaping @Sendable () -> Void, onFailure: @escaping @Sendable (String) -> Void,
+        onReady: @escaping @Sendable () -> Void, onFailure: @escaping @Sendable (MemberError) -> Void,
         onRemoved: @escaping @Sendable () -> Void
     ) async throws -> ClusterMemberProcess {
         let disk = LinuxDisk()
@@ -105,7 +98,7 @@ enum MemberStart {
         }
         let member = try MemberLoop.start(
             opened, settings, on: platform, network: transport, logger: logger, onReady: onReady,
-            onFailure: { onFailure($0.description) }, onRemoved: onRemoved)
+            onFailure: onFailure, onRemoved: onRemoved)
         let identity = PeerIdentity(
             localID: member.memberID, clusterID: member.clusterID, peerURLs: settings.peerURLs,
             version: SemanticVersion(ofPeer: Version.api) ?? SemanticVersion(major: 3, minor: 7))
@@ -123,7 +116,7 @@ enum MemberStart {
 
 /// A member with its transport.
 struct ClusterMemberProcess: MemberHandle {
-    let member: any RunningMember
+    let member: MemberLoop
     let transport: RaftTransport
 
     func submit(_ requests: [ClientRequest], sink: any ResponseSink, isIdle: Bool) -> Bool {

@@ -1,7 +1,8 @@
+package import Base
 internal import MartletPeerTransport
 
 /// The limits for accepted connections, which reserve file descriptors for the log, snapshots and peers.
-package struct ConnectionBudget: Equatable {
+package struct ConnectionBudget: Equatable, Sendable {
     /// File descriptors reserved in addition to those open at the start; the same number as in etcd.
     package static let reservedFiles = 150
     /// The minimum number of connections with which a member can work.
@@ -30,5 +31,11 @@ package struct ConnectionBudget: Equatable {
         let share = max(available / Self.peerShare, min(Self.fewestForPeers, available / 2))
         peers = min(share, PeerLimits.connections)
         clients = available - peers
+    }
+
+    /// For a member that shares the process's descriptors with its host, and perhaps with other members.
+    package init(sharing fileLimit: Int, clients: Int?) {
+        self.clients = clients ?? max(fileLimit / 8, Self.fewestConnections)
+        peers = min(max(fileLimit / 32, Self.fewestForPeers), PeerLimits.connections)
     }
 }

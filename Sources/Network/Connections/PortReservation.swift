@@ -1,0 +1,36 @@
+internal import Glibc
+internal import NIOCore
+
+/// A free TCP port, which the kernel hands to no other socket for as long as this object lives. A ``Listener`` can bind
+/// it all the same: both have `SO_REUSEADDR`, and this socket never listens.
+package final class PortReservation: Sendable {
+    package let port: Int
+    private let descriptor: CInt
+
+    package init(host: String) throws {
+        let address: SocketAddress = try SocketAddress(ipAddress: Listener.address(of: host), port: 0)
+        let descriptor: CInt = socket(address.protocol.rawValue, CInt(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        guard descriptor >= 0 else { throw IOError(errnoCode: errno, reason: "socket") }
+        var isOn: CInt = 1
+        // Room for an address of any family.
+        var bound: [UInt16] = Array(repeating: 0, count: 64)
+        var length: socklen_t = 128
+        // SAFETY: each pointer is used within its call, with the size of what it points to.
+        let isBound: Bool =
+            setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &isOn, socklen_t(MemoryLayout<CInt>.size)) == 0
+            && address.withSockAddr { bind(descriptor, $0, socklen_t($1)) } == 0
+            && bound.withUnsafeMutableBytes {
+                getsockname(descriptor, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), &length)
+            } == 0
+        guard isBound else {
+            let error: IOError = IOError(errnoCode: errno, reason: "bind")
+            close(descriptor)
+            throw error
+        }
+        self.descriptor = descriptor
+        // The port follows the family.
+        port = Int(UInt16(bigEndian: bound[1]))
+    }
+
+    deinit { close(descriptor) }
+}

@@ -1,0 +1,116 @@
+internal import Base
+internal import MartletServerCore
+
+extension EmbeddedMember.Configuration {
+    private typealias Address = EmbeddedMember.Address
+
+    /// With a reserved port for each address to listen at that has port 0.
+    func withChosenPorts() throws -> Self {
+        func chosen(_ addresses: [Address]) throws -> [Address] {
+            try addresses.map { $0.hasAnyPort ? try Address(reserving: $0.url) : $0 }
+        }
+        var bound: Self = self
+        // A member that is listed listens there, unless it is told another place.
+        if let listed = cluster.members[name], peerAddresses.allSatisfy(\.hasAnyPort) { bound.peerAddresses = [listed] }
+        bound.clientAddresses = try chosen(clientAddresses)
+        bound.peerAddresses = try chosen(bound.peerAddresses)
+        bound.metricsAddresses = try chosen(metricsAddresses)
+        return bound
+    }
+
+    /// The same as the flags would say it, checked.
+    func settings() throws(ValueError) -> ServerConfiguration {
+        try checkRanges()
+        var settings: ServerConfiguration = ServerConfiguration()
+        settings.name = name
+        settings.dataDirectory = dataDirectory
+        settings.walDirectory = walDirectory ?? ""
+        settings.listenClientURLs = try Self.urls(clientAddresses)
+        settings.advertiseClientURLs = try Self.urls(advertisedClientAddresses ?? clientAddresses)
+        settings.listenPeerURLs = try Self.urls(peerAddresses)
+        settings.initialAdvertisePeerURLs = try Self.urls(
+            advertisedPeerAddresses ?? cluster.members[name].map { [$0] } ?? peerAddresses)
+        settings.listenMetricsURLs = try Self.urls(metricsAddresses)
+        try describeCluster(in: &settings)
+        settings.clientSecurity = clientTLS?.options ?? SecurityOptions()
+        settings.peerSecurity = peerTLS?.options ?? SecurityOptions()
+        settings.heartbeatMilliseconds = Self.milliseconds(heartbeatInterval)
+        settings.electionMilliseconds = Self.milliseconds(electionTimeout)
+        switch history {
+        case .all: break
+        case .period(let period):
+            settings.autoCompactionRetention = "\(max(1, Self.milliseconds(period)))ms"
+        case .revisions(let count):
+            guard count > 0 else { throw ValueError("history must keep at least one revision") }
+            (settings.autoCompactionMode, settings.autoCompactionRetention) = ("revision", "\(count)")
+        }
+        settings.quotaBackendBytes = Int64(quotaBytes)
+        settings.maxRequestBytes = UInt64(maxRequestBytes)
+        if let clientMemoryBytes {
+            settings.clientMemoryBytes = UInt64(clientMemoryBytes)
+            settings.explicit.insert("client-memory-bytes")
+        }
+        settings.unsafeNoFsync = unsafeNoSync
+        try settings.validate(fromFile: false)
+        return settings
+    }
+
+    private func checkRanges() throws(ValueError) {
+        let counts: KeyValuePairs<String, Int?> = [
+            "quotaBytes": quotaBytes, "maxRequestBytes": maxRequestBytes, "clientMemoryBytes": clientMemoryBytes,
+            "maxClientConnections": maxClientConnections, "eventLoops": eventLoops,
+        ]
+        for case (let name, let count?) in counts where count < 1 { throw ValueError("\(name) must be at least 1") }
+        guard eventLoops ?? 1 <= 1024 else { throw ValueError("eventLoops must be at most 1024") }
+        guard (.zero ... .seconds(86_400)).contains(shutdownTimeout) else {
+            throw ValueError("shutdownTimeout must be between 0 and a day")
+        }
+        guard !dataDirectory.isEmpty else { throw ValueError("dataDirectory is empty") }
+        guard !clientAddresses.isEmpty, !peerAddresses.isEmpty, advertisedPeerAddresses?.isEmpty != true else {
+            throw ValueError("a member needs a client address and a peer address")
+        }
+        // They separate the entries of a cluster's list.
+        for name in [name] + cluster.members.keys.sorted() where name.isEmpty || name.contains(where: ",=".contains) {
+            throw ValueError("the name \(name.debugDescription) is empty, or has a comma or an equals sign")
+        }
+        let advertised: [Address] = (advertisedClientAddresses ?? []) + (advertisedPeerAddresses ?? [])
+        if let address = (advertised + cluster.members.values).first(where: \.hasAnyPort) {
+            throw ValueError("nobody can reach \(address); choose the port first, with Address(reserving:)")
+        }
+    }
+
+    private func describeCluster(in settings: inout ServerConfiguration) throws(ValueError) {
+        settings.initialClusterToken = cluster.token
+        settings.initialClusterState = cluster.joins ? "existing" : "new"
+        settings.discovery.domain = cluster.domain
+        settings.discovery.endpoints = cluster.discoveryEndpoints
+        if !cluster.discoveryEndpoints.isEmpty { settings.discovery.token = cluster.token }
+        if settings.discovery.isUsed { return }
+        _ = try Self.urls(Array(cluster.members.values))
+        let pairs: [String] =
+            cluster.members.isEmpty
+            ? settings.initialAdvertisePeerURLs.map { "\(name)=\($0)" }
+            : cluster.members.map { "\($0.key)=\($0.value)" }
+        settings.initialCluster = pairs.sorted().joined(separator: ",")
+        settings.explicit.insert("initial-cluster")
+    }
+
+    private static func urls(_ addresses: [Address]) throws(ValueError) -> [ServerURL] {
+        do { return try addresses.map { try ServerURL($0.url) } } catch { throw ValueError("\(error)") }
+    }
+
+    private static func milliseconds(_ duration: Duration) -> UInt64 {
+        UInt64(clamping: duration.attoseconds / 1_000_000_000_000_000)
+    }
+}
+
+extension EmbeddedMember.TLS {
+    fileprivate var options: SecurityOptions {
+        var options: SecurityOptions = SecurityOptions()
+        options.certFile = certificateFile
+        options.keyFile = keyFile
+        options.trustedCAFile = trustedAuthoritiesFile ?? ""
+        options.clientCertAuth = namesUsers
+        return options
+    }
+}

@@ -1,0 +1,59 @@
+internal import MartletClientAPI
+internal import MartletMemberCore
+internal import MartletPeerTransport
+internal import Platform
+
+extension EmbeddedMember {
+    /// Why a member does not run.
+    public struct Failure: Error, Hashable, CustomStringConvertible {
+        /// What a program may want to tell apart. Later versions may add kinds.
+        public struct Kind: Sendable, Hashable, CustomStringConvertible {
+            /// The name of the kind.
+            public let description: String
+
+            /// The settings, a file that they name or the cluster that they describe cannot be used.
+            public static let configuration: Kind = Kind(description: "configuration")
+            /// An address cannot be listened at.
+            public static let listen: Kind = Kind(description: "listen")
+            /// The data directory cannot be used as it is, or a call of the disk has failed.
+            public static let disk: Kind = Kind(description: "disk")
+            /// The data are damaged.
+            public static let corruption: Kind = Kind(description: "corruption")
+            /// The cluster has removed the member. Its data directory is of no further use.
+            public static let removed: Kind = Kind(description: "removed")
+            /// The member was stopped; thrown only by ``EmbeddedMember/ready()``.
+            public static let stopped: Kind = Kind(description: "stopped")
+        }
+
+        /// The kind of cause.
+        public let kind: Kind
+        /// What is wrong and where, as the server would log it.
+        public let description: String
+
+        init(_ kind: Kind, _ description: String) {
+            self.kind = kind
+            self.description = description
+        }
+
+        init(_ error: any Error) {
+            description = "\(error)"
+            kind =
+                switch error {
+                case let failure as Failure: failure.kind
+                case let error as MemberError: Self.kind(of: error)
+                case is DiskError: .disk
+                case is ListenError, is PeerListenError: .listen
+                default: .configuration
+                }
+        }
+
+        private static func kind(of error: MemberError) -> Kind {
+            switch error.kind {
+            case .configuration, .unsupported: .configuration
+            case .dataDirectory, .inUse, .disk, .noSpace: .disk
+            case .corruption: .corruption
+            case .removed: .removed
+            }
+        }
+    }
+}

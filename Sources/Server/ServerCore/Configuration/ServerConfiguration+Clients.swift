@@ -1,0 +1,57 @@
+internal import Base
+internal import MartletClientAPI
+internal import MartletPlatformLinux
+internal import Platform
+
+extension ServerURL {
+    var listenAddress: ListenAddress { isUnixSocket ? .unix(path: host) : .tcp(host: host, port: port) }
+}
+
+extension ServerConfiguration {
+    /// Each distinct client address with its URLs: `http` and `https` may share a port.
+    var clientListeners: [(address: ListenAddress, urls: [ServerURL])] {
+        var listeners: [(address: ListenAddress, urls: [ServerURL])] = []
+        for url in listenClientURLs {
+            if let i = listeners.firstIndex(where: { $0.address == url.listenAddress }) {
+                listeners[i].urls.append(url)
+            } else {
+                listeners.append((url.listenAddress, [url]))
+            }
+        }
+        return listeners
+    }
+
+    /// Calls that take longer are logged.
+    var slowRequest: Duration {
+        warningUnaryRequestDuration == .zero ? .milliseconds(300) : warningUnaryRequestDuration
+    }
+
+    /// The part that concerns clients. Sizes fit: validation has bounded them.
+    var clientServer: ClientServer.Configuration {
+        var client = ClientServer.Configuration()
+        client.maxRequestBytes = maxRequestBytes.asLimit
+        client.maxConcurrentStreams = UInt32(maxConcurrentStreams)
+        client.hasGateway = grpcGateway
+        client.reusesPorts = socketReusePort
+        client.maxTxnOperations = maxTxnOperations.asLimit
+        client.clientMemory = Int(clamping: clientMemoryBytes)
+        if !explicit.contains("client-memory-bytes"), let limit = ProcessResources().memoryBytes {
+            client.clientMemory = min(client.clientMemory, limit / 4)
+        }
+        // etcd raises a shorter interval to this one.
+        if watchProgressNotifyInterval > .zero {
+            client.watchProgressInterval = max(watchProgressNotifyInterval, .milliseconds(100))
+        }
+        client.keepaliveMinTime = keepaliveMinTime
+        client.keepaliveInterval = keepaliveInterval
+        client.keepaliveTimeout = keepaliveTimeout
+        client.slowCall = slowRequest
+        client.measuresCalls = metrics == "extensive"
+        if enablePprof { client.threads = { ProcessStatistics.threads() } }
+        client.requestTimeout = .seconds(5) + .milliseconds(2 * Int64(clamping: electionMilliseconds))
+        client.corsOrigins = corsOrigins
+        client.allowedHosts = hostWhitelist
+        client.serverVersion = Version.api
+        return client
+    }
+}

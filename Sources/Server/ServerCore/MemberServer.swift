@@ -1,0 +1,203 @@
+package import Base
+package import Logging
+internal import MartletClientAPI
+internal import MartletConnections
+package import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletOTLP
+internal import MartletPeerTransport
+internal import MartletPlatformLinux
+internal import NIOCore
+internal import NIOPosix
+internal import Platform
+
+/// A member with its listeners, from its start until its task is cancelled. It changes nothing of the process, and
+/// leaves no thread, file or socket behind.
+package struct MemberServer: Sendable {
+    /// What the member may use of the process.
+    package struct Allowance: Sendable {
+        package var eventLoops: Int
+        /// How long open calls may take when the member stops.
+        package var drain: Duration
+        /// Called when the event loops have opened their files.
+        package var connections: @Sendable () throws(ValueError) -> ConnectionBudget
+
+        package init(
+            eventLoops: Int, drain: Duration, connections: @escaping @Sendable () throws(ValueError) -> ConnectionBudget
+        ) {
+            self.eventLoops = eventLoops
+            self.drain = drain
+            self.connections = connections
+        }
+    }
+
+    package enum Event: Sendable {
+        /// The cluster is known and the data directory is free. Until now there was nothing to close.
+        case opening
+        /// Clients are served.
+        case ready(MemberID, ClusterID)
+        /// The member cannot continue; `run` throws this error when all is closed.
+        case failed(MemberError)
+        case stopping
+    }
+
+    package enum End: Sendable {
+        case cancelled
+        /// The cluster has removed the member.
+        case removed
+    }
+
+    /// The processors that the process may use.
+    package static let processors: Int = min(System.coreCount, ProcessResources().processors ?? .max)
+    /// Threads that read and write the databases of snapshots for peers.
+    private static let diskThreads: Int = 2
+
+    private let configuration: ServerConfiguration
+    private let allowance: Allowance
+    private let logger: Logger
+    private let report: @Sendable (Event) -> Void
+
+    /// - Parameter report: must not block.
+    package init(
+        _ configuration: ServerConfiguration, allowance: Allowance, logger: Logger,
+        report: @escaping @Sendable (Event) -> Void
+    ) {
+        self.configuration = configuration
+        self.allowance = allowance
+        self.logger = logger
+        self.report = report
+    }
+
+    /// - Throws: why the member could not start or continue.
+    package func run() async throws -> End {
+        // Opening and closing the data directory block, for seconds if it is large.
+        let executor: ThreadExecutor = try ThreadExecutor(named: "lifecycle")
+        defer { executor.stop() }
+        let task: Task<End, any Error> = Task(executorPreference: executor) {
+            let parts: Parts = Parts()
+            var result: Result<End, any Error>
+            do { result = .success(try await serve(parts)) } catch { result = .failure(error) }
+            if case .failure(let error) = result, Task.isCancelled, !(error is MemberError) {
+                result = .success(.cancelled)
+            }
+            let end: End? = try? result.get()
+            // A task of its own, because a cancelled one does not sleep.
+            await Task(executorPreference: executor) { await close(parts, after: end) }.value
+            return try result.get()
+        }
+        return try await withTaskCancellationHandler {
+            try await task.value
+        } onCancel: {
+            task.cancel()
+        }
+    }
+
+    /// What has been started, and must be stopped.
+    private final class Parts: @unchecked Sendable {
+        // SAFETY: used on the executor's one thread.
+        var group: MultiThreadedEventLoopGroup?
+        var diskThreads: NIOThreadPool?
+        var member: ClusterMemberProcess?
+        var tracer: OTLPTracer?
+        var server: ClientServer?
+    }
+
+    private enum Notice: Sendable {
+        case ready
+        case failed(MemberError)
+        case removed
+    }
+
+    private var log: StartLog { StartLog(configuration: configuration, logger: logger) }
+
+    private func serve(_ parts: Parts) async throws -> End {
+        log.warn()
+        log.logStart(processors: allowance.eventLoops)
+        let (notices, notify): (AsyncStream<Notice>, AsyncStream<Notice>.Continuation) = AsyncStream.makeStream()
+        let identity: (member: MemberID, cluster: ClusterID) = try await start(parts, notify)
+        for await notice in notices {
+            switch notice {
+            case .ready:
+                log.logReady()
+                report(.ready(identity.member, identity.cluster))
+            case .failed(let error):
+                report(.failed(error))
+                throw error
+            case .removed: return .removed
+            }
+        }
+        logger.info("closing etcd server", metadata: log.identity)
+        return .cancelled
+    }
+
+    private func start(
+        _ parts: Parts, _ notify: AsyncStream<Notice>.Continuation
+    ) async throws -> (MemberID, ClusterID) {
+        let tls: MemberTLS = try MemberTLS(configuration, logger: logger)
+        let authentication: Authentication = try Authentication(configuration, logger: logger)
+        let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: allowance.eventLoops)
+        parts.group = group
+        let budget: ConnectionBudget = try allowance.connections()
+        let diskThreads: NIOThreadPool = NIOThreadPool(numberOfThreads: Self.diskThreads)
+        diskThreads.start()
+        parts.diskThreads = diskThreads
+        let settings: MemberConfiguration = try await MemberStart.settings(
+            configuration, tls, logger, eventLoop: group.next(), blockingThreads: diskThreads)
+        try await MemberStart.awaitDirectory(settings, logger)
+        try Task.checkCancellation()
+        report(.opening)
+        let peerLoop: any EventLoop = group.next()
+        let member: ClusterMemberProcess = try await MemberStart.start(
+            settings, configuration, tls, logger, eventLoop: peerLoop, diskThreads: diskThreads,
+            connectionLimit: ConnectionLimit(maximum: budget.peers, logger: logger),
+            onReady: { notify.yield(.ready) }, onFailure: { notify.yield(.failed($0)) },
+            onRemoved: { notify.yield(.removed) })
+        parts.member = member
+        parts.tracer = try configuration.tracing.tracer(eventLoop: peerLoop, logger: logger)
+        var clientServer: ClientServer.Configuration = configuration.clientServer
+        clientServer.tracer = parts.tracer
+        let server: ClientServer = ClientServer(
+            configuration: clientServer, member: member, group: group,
+            limit: ConnectionLimit(maximum: budget.clients, logger: logger), authentication: authentication,
+            processStatistics: { ProcessStatistics.current() }, logger: logger)
+        parts.server = server
+        try await listen(server, tls)
+        if configuration.peerGRPC {
+            member.transport.share { channel, http1 in try server.install(on: channel, http1: http1) }
+        }
+        return (member.member.memberID, member.member.clusterID)
+    }
+
+    private func listen(_ server: ClientServer, _ tls: MemberTLS) async throws {
+        for url in configuration.listenMetricsURLs {
+            try await server.serveMetrics(at: url.listenAddress, tls: url.isSecure ? tls.plain : nil)
+        }
+        for (address, urls) in configuration.clientListeners {
+            try await server.serveClients(
+                at: address, tls: urls.contains(where: \.isSecure) ? tls.clients : nil,
+                acceptsPlain: !urls.allSatisfy(\.isSecure), servesHTTP: !configuration.servesHTTPApart)
+        }
+        for url in configuration.listenClientHTTPURLs {
+            try await server.serveHTTP(at: url.listenAddress, tls: url.isSecure ? tls.plain : nil)
+        }
+    }
+
+    /// Stops the client listeners first, so that clients receive all remaining responses.
+    /// - Parameter end: nil after an error.
+    private func close(_ parts: Parts, after end: End?) async {
+        let hasRun: Bool = parts.member != nil
+        if hasRun { report(.stopping) }
+        await parts.server?.shutdown(drain: end == .cancelled ? allowance.drain : .zero)
+        await parts.member?.stop()
+        await parts.tracer?.close()
+        do {
+            // Their work ends on the event loops.
+            try await parts.diskThreads?.shutdownGracefully()
+            try await parts.group?.shutdownGracefully()
+        } catch {
+            logger.warning("cannot stop the event loops", metadata: ["error": "\(error)"])
+        }
+        (parts.server, parts.member, parts.tracer) = (nil, nil, nil)
+        if hasRun, end != nil { logger.info("closed etcd server", metadata: log.identity) }
+    }
+}

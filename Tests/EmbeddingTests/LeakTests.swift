@@ -1,0 +1,72 @@
+import Foundation
+import HTTPTestSupport
+import MartletServer
+import Testing
+
+/// What members leave of themselves in their host's process.
+@Suite(.serialized) struct LeakTests {
+    /// Without those of Swift's pools, which come and go by themselves and have the program's name or Dispatch's.
+    private static func threads() throws -> [Substring] {
+        let own = try lines("comm")
+        return try FileManager.default.contentsOfDirectory(atPath: "/proc/self/task")
+            .flatMap { (try? lines("task/\($0)/comm")) ?? [] }.filter { !own.contains($0) && $0 != "DispatchWorker" }
+    }
+
+    private static func descriptors() throws -> Int {
+        try FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd").count
+    }
+
+    private static func lines(_ file: String) throws -> [Substring] {
+        let data = try FileHandle(forReadingAtPath: "/proc/self/\(file)")?.readToEnd()
+        return String(decoding: data ?? Data(), as: UTF8.self).split(separator: "\n")
+    }
+
+    /// Handled and ignored signals, and limits.
+    private static func settings() throws -> [Substring] {
+        try lines("status").filter { $0.hasPrefix("SigCgt") || $0.hasPrefix("SigIgn") } + lines("limits")
+    }
+
+    @Test func fiftyStartsAndStopsOfThreeMembers() async throws {
+        try await withDirectory { directory in
+            let configurations = try cluster(of: ["a", "b", "c"], in: directory)
+            // The test's own client, and NIO's setting for SIGPIPE.
+            _ = try? await HTTPSocket(port: 1)
+            let settings = try Self.settings()
+            var first: (threads: Int, descriptors: Int, mappings: Int)?
+            for round in 0..<50 {
+                weak var survivor: RecordedLog?
+                var open: [HTTPSocket] = []
+                do {
+                    let log = RecordedLog()
+                    survivor = log
+                    try await running(configurations, log: log) { ready in
+                        let member = ready[round % 3]
+                        if round > 0 { #expect(try await member.has("round", "\(round - 1)")) }
+                        try await member.put("round", "\(round)")
+                        // A watch, and an idle connection, outlast the members.
+                        open = [try await HTTPSocket(port: member.port), try await HTTPSocket(port: member.port)]
+                        try await open[0].post("/v3/watch", #"{"create_request":{"key":"YQ=="}}"#)
+                        try await open[0].wait { $0.contains("created") }
+                        #expect(try Self.threads().count >= 3 * 6)
+                        #expect(try Self.lines("maps").contains { $0.contains(directory) })
+                        #expect(try Self.settings() == settings)
+                    }
+                }
+                for socket in open { _ = try await socket.waitForEnd() }
+                // The last references and threads go just after `run` has returned.
+                for _ in 0..<200 where try survivor != nil || Self.threads().count > first?.threads ?? .max {
+                    try await Task.sleep(for: .milliseconds(5))
+                }
+                try #require(survivor == nil, "round \(round)")
+                let mappings = try Self.lines("maps")
+                try #require(!mappings.contains { $0.contains(directory) })
+                let now = (threads: try Self.threads().count, descriptors: try Self.descriptors(), mappings.count)
+                let base = first ?? now
+                first = base
+                try #require(now.threads <= base.threads && now.descriptors <= base.descriptors, "round \(round)")
+                // The allocator adds arenas up to a limit for each processor.
+                #expect(mappings.count <= base.mappings + 16 * ProcessInfo.processInfo.activeProcessorCount + 16)
+            }
+        }
+    }
+}

@@ -11,6 +11,7 @@ RELEASE_FLAGS ?=
 DEBUG_FLAGS ?=
 # Where `make run` keeps its data, as etcd does without --data-dir.
 DATA ?= default.etcd
+PREFIX ?= /usr/local
 # What is shipped is built without the runtime's checks of exclusive access; the tests run with them.
 SHIPPED := -c release -Xswiftc -enforce-exclusivity=unchecked $(RELEASE_FLAGS)
 # Enough debug information for backtraces. A debugger needs DEBUG_FLAGS='-Xswiftc -g'.
@@ -58,6 +59,12 @@ allocations: deps ## Count the allocations of raft's core against their budget
 package: build ## A Debian package and an archive in .build/package, for machines without Swift
 	deploy/package .build/release .build/package
 
+.PHONY: install
+install: build ## Install the programs below PREFIX, /usr/local by default, with the Swift runtime beside them
+	deploy/programs .build/release "$(DESTDIR)$(PREFIX)/lib/martlet"
+	mkdir -p "$(DESTDIR)$(PREFIX)/bin"
+	ln -sf ../lib/martlet/martlet ../lib/martlet/martletutl "$(DESTDIR)$(PREFIX)/bin/"
+
 .PHONY: run
 run: server ## Start a member on 127.0.0.1:2379 with its data in ./default.etcd
 	.build/release/martlet --data-dir $(DATA) --log-format console
@@ -97,7 +104,7 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 	LD_LIBRARY_PATH=$(CURDIR)/.build/peers/nghttp2/only Tests/run '^HTTP2Tests'
 
 # Under the soak's load the tests with sockets, threads and processes run one at a time, after the others.
-LIVE := ^(Conformance|ConnectionsTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests)\.
+LIVE := ^(Conformance|ConnectionsTests|EmbeddingTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests)\.
 
 .PHONY: soak
 soak: deps peers fixtures build sim kubernetes nghttp2 ## The long form of the tests that have one
@@ -130,12 +137,14 @@ transcripts: ## Run raft's transcripts alone; ARGS=--rewrite shows differences, 
 	@.build/debug/martlet-transcripts $(ARGS)
 
 .PHONY: docs
-docs: ## Build RaftCore's documentation into .build/docs; fails on a warning
-	MARTLET_TARGETS=RaftCore $(SWIFT) package --scratch-path .build/docs dump-symbol-graph --minimum-access-level public
-	mkdir -p .build/docs/symbols && cp .build/docs/*/symbolgraph/RaftCore*.json .build/docs/symbols
-	docc convert Sources/Raft/RaftCore/RaftCore.docc --additional-symbol-graph-dir .build/docs/symbols --warnings-as-errors \
-	    --fallback-display-name RaftCore --fallback-bundle-identifier martlet.RaftCore \
-	    --output-path .build/docs/RaftCore.doccarchive
+docs: testbuild ## Compare the libraries with the released ones, and build their documentation into .build/docs
+	.ci/symbols
+	for catalog in Sources/*/*/*.docc; do \
+	    name=$$(basename $$catalog .docc); \
+	    docc convert $$catalog --additional-symbol-graph-dir .build/docs/symbols/$$name --warnings-as-errors \
+	        --fallback-display-name $$name --fallback-bundle-identifier martlet.$$name \
+	        --output-path .build/docs/$$name.doccarchive; \
+	done
 
 # The generator is built from the SwiftProtobuf that the package resolves to, so that the two agree.
 GENERATOR := .build/checkouts/swift-protobuf

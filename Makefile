@@ -104,7 +104,7 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 	LD_LIBRARY_PATH=$(CURDIR)/.build/peers/nghttp2/only Tests/run '^HTTP2Tests'
 
 # Under the soak's load the tests with sockets, threads and processes run one at a time, after the others.
-LIVE := ^(Conformance|ConnectionsTests|EmbeddingTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests)\.
+LIVE := ^(Conformance|ConnectionsTests|EmbeddingTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests|ToolTests)\.
 
 .PHONY: soak
 soak: deps peers fixtures build sim kubernetes nghttp2 ## The long form of the tests that have one

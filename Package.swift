@@ -174,11 +174,23 @@ var targets: [Target] = [
             logging, arguments,
         ], path: "Sources/Commands/martlet-bench",
         swiftSettings: strict),
+    layer(
+        "MartletOperations", at: "Sources/Operations/Operations",
+        [
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "RaftCore", "MartletRaftProto",
+            "MartletWAL",
+            "MartletSnapshotStore", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletMembership",
+            "MartletMemberCore", "MartletMemberRuntime", crypto,
+        ]),
+    layer(
+        "MartletCommandSupport", at: "Sources/Commands/CommandSupport",
+        ["Base", "MartletPlatformLinux", "MartletOperations", arguments]),
     .executableTarget(
         name: "martletutl",
-        dependencies: ["MartletPlatformLinux", "MartletMemberCore", "MartletMemberRuntime", arguments],
-        path: "Sources/Commands/martletutl",
-        swiftSettings: strict),
+        dependencies: [
+            "Base", "Platform", "MartletPlatformLinux", "MartletMVCC", "MartletMembership", "MartletMemberRuntime",
+            "MartletOperations", "MartletCommandSupport", arguments,
+        ], path: "Sources/Commands/martletutl", swiftSettings: strict),
     layer("Checkers", at: "Sources/Simulation/Checkers", ["MartletEtcdProto", protobuf]),
     // Without dependencies, so that the tests of a low layer compile little.
     layer("TestSupport", at: "Tests/Support/TestSupport"),
@@ -344,6 +356,7 @@ var targets: [Target] = [
             "MartletServer", "MartletClientAPI", "HTTPTestSupport", "TestSupport", "embedded-members", logging,
             lifecycle,
         ]),
+    tests("ToolTests", ["Base", "MartletCommandSupport", "TestSupport", "HTTPTestSupport", arguments]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),
     tests(
         "ClusterSimulationTests", ["Checkers", "Simulation", "ClusterSimulation", "martlet-sim", "TestSupport"]),

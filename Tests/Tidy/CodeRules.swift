@@ -21,6 +21,8 @@ enum CodeRules {
         "Sources/Network/Connections/HostLookups.swift",
         // The address of a socket.
         "Sources/Network/Connections/PortReservation.swift",
+        // The bytes of a key, for `Hasher`.
+        "Sources/Operations/Operations/DatabaseFile+Inspection.swift",
         // libyaml's parser and events.
         "Sources/Commands/martlet/Options/YAMLEvents.swift",
     ]

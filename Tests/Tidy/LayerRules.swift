@@ -82,7 +82,15 @@ enum LayerRules {
             "Checkers", "ClusterSimulation", "Simulation", "TestSupport", "ArgumentParser", "Foundation",
             "Synchronization",
         ],
-        "martletutl": ["PlatformLinux", "MemberCore", "MemberRuntime", "ArgumentParser"],
+        "Operations": [
+            "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
+            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Crypto",
+        ],
+        "CommandSupport": ["Base", "Platform", "PlatformLinux", "Operations", "ArgumentParser", "Glibc"],
+        "martletutl": [
+            "Base", "Platform", "PlatformLinux", "MVCC", "Membership", "MemberRuntime", "Operations", "CommandSupport",
+            "ArgumentParser",
+        ],
     ]
 
     /// Names that reach what a pure module must not: time, chance, concurrency, output.

@@ -1,52 +1,56 @@
 internal import ArgumentParser
-internal import MartletMemberCore
-internal import MartletMemberRuntime
-internal import MartletPlatformLinux
+internal import Base
+internal import MartletCommandSupport
 
-/// The operator's tool for data directories that no server is using.
-@main
-struct MartletUtl: ParsableCommand {
-    static let configuration = CommandConfiguration(
+/// The operator's tool for snapshots, and for data directories that no server is using.
+@main struct MartletUtl: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "martletutl",
-        abstract: "Maintains data directories of Martlet and etcd while no server is using them.",
-        subcommands: [Check.self])
-}
+        abstract: "Works on snapshots and data directories of Martlet and etcd, with the commands of etcdutl.",
+        subcommands: [
+            Snapshot.self, Check.self, HashKV.self, Defrag.self, Migrate.self, Backup.self, PrintVersion.self,
+            Completion.self,
+        ])
 
-extension MartletUtl {
-    struct Check: ParsableCommand {
-        static let configuration = CommandConfiguration(
-            abstract: "Checks a data directory from end to end.",
-            discussion: """
-                Reads every record of the write-ahead log (checksums chain from the first one), every raft snapshot, every
-                page of the backend (each reachable once, keys in order) and every row, and sees whether they fit together:
-                the backend must not be ahead of the log, nor behind its last snapshot. Nothing is changed, whoever wrote
-                the directory: Martlet, or etcd 3.4 to 3.7. The server must be stopped.
-
-                  martletutl check default.etcd
-
-                Each line begins with `ok`, `warning` (a server mends it at its start) or `problem` (a server would not
-                start, or serve something wrong). The exit code is 1 when there is a problem.
-                """)
-
-        @Argument(help: "The data directory. (default: default.etcd)")
-        var directory: String?
-
-        @Option(help: "The data directory, with the name of the server's flag.")
-        var dataDir: String?
-
-        @Option(help: "The directory of the write-ahead log, if the server runs with --wal-dir.")
-        var walDir: String?
-
-        func validate() throws {
-            guard directory == nil || dataDir == nil else {
-                throw ValidationError("The data directory is given twice: as an argument and with --data-dir.")
-            }
-        }
-
-        func run() throws {
-            let check = DirectoryCheck(directory ?? dataDir ?? "default.etcd", walDirectory: walDir, on: LinuxDisk())
-            for finding in check.findings { print("\(finding.level.rawValue): \(finding.text)") }
-            if check.hasProblems { throw ExitCode(1) }
+    static func main() {
+        do {
+            let invocation: Invocation = try Invocation(
+                Terminal.words, root: self, syntax: .init(globals: Globals.self, letters: ["w": "write-out"]))
+            var command: any ParsableCommand = try Terminal.parse(invocation, as: self)
+            try command.run()
+        } catch {
+            Terminal.fail(error)
         }
     }
+}
+
+struct Globals: ParsableArguments {
+    @Option(name: .shortAndLong, help: "simple, json, table or fields.", completion: .list(OutputFormat.names))
+    var writeOut: String = "simple"
+    @Option(help: "How long to wait for a file that is in use; 0 for ever.")
+    var timeout: Timeout = Timeout(seconds: 10)
+}
+
+struct PrintVersion: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "version", abstract: "Prints the version of etcdutl that this one stands for, and its own.")
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+
+    func run() {
+        Terminal.print(
+            "etcdutl version: \(Version.api)\nAPI version: \(Version.api.split(separator: ".").prefix(2).joined(separator: "."))"
+        )
+        Terminal.note("Martlet version: \(Version.martlet)")
+    }
+}
+
+struct Completion: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        abstract: "Prints a script that completes commands.", discussion: "source <(martletutl completion bash)")
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+    @Argument(help: "bash, zsh or fish.") var shell: String
+
+    func run() throws { try Terminal.printCompletion(of: MartletUtl.self, shell: shell) }
 }

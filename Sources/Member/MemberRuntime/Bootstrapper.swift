@@ -53,6 +53,7 @@ package struct Bootstrapper {
     ///   a newer version wrote it.
     package mutating func open() throws(MemberError) -> (RestoredMember, OpenFiles) {
         let existing = try openExistingBackend()
+        if existing == nil { try refuseUnfinishedRestore() }
         try prepareDirectories()
         let hasLog = try attempt("look for a log") { try WriteAheadLog.exists(on: disk, directory: walDirectory) }
         if hasLog { return try restart(existing) }
@@ -62,6 +63,16 @@ package struct Bootstrapper {
     var walDirectory: String { configuration.effectiveWALDirectory }
 
     // MARK: Directories
+
+    /// An empty member would pass for the restored one.
+    private func refuseUnfinishedRestore() throws(MemberError) {
+        var directory: String = configuration.dataDirectory
+        while directory.hasSuffix("/") { directory.removeLast() }
+        for path in [directory, directory + "/"].map({ $0 + MemberConfiguration.unfinishedRestore })
+        where (try? disk.exists(path)) == true {
+            throw MemberError(.dataDirectory, "a restore has not finished: run it again, or remove \(path)")
+        }
+    }
 
     private func prepareDirectories() throws(MemberError) {
         for directory in [

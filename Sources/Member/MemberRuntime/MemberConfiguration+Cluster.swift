@@ -1,6 +1,6 @@
 public import Base
 public import MartletMemberCore
-internal import MartletMembership
+package import MartletMembership
 internal import MartletWAL
 public import Platform
 
@@ -78,7 +78,7 @@ extension MemberConfiguration {
     }
 
     /// The members in `initialCluster`: pairs with the same name are one member.
-    func foundingMembers() -> [ClusterMember] {
+    package func foundingMembers() -> [ClusterMember] {
         var urls: [(name: String, urls: [String])] = []
         for pair in initialCluster {
             if let i = urls.firstIndex(where: { $0.name == pair.name }) {
@@ -97,6 +97,9 @@ extension MemberConfiguration {
 }
 
 extension MemberConfiguration {
+    /// The name of a directory that a restore is filling: in the data directory, or as the end of its name.
+    package static let unfinishedRestore: String = ".restoring"
+
     /// Whether the member has been started before, with the same data: the settings for founding and joining are then
     /// ignored.
     public func hasLog(on disk: any Disk) throws(MemberError) -> Bool {

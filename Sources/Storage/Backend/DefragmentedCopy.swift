@@ -18,7 +18,7 @@ public final class DefragmentedCopy {
     private let source: BackendFile
     private let target: BackendFile
     private let disk: any Disk
-    private let path: String
+    package let path: String
     private var done: Set<[UInt8]> = []
     private var position: (bucket: [UInt8], last: [UInt8])?
     /// Bytes that commits have added since the last step. The next one copies as many more, so the copy catches up.

@@ -1,0 +1,126 @@
+internal import ArgumentParser
+internal import Base
+internal import MartletOperations
+
+/// `snapshot restore`, which both tools have.
+package struct RestoreOptions: ParsableArguments {
+    package static let abstract: String = "Makes the data directory of a new cluster's member from a snapshot."
+    package static let discussion: String = """
+        Run it for each member, with its own name and URL, and with the same list, token and bump:
+
+          martletutl snapshot restore backup.db --name m1 --data-dir m1.etcd \\
+            --initial-cluster m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380 \\
+            --initial-advertise-peer-urls http://10.0.0.1:2380 \\
+            --initial-cluster-token restored-1 --bump-revision 1000000000 --mark-compacted
+
+        The directory appears when it is complete.
+        """
+
+    @Option(help: "The directory to make; missing or empty. (default: NAME.etcd)", completion: .directory)
+    var dataDir: String = ""
+    @Option(help: "The directory of the write-ahead log, if it is kept apart.", completion: .directory)
+    var walDir: String = ""
+    @Option(help: "This member's name.")
+    var name: String = "default"
+    @Option(help: "NAME=PEER-URL of every member of the new cluster.")
+    var initialCluster: String = "default=http://localhost:2380"
+    @Option(help: "Sets the new cluster apart from the old one.")
+    var initialClusterToken: String = "etcd-cluster"
+    @Option(help: "This member's peer URLs.")
+    var initialAdvertisePeerUrls: String = "http://localhost:2380"
+    @Flag(help: "Accepts a file without a checksum, such as a copy of member/snap/db.")
+    var skipHashCheck: Bool = false
+    @Option(help: "Adds so much to the revision, so that clients' caches are not ahead of it.")
+    var bumpRevision: UInt64 = 0
+    @Flag(help: "Makes all earlier revisions count as compacted; goes with --bump-revision.")
+    var markCompacted: Bool = false
+    @Option(help: "Without effect.")
+    var initialMemoryMapSize: UInt64 = 0
+    @Argument(help: "The snapshot.", completion: .file())
+    var file: [String] = []
+
+    package init() {}
+
+    package func run() throws {
+        guard file.count == 1 else {
+            throw CommandFailure(.arguments, "snapshot restore requires exactly one argument")
+        }
+        guard markCompacted == (bumpRevision > 0) else {
+            throw CommandFailure(.arguments, "--mark-compacted required if --bump-revision > 0, and only then")
+        }
+        var restore: Restore = Restore(dataDirectory: dataDir.isEmpty ? "\(name).etcd" : dataDir)
+        restore.walDirectory = walDir.isEmpty ? nil : walDir
+        restore.name = name
+        restore.initialCluster = initialCluster
+        restore.clusterToken = initialClusterToken
+        restore.peerURLs = initialAdvertisePeerUrls
+        restore.checksHash = !skipHashCheck
+        restore.revisionBump = bumpRevision
+        let (member, cluster, revision): (String, String, Int64?) = try Terminal.withProgress("restoring") {
+            try restore.run(from: file[0], progress: $0)
+        }
+        Terminal.note(
+            "restored snapshot into \(restore.dataDirectory): member \(member) of cluster \(cluster)"
+                + (revision.map { ", revision \($0)" } ?? ""))
+    }
+}
+
+/// `snapshot status`, which both tools have.
+package struct StatusOptions: ParsableArguments {
+    package static let abstract: String =
+        "Prints a snapshot's hash, revision, number of keys, size and storage version."
+
+    @Argument(help: "The snapshot.", completion: .file())
+    var file: [String] = []
+
+    package init() {}
+
+    package func run(writeOut: String, patience: Duration) throws {
+        guard file.count == 1 else { throw CommandFailure(.arguments, "snapshot status requires exactly one argument") }
+        let format: OutputFormat = try OutputFormat(named: writeOut)
+        let status: SnapshotStatus = try Terminal.withProgress("reading") {
+            try DatabaseFile(file[0], patience: patience).status(progress: $0)
+        }
+        try format.print([
+            .init("hash", "hash", "Hash", status.hash, shown: String(status.hash, radix: 16)),
+            .init("revision", "revision", "Revision", status.revision),
+            .init("total keys", "totalKey", "Keys", status.keys),
+            .init("total size", "totalSize", "Size", status.bytes, shown: Table.size(status.bytes)),
+            .init("version", "version", "Version", text: status.version),
+        ])
+    }
+}
+
+extension OutputFormat {
+    /// A value of a result, with its names in a table, in JSON and in fields.
+    package struct Figure {
+        fileprivate let names: (column: String, key: String, field: String)
+        fileprivate let json: JSON
+        fileprivate let plain: String
+        fileprivate let shown: String
+
+        package init(
+            _ column: String, _ key: String, _ field: String, _ number: some BinaryInteger, shown: String? = nil
+        ) {
+            (names, json, plain) = ((column, key, field), .number("\(number)"), "\(number)")
+            self.shown = shown ?? plain
+        }
+
+        init(_ column: String, _ key: String, _ field: String, text: String) {
+            (names, json, plain, shown) = ((column, key, field), .string(text), text, text)
+        }
+    }
+
+    package func print(_ figures: [Figure]) throws {
+        let table: Table = Table(figures.map(\.names.column), [figures.map(\.shown)])
+        let text: String =
+            switch self {
+            case .simple: table.simple
+            case .table: table.framed
+            case .json: JSON.object(figures.map { .init($0.names.key, $0.json) }).text + "\n"
+            case .fields: figures.map { "\"\($0.names.field)\" : \($0.plain)\n" }.joined()
+            case .protobuf: throw refusal
+            }
+        Terminal.write(Array(text.utf8))
+    }
+}

@@ -1,0 +1,41 @@
+/// Rows under a header, in the forms of etcd's tools.
+package struct Table {
+    package var header: [String]
+    package var rows: [[String]]
+
+    package init(_ header: [String], _ rows: [[String]]) {
+        self.header = header
+        self.rows = rows
+    }
+
+    /// A line for each row, without the header.
+    package var simple: String { rows.map { $0.joined(separator: ", ") + "\n" }.joined() }
+
+    /// In a frame: the header in the middle of its cells, the values at the right.
+    package var framed: String {
+        let widths: [Int] = header.indices.map { column in ([header] + rows).map { $0[column].count }.max() ?? 0 }
+        func rule(_ left: String, _ middle: String, _ right: String) -> String {
+            left + widths.map { String(repeating: "─", count: $0 + 2) }.joined(separator: middle) + right + "\n"
+        }
+        func line(_ cells: [String], centred: Bool) -> String {
+            zip(cells, widths).map { cell, width in
+                let before: Int = (width - cell.count) / (centred ? 2 : 1)
+                return "│ " + String(repeating: " ", count: before) + cell
+                    + String(repeating: " ", count: width - cell.count - before + 1)
+            }.joined() + "│\n"
+        }
+        return rule("┌", "┬", "┐") + line(header.map { $0.uppercased() }, centred: true)
+            + (rows.isEmpty ? "" : rule("├", "┼", "┤")) + rows.map { line($0, centred: false) }.joined()
+            + rule("└", "┴", "┘")
+    }
+
+    /// In powers of 1000, with a decimal below 10: `25 kB`, `2.1 GB`.
+    package static func size(_ bytes: Int64) -> String {
+        if bytes < 10 { return "\(bytes) B" }
+        var (unit, power): (Double, Int) = (1, 0)
+        while Double(bytes) >= unit * 1000 { (unit, power) = (unit * 1000, power + 1) }
+        let value: Double = (Double(bytes) / unit * 10 + 0.5).rounded(.down) / 10
+        return (value < 10 ? "\(value)" : "\(Int(value.rounded(.toNearestOrEven)))") + " "
+            + ["B", "kB", "MB", "GB", "TB", "PB", "EB"][power]
+    }
+}

@@ -1,0 +1,31 @@
+internal import Base
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import RaftCore
+
+extension DatabaseFile {
+    /// Makes the directory of a new cluster of one member from this file and the committed requests of its log: what
+    /// `backup` of etcdutl 3.5 does.
+    package func clone(
+        walDirectory: String, to directory: String, newWALDirectory: String?, progress: Progress = { _, _ in }
+    ) throws {
+        let file: BackendFile = try openBackend()
+        defer { try? file.close() }
+        let applied: LogIndex = LogIndex(try file.schema().consistentIndex)
+        let log: StoredLog = try StoredLog(walDirectory, after: applied)
+        guard log.commit <= applied || log.entries.first?.index == applied.next() else {
+            throw OperationError("the log does not continue \(path); start and stop the server, and try again")
+        }
+        var restore: Restore = Restore(dataDirectory: directory)
+        restore.walDirectory = newWALDirectory
+        restore.clusterToken = "\(UInt64.random(in: 0 ... .max))"
+        (restore.checksHash, restore.isLocked) = (false, true)
+        // The commit index is written late, so requests behind it may have been acknowledged, too.
+        restore.requests = log.entries.filter { $0.type == .normal }.map(\.data).filter { data in
+            // The others describe the former members.
+            guard case .request(let kind, _)? = try? InternalRequest(data).body else { return false }
+            return kind != .clusterMemberAttributesSet
+        }
+        try restore.run(from: path, progress: progress)
+    }
+}

@@ -1,0 +1,103 @@
+internal import Base
+internal import MartletBackend
+internal import MartletBolt
+internal import MartletEtcdProto
+internal import MartletMemberCore
+package import MartletMembership
+internal import MartletPlatformLinux
+internal import Platform
+internal import RaftCore
+
+extension DatabaseFile {
+    private static let oldestSchema: SemanticVersion = SemanticVersion(major: 3, minor: 5)
+
+    /// Replaces the file by a dense copy with the same owner and permissions. After an error it is as it was.
+    package func defragment(progress: Progress = { _, _ in }) throws {
+        let stepBytes: Int = 16 << 20
+        let size: Int64 = try disk.open(path, .read).size()
+        let source: BackendFile = try openBackend(writing: true)
+        defer { try? source.close() }
+        let copy: DefragmentedCopy = try DefragmentedCopy(of: source, on: disk)
+        do {
+            // Root may be the one who does this for the server's user.
+            try disk.copyAccess(from: path, to: copy.path)
+            var done: Int64 = 0
+            while try !copy.step(bytes: stepBytes) {
+                done += Int64(stepBytes)
+                progress(done, size)
+            }
+            try copy.replaceSource().close()
+        } catch {
+            copy.discard()
+            throw error
+        }
+        try disk.syncDirectory(parent(of: path))
+    }
+
+    /// Sets the storage version. From 3.5 to 3.7 nothing else of the file differs.
+    /// - Parameter force: also if the version is unknown, or the log has entries that it cannot read.
+    /// - Returns: notes for the operator.
+    package func migrate(to target: SemanticVersion, walDirectory: String, force: Bool) throws -> [String] {
+        let database: Database = try open(writing: true)
+        defer { try? database.close() }
+        let version: ReadTransaction = try database.beginRead()
+        let term: [UInt8] = try version.bucket(BackendBucket.meta.nameBytes)?.get(MetaKey.term) ?? []
+        let stored: SemanticVersion? = try Self.storageVersion(in: version)
+        let cluster: SemanticVersion? = try Self.semanticVersion(Array("clusterVersion".utf8), in: .cluster, version)
+        version.close()
+        guard let current = stored?.majorMinor ?? (term.contains { $0 != 0 } ? Self.oldestSchema : nil) else {
+            throw OperationError("missing term information: start the directory with a server of 3.5 or later first")
+        }
+        if current == target { return ["storage version up-to-date: \(target)"] }
+        var notes: [String] = []
+        if let obstacle = try Self.obstacle(from: current, to: target, walDirectory: walDirectory) {
+            guard force else { throw OperationError(obstacle) }
+            let what: String = target == Self.oldestSchema ? "cleared" : "set"
+            notes.append("\(obstacle); forcefully \(what) storage version")
+        }
+        let transaction: WriteTransaction = try database.beginWrite()
+        defer { transaction.rollback() }
+        if target == Self.oldestSchema {
+            try transaction.delete(MetaKey.storageVersion, in: BackendBucket.meta.nameBytes)
+        } else {
+            try transaction.put(MetaKey.storageVersion, Array("\(target)".utf8), in: BackendBucket.meta.nameBytes)
+        }
+        try transaction.commit()
+        notes.append("updated storage version: \(target)")
+        if let cluster, cluster.majorMinor > target {
+            notes.append("the cluster version is still \(cluster): an older server needs `downgrade enable` first")
+        }
+        return notes
+    }
+
+    private static func obstacle(
+        from current: SemanticVersion, to target: SemanticVersion, walDirectory: String
+    ) throws -> String? {
+        if max(current, target) > ServerVersion.etcd.majorMinor {
+            return "cannot create migration plan: version \"\(max(current, target))\" is not supported"
+        }
+        // The one kind of entry that 3.5 cannot read names the version that it needs.
+        var needed: SemanticVersion = oldestSchema
+        for entry in try StoredLog(walDirectory, after: nil).entries where entry.type == .normal {
+            guard case .request(.downgradeVersionTest, let range)? = try? InternalRequest(entry.data).body else {
+                continue
+            }
+            let named: SemanticVersion = try SemanticVersion(parsing: WireMessage(entry.data, in: range).text(1))
+            needed = max(needed, named, SemanticVersion(major: 3, minor: 6))
+        }
+        guard target < current, target < needed else { return nil }
+        return "cannot downgrade storage, WAL contains newer entries: they need \(needed)"
+    }
+
+    static func storageVersion(in version: ReadTransaction) throws -> SemanticVersion? {
+        try semanticVersion(MetaKey.storageVersion, in: .meta, version)
+    }
+
+    private static func semanticVersion(
+        _ key: [UInt8], in bucket: BackendBucket, _ version: ReadTransaction
+    ) throws -> SemanticVersion? {
+        try version.bucket(bucket.nameBytes)?.get(key).flatMap {
+            try? SemanticVersion(parsing: String(decoding: $0, as: UTF8.self))
+        }
+    }
+}

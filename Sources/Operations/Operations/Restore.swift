@@ -1,0 +1,193 @@
+internal import Base
+internal import MartletBackend
+internal import MartletBolt
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletMembership
+internal import MartletPlatformLinux
+internal import MartletSnapshotStore
+internal import MartletWAL
+internal import Platform
+internal import RaftCore
+
+/// Makes the data directory of one founder of a new cluster from a snapshot. Its IDs and rows are those that etcdutl
+/// gives, so each member may be restored by either tool.
+package struct Restore {
+    package var name: String = "default"
+    package var dataDirectory: String
+    package var walDirectory: String?
+    /// As the server's flags have them.
+    package var peerURLs: String = "http://localhost:2380"
+    package var initialCluster: String = "default=http://localhost:2380"
+    package var clusterToken: String = "etcd-cluster"
+    package var checksHash: Bool = true
+    /// Added to the revision; all earlier ones are then compacted.
+    package var revisionBump: UInt64 = 0
+    /// Committed requests that the snapshot lacks, for the new log.
+    var requests: [[UInt8]] = []
+    /// Whether the caller holds the lock of the source.
+    var isLocked: Bool = false
+
+    private let disk: LinuxDisk = LinuxDisk()
+
+    package init(dataDirectory: String) { self.dataDirectory = dataDirectory }
+
+    /// After an error, or the end of the process, there is no data directory. The snapshot is only read.
+    /// - Returns: the IDs in hexadecimal, and the revision after a bump.
+    @discardableResult package func run(
+        from path: String, progress: Progress = { _, _ in }
+    ) throws -> (member: String, cluster: String, revision: Int64?) {
+        let cluster: RaftCluster = try newCluster()
+        let snapshot: SnapshotReader = try SnapshotReader(path)
+        try check(snapshot)
+        let target: String = disk.absolutePath(dataDirectory)
+        let logTarget: String = disk.absolutePath(walDirectory ?? "\(target)/member/wal")
+        guard !(target + "/").hasPrefix(logTarget + "/") else {
+            throw OperationError("the data directory must not be the log's directory, nor lie in it")
+        }
+        let data: StagedDirectory = try StagedDirectory(for: target, flag: "data-dir")
+        var log: StagedDirectory?
+        do {
+            if !logTarget.hasPrefix(target + "/") { log = try StagedDirectory(for: logTarget, flag: "wal-dir") }
+            let snapshots: String = "\(data.path)/member/snap"
+            try disk.createDirectories(snapshots)
+            try copy(snapshot, to: "\(snapshots)/db", progress: progress)
+            let revision: Int64?
+            do { revision = try adopt("\(snapshots)/db", by: cluster) } catch {
+                throw OperationError("\(error)".replacing("\(snapshots)/db", with: path))
+            }
+            try writeLog(of: cluster, in: log?.path ?? data.path + logTarget.dropFirst(target.count), snapshots)
+            try log?.publish()
+            try data.publish()
+            return ("\(cluster.localID)", "\(cluster.id)", revision)
+        } catch {
+            log?.discard()
+            data.discard()
+            throw error
+        }
+    }
+
+    private func newCluster() throws -> RaftCluster {
+        var settings: MemberConfiguration = MemberConfiguration()
+        settings.name = name
+        settings.initialClusterToken = clusterToken
+        let advertised: [ServerURL] = try ServerURL.list(peerURLs)
+        let listed: [InitialCluster.Pair] = try InitialCluster.parse(initialCluster)
+        settings.peerURLs = advertised.map(\.description)
+        settings.initialCluster = listed.map { FoundingMember(name: $0.name, peerURL: $0.url.description) }
+        if !settings.advertisesAsListed {
+            // A name and an address may mean the same.
+            for url in advertised + listed.filter({ $0.name == name }).map(\.url)
+            where !url.isUnixSocket && url.host != "localhost" && !IPAddress.isValid(url.host) {
+                guard let address = try? NameService.address(of: url.host) else { continue }
+                let host: String = address.contains(":") ? "[\(address)]" : address
+                settings.resolvedURLs[url.description] = "\(url.scheme)://\(host):\(url.port)"
+            }
+        }
+        try settings.validateInitialCluster(joins: false)
+        let members: [ClusterMember] = settings.foundingMembers().sorted { $0.id < $1.id }
+        return RaftCluster(
+            id: ClusterID(foundedBy: members.map(\.id)), localID: try settings.foundingID(), members: members)
+    }
+
+    private func check(_ snapshot: SnapshotReader) throws {
+        if snapshot.hasChecksum { return }
+        guard !checksHash else {
+            throw OperationError(
+                "snapshot missing hash but --skip-hash-check=false: \(snapshot.file.path) is cut short, or is a copy "
+                    + "of a member's file")
+        }
+        // A copy of a file that is being written would mix its versions.
+        do throws(DiskError) { if !isLocked { try snapshot.file.lock(.flock) } } catch {
+            guard error.reason == .locked else { return }
+            throw OperationError("\(snapshot.file.path) is in use; stop the server, or use `snapshot save`")
+        }
+    }
+
+    private func copy(_ snapshot: SnapshotReader, to path: String, progress: Progress) throws {
+        let file: any DiskFile = try disk.open(path, .truncate)
+        try snapshot.read(verifying: checksHash, progress: progress) { try file.write($0.span.bytes, at: $1) }
+        try file.sync()
+        try file.close()
+    }
+
+    /// Replaces the membership, and the position in the log.
+    /// - Returns: the revision after a bump.
+    private func adopt(_ path: String, by cluster: RaftCluster) throws -> Int64? {
+        let database: Database = try DatabaseFile(path, patience: .zero).open(writing: true)
+        defer { try? database.close() }
+        let revision: Int64? = revisionBump > 0 ? try bumpedRevision(of: database) : nil
+        let transaction: WriteTransaction = try database.beginWrite()
+        defer { transaction.rollback() }
+        for bucket in [BackendBucket.members, .membersRemoved] where try transaction.bucket(bucket.nameBytes) != nil {
+            try transaction.deleteBucket(bucket.nameBytes)
+        }
+        for bucket in BackendBucket.shared { try transaction.createBucketIfMissing(bucket.nameBytes) }
+        for member in cluster.members {
+            try transaction.put(
+                Array("\(member.id)".utf8), Array(member.json.text.utf8), in: BackendBucket.members.nameBytes)
+        }
+        for (key, number) in [(MetaKey.consistentIndex, cluster.members.count), (MetaKey.term, 1)] {
+            var value: [UInt8] = []
+            value.append(bigEndian: UInt64(number))
+            try transaction.put(key, value, in: BackendBucket.meta.nameBytes)
+        }
+        if let revision {
+            let row: [UInt8] = RowKey(Revision(main: revision)).encoded
+            try transaction.put(row, [], in: BackendBucket.key.nameBytes)
+            try transaction.put(MetaKey.scheduledCompactRevision, row, in: BackendBucket.meta.nameBytes)
+        }
+        try transaction.commit()
+        return revision
+    }
+
+    /// Counted from the newest row, as etcdutl does, although a compaction may have removed newer ones.
+    private func bumpedRevision(of database: Database) throws -> Int64 {
+        let version: ReadTransaction = try database.beginRead()
+        defer { version.close() }
+        func revision(_ key: [UInt8]?) throws -> Int64 {
+            guard let key else { return 0 }
+            guard let row = RowKey(key.span.bytes) else {
+                throw OperationError("a revision of the snapshot is damaged")
+            }
+            return row.revision.main
+        }
+        var cursor: Cursor? = try version.bucket(BackendBucket.key.nameBytes)?.cursor()
+        let newest: Int64 = try revision(try cursor?.last() == true ? cursor?.key : nil)
+        let compacted: Int64 = try revision(
+            version.bucket(BackendBucket.meta.nameBytes)?.get(MetaKey.scheduledCompactRevision))
+        // Half of the range is left for the cluster's life.
+        guard Int128(newest) + Int128(revisionBump) <= RowKey.mainLimit / 2 else {
+            throw OperationError("--bump-revision is too large: the revision must stay below \(RowKey.mainLimit / 2)")
+        }
+        guard newest + Int64(revisionBump) >= compacted else {
+            throw OperationError(
+                "--bump-revision must be above \(compacted - newest) to raise this snapshot's revision")
+        }
+        return newest + Int64(revisionBump)
+    }
+
+    /// A log that adds the members, and a snapshot of raft behind these entries.
+    private func writeLog(of cluster: RaftCluster, in directory: String, _ snapshots: String) throws {
+        var entries: [Entry] = cluster.members.map {
+            ConfChange(type: .addNode, nodeID: $0.id, context: Array($0.json.text.utf8)).entry
+        }
+        let founded: SnapshotMetadata = SnapshotMetadata(
+            confState: ConfState(voters: cluster.members.map(\.id)), index: .zero + entries.count, term: Term(1))
+        entries += requests.map { Entry(term: .zero, index: .zero, data: $0) }
+        for position in entries.indices {
+            (entries[position].term, entries[position].index) = (founded.term, .zero + position + 1)
+        }
+        try disk.createDirectories(parent(of: directory))
+        let log: WriteAheadLog = try WriteAheadLog.create(
+            on: disk, clock: LinuxClock(), directory: directory,
+            metadata: WALMetadata(memberID: cluster.localID, clusterID: cluster.id))
+        let state: HardState = HardState(term: founded.term, vote: cluster.members[0].id, commit: .zero + entries.count)
+        _ = try log.save(hardState: state, entries: entries, sync: true)
+        _ = try Snapshotter(disk: disk, clock: LinuxClock(), directory: snapshots)
+            .save(Snapshot(data: cluster.v2StoreSnapshot, metadata: founded))
+        _ = try log.saveSnapshot(WALSnapshot(index: founded.index, term: founded.term, confState: founded.confState))
+        try log.close()
+        try disk.syncDirectory(snapshots)
+    }
+}

@@ -1,0 +1,47 @@
+internal import Base
+internal import Crypto
+internal import MartletPlatformLinux
+internal import Platform
+
+/// A snapshot as a server sends it: a backend file, and its SHA-256 behind it.
+struct SnapshotReader {
+    private static let checksumBytes: Int = 32
+    private static let blockBytes: Int = 1 << 20
+
+    let file: any DiskFile
+    /// A backend file has whole sectors.
+    let hasChecksum: Bool
+    /// Without the checksum.
+    let size: Int64
+
+    init(_ path: String) throws {
+        file = try LinuxDisk().open(path, .read)
+        let length: Int64 = try file.size()
+        hasChecksum = length % 512 == Self.checksumBytes
+        size = hasChecksum ? length - Int64(Self.checksumBytes) : length
+        guard size > 0 else { throw OperationError("\(path) is empty") }
+    }
+
+    /// Passes the backend file to `take` in blocks, each with its offset.
+    /// - Throws: after the last block if the checksum differs.
+    func read(verifying: Bool, progress: Progress, _ take: ([UInt8], Int64) throws -> Void) throws {
+        var hash: SHA256 = SHA256()
+        var offset: Int64 = 0
+        while offset < size {
+            let block: [UInt8] = try file.read(at: offset, count: Int(min(Int64(Self.blockBytes), size - offset)))
+            guard !block.isEmpty else { throw OperationError("\(file.path) became shorter while it was read") }
+            if verifying { hash.update(data: block) }
+            try take(block, offset)
+            offset += Int64(block.count)
+            progress(offset, size)
+        }
+        guard verifying else { return }
+        let (stored, found): ([UInt8], [UInt8]) = (
+            try file.read(at: size, count: Self.checksumBytes), Array(hash.finalize())
+        )
+        guard stored == found else {
+            throw OperationError(
+                "\(file.path) is damaged: expected sha256 \(Hexadecimal.text(stored)), got \(Hexadecimal.text(found))")
+        }
+    }
+}

@@ -1,0 +1,27 @@
+internal import Glibc
+package import Platform
+
+extension LinuxDisk {
+    /// Without `.`, `..` and links, as far as the path exists.
+    package func absolutePath(_ path: String) -> String {
+        if let resolved = realpath(path, nil) {
+            defer { free(resolved) }
+            return String(cString: resolved)
+        }
+        var parts: [Substring] = path.split(separator: "/").filter { $0 != "." }
+        guard let last = parts.popLast() else { return path }
+        let above: String = absolutePath((path.hasPrefix("/") ? "/" : "./") + parts.joined(separator: "/"))
+        return above == "/" ? "/\(last)" : "\(above)/\(last)"
+    }
+
+    /// Gives `target` the owner and the permissions of `source`.
+    package func copyAccess(from source: String, to target: String) throws(DiskError) {
+        var status: stat = stat()
+        guard stat(source, &status) == 0 else { throw lastError("stat", source) }
+        // Only root may give a file away, and only root's files would lock the owner out.
+        guard chown(target, status.st_uid, status.st_gid) == 0 || status.st_uid == geteuid() else {
+            throw lastError("chown", target)
+        }
+        guard chmod(target, status.st_mode & 0o777) == 0 else { throw lastError("chmod", target) }
+    }
+}

@@ -300,6 +300,8 @@ final class TransportCore {
             known.remote.pipeline.urls.replace(with: urls)
             return
         }
+        // A connection that is still open may bring a request after the end.
+        guard !isStopped else { return }
         // Drops the oldest one: its next request registers it again.
         if remotes.count >= PeerLimits.remotes { remotes.removeFirst().remote.pipeline.stop() }
         remotes.append((id, Remote(id, urls: urls, core: self)))

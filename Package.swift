@@ -34,6 +34,9 @@ let asn1: Target.Dependency = .product(name: "SwiftASN1", package: "swift-asn1")
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
 let arguments: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
+let algorithms: Target.Dependency = .product(name: "AsyncAlgorithms", package: "swift-async-algorithms")
+let grpc: Target.Dependency = .product(name: "GRPCCore", package: "grpc-swift-2")
+let transport: Target.Dependency = .product(name: "GRPCNIOTransportHTTP2Posix", package: "grpc-swift-nio-transport")
 let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
 
 func layer(
@@ -175,6 +178,9 @@ var targets: [Target] = [
         ], path: "Sources/Commands/martlet-bench",
         swiftSettings: strict),
     layer(
+        "MartletClient", at: "Sources/Client/MartletClient",
+        ["Base", "MartletEtcdProto", protobuf, grpc, transport, algorithms, logging, lifecycle]),
+    layer(
         "MartletOperations", at: "Sources/Operations/Operations",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "RaftCore", "MartletRaftProto",
@@ -191,6 +197,15 @@ var targets: [Target] = [
             "Base", "Platform", "MartletPlatformLinux", "MartletMVCC", "MartletMembership", "MartletMemberRuntime",
             "MartletOperations", "MartletCommandSupport", arguments,
         ], path: "Sources/Commands/martletutl", swiftSettings: strict),
+    .executableTarget(
+        name: "martletctl",
+        dependencies: [
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletClient", "MartletOperations",
+            "MartletCommandSupport", protobuf, algorithms, nioCore, nioPosix, nioSSL, logging, arguments,
+        ], path: "Sources/Commands/martletctl", swiftSettings: strict),
+    .executableTarget(
+        name: "leader-election", dependencies: ["MartletClient", "MartletServer", logging],
+        path: "Examples/LeaderElection", swiftSettings: strict),
     layer("Checkers", at: "Sources/Simulation/Checkers", ["MartletEtcdProto", protobuf]),
     // Without dependencies, so that the tests of a low layer compile little.
     layer("TestSupport", at: "Tests/Support/TestSupport"),
@@ -357,6 +372,7 @@ var targets: [Target] = [
             lifecycle,
         ]),
     tests("ToolTests", ["Base", "MartletCommandSupport", "TestSupport", "HTTPTestSupport", arguments]),
+    tests("ClientTests", ["Base", "MartletClient", "Checkers", "TestSupport"]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),
     tests(
         "ClusterSimulationTests", ["Checkers", "Simulation", "ClusterSimulation", "martlet-sim", "TestSupport"]),
@@ -365,9 +381,12 @@ var targets: [Target] = [
 
 let package = Package(
     name: "martlet",
+    // For MartletClient; the server is Linux's alone.
+    platforms: [.macOS(.v26), .iOS(.v26)],
     products: [
         .executable(name: "martlet", targets: ["martlet"]),
         .library(name: "MartletServer", targets: ["MartletServer"]),
+        .library(name: "MartletClient", targets: ["MartletClient"]),
         .library(name: "RaftCore", targets: ["RaftCore"]),
         .library(name: "Simulation", targets: ["Simulation", "Platform", "Base"]),
     ],
@@ -381,6 +400,9 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
+        .package(url: "https://github.com/apple/swift-async-algorithms", from: "1.1.4"),
+        .package(url: "https://github.com/grpc/grpc-swift-2", from: "2.4.3"),
+        .package(url: "https://github.com/grpc/grpc-swift-nio-transport", from: "2.9.2"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
     ],
     targets: targets

@@ -5,11 +5,12 @@ import Testing
 
 /// What members leave of themselves in their host's process.
 @Suite(.serialized) struct LeakTests {
-    /// Without those of Swift's pools, which come and go by themselves and have the program's name or Dispatch's.
+    /// Without those of the shared pools of Swift, which have the program's name or Dispatch's, and of NIO.
     private static func threads() throws -> [Substring] {
         let own = try lines("comm")
         return try FileManager.default.contentsOfDirectory(atPath: "/proc/self/task")
-            .flatMap { (try? lines("task/\($0)/comm")) ?? [] }.filter { !own.contains($0) && $0 != "DispatchWorker" }
+            .flatMap { (try? lines("task/\($0)/comm")) ?? [] }
+            .filter { !own.contains($0) && $0 != "DispatchWorker" && !$0.contains("SGLTN") }
     }
 
     private static func descriptors() throws -> Int {
@@ -63,7 +64,9 @@ import Testing
                 let now = (threads: try Self.threads().count, descriptors: try Self.descriptors(), mappings.count)
                 let base = first ?? now
                 first = base
-                try #require(now.threads <= base.threads && now.descriptors <= base.descriptors, "round \(round)")
+                try #require(
+                    now.threads <= base.threads && now.descriptors <= base.descriptors,
+                    "round \(round): \((try? Self.threads()) ?? [])")
                 // The allocator adds arenas up to a limit for each processor.
                 #expect(mappings.count <= base.mappings + 16 * ProcessInfo.processInfo.activeProcessorCount + 16)
             }

@@ -23,6 +23,10 @@ enum CodeRules {
         "Sources/Network/Connections/PortReservation.swift",
         // The bytes of a key, for `Hasher`.
         "Sources/Operations/Operations/DatabaseFile+Inspection.swift",
+        // The bytes of gRPC's messages.
+        "Sources/Client/MartletClient/Connection/Attempt.swift",
+        // The C library's stream and `posix_spawn`.
+        "Sources/Commands/martletctl/Input/StandardInput.swift", "Sources/Commands/martletctl/Input/Processes.swift",
         // libyaml's parser and events.
         "Sources/Commands/martlet/Options/YAMLEvents.swift",
     ]

@@ -82,9 +82,21 @@ enum LayerRules {
             "Checkers", "ClusterSimulation", "Simulation", "TestSupport", "ArgumentParser", "Foundation",
             "Synchronization",
         ],
+        // Nothing here is Linux's alone.
+        "MartletClient": [
+            "Base", "EtcdProto", "SwiftProtobuf", "GRPCCore", "GRPCNIOTransportHTTP2Posix", "AsyncAlgorithms",
+            "Logging",
+            "ServiceLifecycle", "Synchronization", "FoundationEssentials", "Foundation",
+        ],
+        "martletctl": sockets.union([
+            "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "CommandSupport", "NIOSSL",
+            "SwiftProtobuf", "AsyncAlgorithms", "ArgumentParser", "Logging", "Dispatch", "FoundationEssentials",
+            "Glibc",
+            "Synchronization",
+        ]),
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
-            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Crypto",
+            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Crypto", "Synchronization",
         ],
         "CommandSupport": ["Base", "Platform", "PlatformLinux", "Operations", "ArgumentParser", "Glibc"],
         "martletutl": [

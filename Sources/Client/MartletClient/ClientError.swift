@@ -1,0 +1,51 @@
+/// Why a call of an ``EtcdClient`` has failed.
+public struct ClientError: Error, Hashable, CustomStringConvertible {
+    /// What a program may want to tell apart. Later versions may add codes.
+    public struct Code: Sendable, Hashable, CustomStringConvertible {
+        /// The name of the code.
+        public let description: String
+
+        /// No member could serve the call.
+        public static let unavailable: Code = Code(description: "unavailable")
+        /// The call's time is over.
+        public static let timedOut: Code = Code(description: "timedOut")
+        /// The task was cancelled after a change had been sent. Before that, calls throw `CancellationError`.
+        public static let cancelled: Code = Code(description: "cancelled")
+        /// The revision is no longer in the history.
+        public static let compacted: Code = Code(description: "compacted")
+        /// The lease has expired or has been revoked.
+        public static let leaseNotFound: Code = Code(description: "leaseNotFound")
+        /// A lease, a lock or the leadership could not be kept, and the work under it has been cancelled.
+        public static let lost: Code = Code(description: "lost")
+        /// The log-in has failed, or there is none.
+        public static let unauthenticated: Code = Code(description: "unauthenticated")
+        /// The user lacks a permission.
+        public static let permissionDenied: Code = Code(description: "permissionDenied")
+        /// The cluster has reached its quota.
+        public static let noSpace: Code = Code(description: "noSpace")
+        /// The server has refused the request for another reason, which ``ClientError/message`` gives.
+        public static let refused: Code = Code(description: "refused")
+        /// The client's settings cannot be used.
+        public static let configuration: Code = Code(description: "configuration")
+        /// ``EtcdClient/run()`` has ended.
+        public static let stopped: Code = Code(description: "stopped")
+    }
+
+    /// The kind of cause.
+    public let code: Code
+    /// The server's text, or the client's.
+    public let message: String
+    /// Whether a change may have been applied, or may still be. The client never repeats such a change: read to find
+    /// out, or guard the next attempt with a ``Condition``.
+    public internal(set) var isOutcomeUnknown: Bool = false
+
+    package init(_ code: Code, _ message: String) {
+        self.code = code
+        self.message = message
+    }
+
+    public var description: String { isOutcomeUnknown ? "\(message) (the change may have been applied)" : message }
+
+    /// Whether the same call may succeed later.
+    package var isPassing: Bool { code == .unavailable || code == .timedOut }
+}

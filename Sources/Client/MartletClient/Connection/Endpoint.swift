@@ -1,0 +1,98 @@
+internal import Base
+internal import GRPCCore
+internal import GRPCNIOTransportHTTP2Posix
+internal import Synchronization
+
+/// The connection to one member. Each has a gRPC client of its own, because its address decides on TLS and on the name
+/// that the certificate must have.
+final class Endpoint: Sendable {
+    typealias Transport = HTTP2ClientTransport.Posix
+
+    enum Health: UInt8, AtomicRepresentable {
+        case untried
+        case sound
+        /// Gets calls only when all others are suspect, too.
+        case suspect
+    }
+
+    let name: String
+    let grpc: GRPCClient<Transport>
+    private let state: Atomic<Health> = Atomic(.untried)
+
+    var health: Health {
+        get { state.load(ordering: .relaxed) }
+        set { state.store(newValue, ordering: .relaxed) }
+    }
+
+    init(_ name: String, _ configuration: EtcdClient.Configuration) throws {
+        self.name = name
+        let url: ServerURL = try Self.url(name)
+        let isSecure: Bool = url.isSecure || (configuration.tls != nil && !name.lowercased().hasPrefix("http://"))
+        var settings: Transport.Config = .defaults
+        // A member that restarts is back within seconds.
+        settings.backoff = .init(initial: .milliseconds(100), max: .seconds(2), multiplier: 1.6, jitter: 0.2)
+        settings.connection.keepalive = configuration.keepaliveInterval.map {
+            .init(time: $0, timeout: configuration.keepaliveTimeout, allowWithoutCalls: false)
+        }
+        // Its timer would delay each lone call.
+        settings.connection.flushCoalescing = nil
+        settings.http2.authority = configuration.tls?.serverName
+        let target: any ResolvableTarget =
+            if url.isUnixSocket {
+                .unixDomainSocket(path: url.host, authority: url.host.split(separator: "/").last.map(String.init))
+            } else if !IPAddress.isValid(url.host) {
+                .dns(host: url.host, port: url.port)
+            } else if url.host.contains(":") {
+                .ipv6(address: url.host, port: url.port)
+            } else {
+                .ipv4(address: url.host, port: url.port)
+            }
+        do {
+            let security: Transport.TransportSecurity =
+                isSecure ? try Self.security(configuration.tls ?? EtcdClient.TLS()) : .plaintext
+            grpc = GRPCClient(transport: try Transport(target: target, transportSecurity: security, config: settings))
+        } catch let error as RuntimeError {
+            let files: [String?] = [
+                configuration.tls?.trustedAuthoritiesFile, configuration.tls?.certificateFile,
+                configuration.tls?.keyFile,
+            ]
+            throw ClientError(
+                .configuration, "cannot use \(files.compactMap(\.self)) for TLS: \(innermostCause(of: error))")
+        }
+    }
+
+    private static func url(_ name: String) throws(ClientError) -> ServerURL {
+        var text: String = name
+        if !name.contains("://") {
+            // `unix:path` is gRPC's spelling.
+            let isSocket: Bool = name.hasPrefix("unix:") || name.hasPrefix("unixs:")
+            text = isSocket ? name.replacing(":", with: "://", maxReplacements: 1) : "http://\(name)"
+        }
+        if text.hasSuffix("/") { text.removeLast() }
+        text = text.replacing("://:", with: "://localhost:")
+        do { return try ServerURL(text) } catch { throw ClientError(.configuration, "endpoint: \(error)") }
+    }
+
+    private static func security(_ files: EtcdClient.TLS) throws(ClientError) -> Transport.TransportSecurity {
+        guard (files.certificateFile == nil) == (files.keyFile == nil) else {
+            throw ClientError(.configuration, "a client's certificate and its key go together")
+        }
+        return .tls { tls in
+            if let path = files.trustedAuthoritiesFile {
+                tls.trustRoots = .certificates([.file(path: path, format: .pem)])
+            }
+            if let path = files.certificateFile { tls.certificateChain = [.file(path: path, format: .pem)] }
+            if let path = files.keyFile { tls.privateKey = .file(path: path, format: .pem) }
+            if files.unsafeSkipsVerification { tls.serverCertificateVerification = .noVerification }
+        }
+    }
+}
+
+/// The text that says most: gRPC wraps errors in several of its own.
+func innermostCause(of error: any Error) -> String {
+    switch error {
+    case let error as RPCError: error.cause.map(innermostCause) ?? error.message
+    case let error as RuntimeError: error.cause.map(innermostCause) ?? error.message
+    default: "\(error)"
+    }
+}

@@ -1,0 +1,123 @@
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+/// A member as its cluster lists it.
+public struct Member: Sendable, Hashable {
+    /// Its ID, which the tools show in hexadecimal.
+    public let id: UInt64
+    /// Empty until it has started.
+    public let name: String
+    /// Where other members reach it.
+    public let peerURLs: [String]
+    /// Where clients reach it.
+    public let clientURLs: [String]
+    /// Whether it only receives the log, and does not vote.
+    public let isLearner: Bool
+
+    fileprivate init(_ member: Etcdserverpb_Member) {
+        (id, name, isLearner) = (member.id, member.name, member.isLearner)
+        (peerURLs, clientURLs) = (member.peerUrls, member.clientUrls)
+    }
+}
+
+/// What a member says of itself.
+public struct MemberStatus: Sendable, Hashable {
+    /// Its ID.
+    public let id: UInt64
+    /// The leader that it knows.
+    public let leader: UInt64?
+    /// The version of etcd's API that it serves.
+    public let version: String
+    /// The revision of its store.
+    public let revision: Int64
+    /// The size of its database.
+    public let databaseBytes: Int64
+    /// The part of that which a defragmentation would keep.
+    public let databaseBytesInUse: Int64
+    /// Alarms, and the lack of a leader.
+    public let errors: [String]
+}
+
+/// A state of a member that stops writes until it is disarmed.
+public struct Alarm: Sendable, Hashable {
+    /// The member that has raised it.
+    public let member: UInt64
+    /// `NOSPACE` or `CORRUPT`.
+    public var name: String { [.nospace: "NOSPACE", .corrupt: "CORRUPT"][type] ?? "\(type.rawValue)" }
+    fileprivate let type: Etcdserverpb_AlarmType
+}
+
+extension EtcdClient {
+    /// The members of the cluster.
+    public func members() async throws -> [Member] {
+        let response: Etcdserverpb_MemberListResponse = try await call(
+            "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true }, as: .repeatable)
+        return response.members.map(Member.init)
+    }
+
+    /// Adds a member, which is started afterwards.
+    @discardableResult public func addMember(peerURLs: [String], asLearner: Bool = true) async throws -> Member {
+        let request: Etcdserverpb_MemberAddRequest = .with { ($0.peerUrls, $0.isLearner) = (peerURLs, asLearner) }
+        let response: Etcdserverpb_MemberAddResponse = try await call("Cluster/MemberAdd", request, as: .change)
+        return Member(response.member)
+    }
+
+    /// Makes a learner that has caught up a voter.
+    public func promoteMember(_ id: UInt64) async throws {
+        let _: Etcdserverpb_MemberPromoteResponse = try await call(
+            "Cluster/MemberPromote", Etcdserverpb_MemberPromoteRequest.with { $0.id = id }, as: .change)
+    }
+
+    /// Removes a member for good.
+    public func removeMember(_ id: UInt64) async throws {
+        let _: Etcdserverpb_MemberRemoveResponse = try await call(
+            "Cluster/MemberRemove", Etcdserverpb_MemberRemoveRequest.with { $0.id = id }, as: .change)
+    }
+
+    /// The status of the member that gets the call; see ``eachEndpoint``.
+    public func status() async throws -> MemberStatus {
+        let status: Etcdserverpb_StatusResponse = try await call(
+            "Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
+        return MemberStatus(
+            id: status.header.memberID, leader: status.leader == 0 ? nil : status.leader, version: status.version,
+            revision: status.header.revision, databaseBytes: status.dbSize, databaseBytesInUse: status.dbSizeInUse,
+            errors: status.errors)
+    }
+
+    /// Rewrites the database of the member that gets the call; see ``eachEndpoint`` and ``withTimeout(_:)``.
+    public func defragment() async throws {
+        let _: Etcdserverpb_DefragmentResponse = try await call(
+            "Maintenance/Defragment", Etcdserverpb_DefragmentRequest(), as: .change)
+    }
+
+    /// Hands the leadership to a voter. The call must go to the leader; see ``eachEndpoint``.
+    public func moveLeader(to member: UInt64) async throws {
+        let _: Etcdserverpb_MoveLeaderResponse = try await call(
+            "Maintenance/MoveLeader", Etcdserverpb_MoveLeaderRequest.with { $0.targetID = member }, as: .change)
+    }
+
+    /// The alarms that are raised.
+    public func alarms() async throws -> [Alarm] {
+        let response: Etcdserverpb_AlarmResponse = try await call(
+            "Maintenance/Alarm", Etcdserverpb_AlarmRequest(), as: .repeatable)
+        return response.alarms.map { Alarm(member: $0.memberID, type: $0.alarm) }
+    }
+
+    /// Ends an alarm.
+    public func disarm(_ alarm: Alarm) async throws {
+        let request: Etcdserverpb_AlarmRequest = .with {
+            ($0.action, $0.memberID, $0.alarm) = (.deactivate, alarm.member, alarm.type)
+        }
+        let _: Etcdserverpb_AlarmResponse = try await call("Maintenance/Alarm", request, as: .change)
+    }
+
+    /// A backup of one member, in pieces. It is whole if the iteration ends without an error.
+    public func snapshot() -> Responses<ByteString> {
+        Responses(producing: { yield in
+            try await call("Maintenance/Snapshot", Etcdserverpb_SnapshotRequest(), as: .local) {
+                (response: Etcdserverpb_SnapshotResponse) in
+                try await yield(ByteString(bytes: response.blob))
+            }
+        })
+    }
+}

@@ -1,0 +1,124 @@
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+extension EtcdClient {
+    /// Reads a key; nil if it does not exist.
+    /// - Parameter revision: a past one; nil for the newest.
+    public func get(
+        _ key: ByteString, at revision: Int64? = nil, consistency: Consistency = .linearizable
+    ) async throws -> KeyValue? {
+        try await page(.key(key), limit: 1, at: revision, consistency: consistency).entries.first
+    }
+
+    /// Reads a key whose value is JSON; nil if it does not exist.
+    public func get<Value: Decodable>(_ key: ByteString, as type: Value.Type) async throws -> Value? {
+        try await get(key)?.value.decode(as: type)
+    }
+
+    /// Writes a key.
+    /// - Parameter lease: deletes the key when it ends.
+    /// - Returns: the revision of the change.
+    @discardableResult public func put(_ key: ByteString, _ value: ByteString, lease: LeaseID? = nil) async throws
+        -> Int64
+    {
+        let response: Etcdserverpb_PutResponse = try await call("KV/Put", putRequest(key, value, lease), as: .change)
+        return response.header.revision
+    }
+
+    /// Writes a value as JSON.
+    /// - Returns: the revision of the change.
+    @discardableResult public func put(_ key: ByteString, encoding value: some Encodable, lease: LeaseID? = nil)
+        async throws -> Int64
+    {
+        try await put(key, ByteString(encoding: value), lease: lease)
+    }
+
+    /// Deletes keys.
+    /// - Returns: how many there were.
+    @discardableResult public func delete(_ keys: KeyRange) async throws -> Int {
+        let response: Etcdserverpb_DeleteRangeResponse = try await call(
+            "KV/DeleteRange", deleteRequest(keys), as: .change)
+        return Int(clamping: response.deleted)
+    }
+
+    /// Reads the first keys of a range, and counts all.
+    /// - Parameter limit: 0 only counts.
+    public func page(
+        _ keys: KeyRange, limit: Int, at revision: Int64? = nil, consistency: Consistency = .linearizable
+    ) async throws -> Page {
+        var request: Etcdserverpb_RangeRequest = rangeRequest(keys)
+        (request.limit, request.countOnly, request.revision) = (Int64(limit), limit <= 0, revision ?? 0)
+        request.serializable = consistency == .serializable
+        let response: Etcdserverpb_RangeResponse = try await call(
+            "KV/Range", request, as: request.serializable ? .local : .repeatable)
+        return Page(response, at: revision, in: namespace)
+    }
+
+    /// All keys of a range in their order, as they were at one revision, fetched in pages. Throws
+    /// ``ClientError/Code/compacted`` if that revision is compacted before the last page.
+    /// - Parameter revision: nil for that at the beginning of the iteration.
+    public func list(_ keys: KeyRange, at revision: Int64? = nil, pageSize: Int = 500) -> Responses<KeyValue> {
+        Responses(pulling: {
+            var request: Etcdserverpb_RangeRequest = rangeRequest(keys)
+            (request.limit, request.revision) = (Int64(max(pageSize, 1)), revision ?? 0)
+            var (rest, hasMore): (ArraySlice<Mvccpb_KeyValue>, Bool) = ([], true)
+            return {
+                if rest.isEmpty, hasMore {
+                    let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request, as: .repeatable)
+                    (rest, hasMore) = (response.kvs[...], response.more)
+                    if request.revision <= 0 { request.revision = response.header.revision }
+                    if let last = rest.last { request.key = last.key + [0] }
+                }
+                return rest.popFirst().map { KeyValue($0, in: namespace) }
+            }
+        })
+    }
+
+    /// Reads a key, computes its next value, and writes that if the key has not changed meanwhile; else again. The key
+    /// keeps its lease.
+    /// - Parameter change: gets nil for a missing key, and returns nil to delete it. It may be called several times.
+    /// - Returns: what was written.
+    @discardableResult public func update(
+        _ key: ByteString, _ change: (ByteString?) async throws -> ByteString?
+    ) async throws -> ByteString? {
+        var current: KeyValue? = try await get(key)
+        var pause: Duration = .milliseconds(1)
+        while true {
+            let next: ByteString? = try await change(current?.value)
+            let result: TransactionResult = try await commit(
+                Transaction().when(.modRevision(of: key, .equal, current?.modRevision ?? 0))
+                    .then(next.map { .put(key, $0, lease: current?.lease) } ?? .delete(.key(key))))
+            if result.succeeded { return next }
+            // Rivals that all try again at once would mostly fail again.
+            try await Task.sleep(for: pause * Double.random(in: 0...1))
+            pause = min(pause * 2, .milliseconds(100))
+            current = try await get(key)
+        }
+    }
+
+    /// The same for a value that is JSON.
+    @discardableResult public func update<Value: Codable>(
+        _ key: ByteString, as type: Value.Type, _ change: (Value?) async throws -> Value?
+    ) async throws -> Value? {
+        try await update(key) { try await change($0?.decode(as: type)).map { try ByteString(encoding: $0) } }?.decode(
+            as: type)
+    }
+
+    /// Drops the history before a revision, of all keys, whatever the namespace.
+    public func compact(before revision: Int64) async throws {
+        let _: Etcdserverpb_CompactionResponse = try await call(
+            "KV/Compact", Etcdserverpb_CompactionRequest.with { $0.revision = revision }, as: .change)
+    }
+
+    func rangeRequest(_ keys: KeyRange) -> Etcdserverpb_RangeRequest {
+        .with { ($0.key, $0.rangeEnd) = keys.bounds(in: namespace) }
+    }
+
+    func putRequest(_ key: ByteString, _ value: ByteString, _ lease: LeaseID?) -> Etcdserverpb_PutRequest {
+        .with { ($0.key, $0.value, $0.lease) = ((namespace + key).data, value.data, lease?.rawValue ?? 0) }
+    }
+
+    func deleteRequest(_ keys: KeyRange) -> Etcdserverpb_DeleteRangeRequest {
+        .with { ($0.key, $0.rangeEnd) = keys.bounds(in: namespace) }
+    }
+}

@@ -1,0 +1,67 @@
+internal import AsyncAlgorithms
+
+/// Values that a client fetches as they are asked for. Each iteration makes its own calls, and ends them when it ends.
+///
+/// After an error, `CancellationError` included, an iteration has no further values.
+public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
+    typealias Next = () async throws -> Element?
+
+    public struct AsyncIterator: AsyncIteratorProtocol {
+        fileprivate var step: Next?
+
+        public mutating func next() async throws -> Element? {
+            guard let current = step.take() else { return nil }
+            try Task.checkCancellation()
+            let element: Element? = try await current()
+            if element != nil { step = current }
+            return element
+        }
+    }
+
+    private let begin: @Sendable () -> Next
+
+    init(pulling begin: @escaping @Sendable () -> Next) { self.begin = begin }
+
+    /// - Parameter produce: runs in a task of its own; `yield` returns when the value has been taken.
+    init(
+        producing produce:
+            @escaping @Sendable (_ yield: @escaping @Sendable (Element) async throws -> Void) async throws -> Void
+    ) {
+        begin = {
+            let channel: AsyncThrowingChannel<Element, any Error> = AsyncThrowingChannel()
+            let producer: Producer = Producer(
+                task: Task {
+                    do {
+                        try await produce {
+                            await channel.send($0)
+                            try Task.checkCancellation()
+                        }
+                        channel.finish()
+                    } catch {
+                        channel.fail(error)
+                    }
+                })
+            var iterator: AsyncThrowingChannel<Element, any Error>.Iterator = channel.makeAsyncIterator()
+            return {
+                defer { withExtendedLifetime(producer) {} }
+                if let element = try await iterator.next() { return element }
+                // A cancelled reader must not take the part for the whole.
+                try Task.checkCancellation()
+                return nil
+            }
+        }
+    }
+
+    public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(step: begin()) }
+}
+
+@available(*, unavailable) extension Responses.AsyncIterator: Sendable {}
+
+/// Ends with the last iterator.
+private final class Producer {
+    let task: Task<Void, Never>
+
+    init(task: Task<Void, Never>) { self.task = task }
+
+    deinit { task.cancel() }
+}

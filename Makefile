@@ -48,6 +48,7 @@ server: deps ## The server alone, .build/release/martlet
 .PHONY: build
 build: server ## Release binaries in .build/release
 	.ci/build $(SHIPPED) --product martletutl
+	.ci/build $(SHIPPED) --product martletctl
 	.ci/build $(SHIPPED) --product martlet-bench
 
 .PHONY: allocations
@@ -63,7 +64,7 @@ package: build ## A Debian package and an archive in .build/package, for machine
 install: build ## Install the programs below PREFIX, /usr/local by default, with the Swift runtime beside them
 	deploy/programs .build/release "$(DESTDIR)$(PREFIX)/lib/martlet"
 	mkdir -p "$(DESTDIR)$(PREFIX)/bin"
-	ln -sf ../lib/martlet/martlet ../lib/martlet/martletutl "$(DESTDIR)$(PREFIX)/bin/"
+	ln -sf ../lib/martlet/martlet{,ctl,utl} "$(DESTDIR)$(PREFIX)/bin/"
 
 .PHONY: run
 run: server ## Start a member on 127.0.0.1:2379 with its data in ./default.etcd
@@ -104,7 +105,7 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 	LD_LIBRARY_PATH=$(CURDIR)/.build/peers/nghttp2/only Tests/run '^HTTP2Tests'
 
 # Under the soak's load the tests with sockets, threads and processes run one at a time, after the others.
-LIVE := ^(Conformance|ConnectionsTests|EmbeddingTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests|ToolTests)\.
+LIVE := ^(Conformance|ClientTests|ConnectionsTests|EmbeddingTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests|ToolTests)\.
 
 .PHONY: soak
 soak: deps peers fixtures build sim kubernetes nghttp2 ## The long form of the tests that have one

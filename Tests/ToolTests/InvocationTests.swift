@@ -66,3 +66,27 @@ import Testing
     ])
     func sizes(bytes: Int, text: String) { #expect(Table.size(Int64(bytes)) == text) }
 }
+
+@Suite struct GoStringTests {
+    @Test func quotesAsGoDoes() {
+        #expect(
+            GoString.quote(Array("a\"\\\n\0\u{7F}é\u{A0}\u{E0001}".utf8) + [0xFF])
+                == #""a\"\\\n\x00\x7fé\u00a0\U000e0001\xff""#)
+        #expect(
+            GoString.words(of: Array(#" put 'a "b' "\101\x42" c"d "#.utf8))
+                == ["put", "a \"b", "AB", "c\"d"].map { Array($0.utf8) })
+        for line in [#""open"#, "'open", #""\q""#, #""\x4""#, #""\400""#, #""\ud800""#] {
+            #expect(GoString.words(of: Array(line.utf8)) == nil)
+        }
+    }
+
+    @Test func readsWhatItWrites() {
+        var random = SeededGenerator(seed: 2)
+        for _ in 0..<2000 {
+            let bytes = (0..<Int.random(in: 0...8, using: &random)).map { _ in UInt8.random(in: 0...255, using: &random)
+            }
+            #expect(GoString.words(of: Array(GoString.quote(bytes).utf8)) == [bytes])
+            _ = GoString.words(of: [34, 92] + bytes)
+        }
+    }
+}

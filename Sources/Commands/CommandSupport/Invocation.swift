@@ -91,7 +91,9 @@ package struct Invocation {
             if text == "--" { return others + [word] + words }
             if Self.isFlag(word) {
                 others.append(word)
-                let kind: Kind? = kinds[String(text.dropFirst(2))]
+                // It may belong to the next word's command, as in `endpoint --cluster status`.
+                let name: String = String(text.dropFirst(2))
+                let kind: Kind? = kinds[name] ?? children.lazy.compactMap { Self.kinds(of: $0)[name] }.first
                 let hasValue: Bool = text.contains("=") || (!text.hasPrefix("--") && word.count > 2)
                 let standsAlone: Bool = hasValue || kind == .flag || kind == .switch || ["--help", "-h"].contains(text)
                 if !standsAlone, let value = words.popFirst() { others.append(value) }

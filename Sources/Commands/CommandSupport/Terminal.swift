@@ -1,4 +1,5 @@
 package import ArgumentParser
+internal import Base
 internal import Glibc
 internal import MartletPlatformLinux
 
@@ -39,6 +40,13 @@ package enum Terminal {
         } catch {
             throw CommandFailure(.failed, root.message(for: error))
         }
+    }
+
+    /// Scripts read the lines of etcd's tool, so Martlet's own version goes to standard error.
+    package static func printVersion(of tool: String) {
+        let minor: String = Version.api.split(separator: ".").prefix(2).joined(separator: ".")
+        print("\(tool) version: \(Version.api)\nAPI version: \(minor)")
+        note("Martlet version: \(Version.martlet)")
     }
 
     package static func printCompletion(of root: any ParsableCommand.Type, shell name: String) throws {

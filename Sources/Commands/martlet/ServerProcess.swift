@@ -102,7 +102,7 @@ extension ServerConfiguration {
         return """
 
             Martlet \(Version.martlet) serves clients at \(endpoint). Ctrl-C stops it.
-            Try: etcdctl --endpoints \(endpoint) put greeting hello
+            Try: martletctl --endpoints \(endpoint) put greeting hello
 
             """
     }

@@ -37,12 +37,7 @@ struct PrintVersion: ParsableCommand {
 
     @OptionGroup(visibility: .hidden) var globals: Globals
 
-    func run() {
-        Terminal.print(
-            "etcdutl version: \(Version.api)\nAPI version: \(Version.api.split(separator: ".").prefix(2).joined(separator: "."))"
-        )
-        Terminal.note("Martlet version: \(Version.martlet)")
-    }
+    func run() { Terminal.printVersion(of: "etcdutl") }
 }
 
 struct Completion: ParsableCommand {

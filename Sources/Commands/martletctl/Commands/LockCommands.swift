@@ -1,0 +1,103 @@
+internal import ArgumentParser
+internal import FoundationEssentials
+internal import MartletClient
+internal import MartletCommandSupport
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+struct Lock: ClientCommand {
+    static let configuration: CommandConfiguration = .init(
+        "lock NAME [-- PROGRAM…]", "Holds a lock while a program runs, or until a signal.",
+        """
+        PROGRAM gets ETCD_LOCK_KEY, and ETCD_LOCK_REV, which rises from holder to holder. If the lock cannot be kept, \
+        it gets SIGTERM before another one can have it.
+
+          martletctl lock backup -- ./backup.sh
+        """)
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+    @Argument(help: .private) var operands: [Bytes] = []
+    @Option(help: "Seconds after which the lock of a holder that has died is free.") var ttl: Int64 = 10
+
+    func run(_ session: Session) async throws {
+        try operands.require(1...Int.max, "lock takes a lock name argument and an optional command to execute")
+        let client: EtcdClient = try session.client
+        let program: [Bytes] = Array(operands.dropFirst())
+        let status: Int32 = try await untilSignal {
+            try await client.withLock(ByteString(bytes: operands[0].bytes), timeToLive: .seconds(ttl > 0 ? ttl : 60)) {
+                lock in
+                let response: Etcdserverpb_RangeResponse = try await session.read(lock.key)
+                if program.isEmpty { return try await session.hold(response) }
+                return try await execute(
+                    program,
+                    adding: [
+                        "ETCD_LOCK_KEY": Array(lock.key.data),
+                        "ETCD_LOCK_REV": Array("\(response.header.revision)".utf8),
+                    ])
+            }
+        }
+        if status != 0 { throw CommandFailure(status: status, "exit status \(status)") }
+    }
+}
+
+struct Elect: ClientCommand {
+    static let configuration: CommandConfiguration = .init(
+        "elect NAME [VALUE]", "Stands in an election and leads until a signal, or prints its leaders.",
+        """
+          martletctl elect scheduler 10.0.0.1
+          martletctl elect scheduler --listen
+        """)
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+    @Argument(help: .private) var operands: [Bytes] = []
+    @Flag(name: .shortAndLong, help: "Only prints the leaders.") var listen: Bool = false
+
+    func run(_ session: Session) async throws {
+        try operands.require(1...2, "elect takes one election name argument and an optional proposal argument")
+        try operands.require(
+            listen ? 1...1 : 2...2, listen ? "proposal given but -l is set" : "no proposal argument but -l not set")
+        let client: EtcdClient = try session.client
+        let name: ByteString = ByteString(bytes: operands[0].bytes)
+        try await untilSignal {
+            guard listen else {
+                _ = try await client.withLeadership(
+                    of: name, as: ByteString(bytes: operands[1].bytes), timeToLive: .seconds(60)
+                ) {
+                    try await session.hold(session.read($0.key))
+                }
+                return
+            }
+            do {
+                for try await case let leader? in client.leaders(of: name) {
+                    var response: Etcdserverpb_RangeResponse = try await session.read(leader.key)
+                    // As it was, if it has changed again.
+                    response.count = 0
+                    response.kvs = [
+                        .with {
+                            ($0.key, $0.value, $0.lease) = (
+                                leader.key.data, leader.value.data, leader.lease?.rawValue ?? 0
+                            )
+                            ($0.createRevision, $0.modRevision, $0.version) = (
+                                leader.createRevision, leader.modRevision, leader.version
+                            )
+                        }
+                    ]
+                    try session.printer.show(response)
+                }
+            } catch is CancellationError {}
+        }
+    }
+}
+
+extension Session {
+    fileprivate func read(_ key: ByteString) async throws -> Etcdserverpb_RangeResponse {
+        try await call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = key.data }, as: .repeatable)
+    }
+
+    /// Prints the key that is held, and waits for the cancellation.
+    fileprivate func hold(_ response: Etcdserverpb_RangeResponse) async throws -> Int32 {
+        try printer.show(response)
+        while (try? await Task.sleep(for: .seconds(3600))) != nil {}
+        return 0
+    }
+}

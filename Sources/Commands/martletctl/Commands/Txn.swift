@@ -1,0 +1,103 @@
+internal import ArgumentParser
+internal import FoundationEssentials
+internal import MartletClient
+internal import MartletCommandSupport
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+struct Txn: ClientCommand {
+    static let configuration: CommandConfiguration = .init(
+        "txn", "Carries out a transaction from standard input.",
+        """
+        The input has three parts, each ended by an empty line: conditions, the requests for when all hold, and those \
+        for when one does not. A condition compares value, version, create, mod or lease with =, !=, < or >.
+
+          martletctl txn <<'END'
+          version("owner") = "0"
+
+          put owner "first one"
+
+          get owner
+
+          END
+        """)
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+    @Argument(help: .private) var operands: [String] = []
+    @Flag(name: .shortAndLong, help: "Asks for each part.") var interactive: Bool = false
+
+    private struct Step: ParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(subcommands: [
+            Get.self, Put.self, Del.self,
+        ])
+    }
+
+    func run(_ session: Session) async throws {
+        try operands.require(0...0, "txn command does not accept argument")
+        // Its password comes first.
+        _ = try session.settings
+        var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
+        request.compare = try lines("compares:").map(Self.condition)
+        for line in try lines("success requests (get, put, del):") { request.success.append(try await Self.step(line)) }
+        for line in try lines("failure requests (get, put, del):") { request.failure.append(try await Self.step(line)) }
+        let response: Etcdserverpb_TxnResponse = try await session.call("KV/Txn", request, as: .change)
+        try session.printer.show(response, fields: { $0.fields(.responseTxn(response)) }) {
+            $0.simple(.responseTxn(response))
+        }
+    }
+
+    private func lines(_ prompt: String) throws -> [[UInt8]] {
+        if interactive { Terminal.print(prompt) }
+        var lines: [[UInt8]] = []
+        while let line = StandardInput.line() {
+            if line.allSatisfy(GoString.isSpace) { return lines }
+            lines.append(line)
+        }
+        throw CommandFailure(.invalidInput, "EOF: each of the three parts ends with an empty line; nothing was sent")
+    }
+
+    private static func step(_ line: [UInt8]) async throws -> Etcdserverpb_RequestOp {
+        var command: (any ParsableCommand)?
+        if let words = GoString.words(of: line), words.count > 1 {
+            command = try? Step.parseAsRoot(Invocation(words, root: Step.self, syntax: MartletCtl.syntax).arguments)
+        }
+        var step: Etcdserverpb_RequestOp = Etcdserverpb_RequestOp()
+        switch command {
+        case let get as Get: step.requestRange = try get.request()
+        case let put as Put: step.requestPut = try put.request { [] }
+        case let del as Del: step.requestDeleteRange = try await del.request()
+        default: throw CommandFailure(.invalidInput, "invalid txn request: \(GoString.quote(line))")
+        }
+        return step
+    }
+
+    /// `TARGET("KEY") RELATION "VALUE"`.
+    private static func condition(_ line: [UInt8]) throws -> Etcdserverpb_Compare {
+        let malformed: CommandFailure = CommandFailure(
+            .invalidInput, "malformed comparison: \(GoString.quote(line)); it is written like mod(\"key\") > \"0\"")
+        var rest: ArraySlice<UInt8> = line.drop(while: GoString.isSpace)
+        func take(until isEnd: (UInt8) -> Bool) -> String {
+            let word: ArraySlice<UInt8> = rest.prefix { !isEnd($0) }
+            rest = rest.dropFirst(word.count + 1).drop(while: GoString.isSpace)
+            return String(decoding: word, as: UTF8.self)
+        }
+        let target: String = take { $0 == UInt8(ascii: "(") }
+        let relations: [String: Etcdserverpb_Compare.CompareResult] = [
+            "=": .equal, "!=": .notEqual, "<": .less, ">": .greater,
+        ]
+        guard let key = GoString.unquote(&rest), take(until: GoString.isSpace) == ")",
+            let relation = relations[take(until: GoString.isSpace)], let value = GoString.unquote(&rest)
+        else { throw malformed }
+        var compare: Etcdserverpb_Compare = .with { ($0.key, $0.result) = (Data(key), relation) }
+        let text: String = String(decoding: value, as: UTF8.self)
+        switch (target, Int64(text, radix: target == "lease" ? 16 : 10)) {
+        case ("val", _), ("value", _): (compare.target, compare.value) = (.value, Data(value))
+        case ("ver", let number?), ("version", let number?): (compare.target, compare.version) = (.version, number)
+        case ("c", let number?), ("create", let number?): (compare.target, compare.createRevision) = (.create, number)
+        case ("m", let number?), ("mod", let number?): (compare.target, compare.modRevision) = (.mod, number)
+        case ("lease", let number?): (compare.target, compare.lease) = (.lease, number)
+        default: throw malformed
+        }
+        return compare
+    }
+}

@@ -1,0 +1,47 @@
+internal import FoundationEssentials
+internal import MartletClient
+internal import MartletCommandSupport
+
+// Operands are lists that the commands count, because a wrong number has an exit code of its own.
+extension Array {
+    func require(_ counts: ClosedRange<Int>, _ message: String) throws {
+        guard counts.contains(count) else { throw CommandFailure(.arguments, message) }
+    }
+
+    func only(_ message: String) throws -> Element {
+        try require(1...1, message)
+        return self[0]
+    }
+}
+
+extension Bytes {
+    var data: Data { Data(bytes) }
+}
+
+func hexadecimal<ID: FixedWidthInteger>(_ text: String, of what: String) throws -> ID {
+    guard let id = ID(text, radix: 16) else {
+        throw CommandFailure(.arguments, "bad \(what) ID arg \(text.debugDescription), expecting ID in Hex")
+    }
+    return id
+}
+
+func isSerializable(_ consistency: String) throws -> Bool {
+    guard ["l", "s"].contains(consistency) else {
+        throw CommandFailure(.unsupported, "unknown consistency flag \(consistency.debugDescription); use l or s")
+    }
+    return consistency == "s"
+}
+
+/// The key and the end of a request, from `KEY [END]` and the two flags.
+func bounds(_ operands: ArraySlice<Bytes>, prefix: Bool, fromKey: Bool) throws -> (key: Data, end: Data) {
+    guard !(prefix && fromKey) else {
+        throw CommandFailure(.arguments, "`--prefix` and `--from-key` cannot be set at the same time, choose one")
+    }
+    let (key, end): (Data, Data?) = (operands.first?.data ?? Data(), operands.dropFirst().first?.data)
+    guard prefix || fromKey else { return (key, end ?? Data()) }
+    guard end == nil else {
+        throw CommandFailure(
+            .arguments, "too many arguments, only accept one argument when `--prefix` or `--from-key` is set")
+    }
+    return (prefix ? KeyRange.prefix : KeyRange.from)(ByteString(bytes: key)).bounds()
+}

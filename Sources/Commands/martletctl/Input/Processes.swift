@@ -1,0 +1,71 @@
+internal import Dispatch
+internal import FoundationEssentials
+internal import Glibc
+internal import MartletCommandSupport
+
+/// Runs `body`, and cancels it at `SIGINT` or `SIGTERM`.
+func untilSignal<Result: Sendable>(_ body: @escaping @Sendable () async throws -> Result) async throws -> Result {
+    let numbers: [Int32] = [SIGINT, SIGTERM]
+    for number in numbers { signal(number, SIG_IGN) }
+    let task: Task<Result, any Error> = Task { try await body() }
+    let sources: [any DispatchSourceSignal] = numbers.map { number in
+        let source: any DispatchSourceSignal = DispatchSource.makeSignalSource(signal: number)
+        source.setEventHandler { task.cancel() }
+        source.resume()
+        return source
+    }
+    defer { for source in sources { source.cancel() } }
+    return try await task.value
+}
+
+/// Runs a program, without a shell and without input. It gets `SIGTERM` when the task is cancelled.
+/// - Returns: its exit code; 255 if a signal has ended it.
+func execute(_ words: [Bytes], adding variables: [String: [UInt8]]) async throws -> Int32 {
+    let inherited: [[UInt8]] = ProcessInfo.processInfo.environment.filter { variables[$0.key] == nil }
+        .map { Array("\($0.key)=\($0.value)".utf8) }
+    let pid: pid_t = try spawn(words.map(\.bytes), inherited + variables.map { Array("\($0.key)=".utf8) + $0.value })
+    // It keeps its ID until it is reaped below, so the signal reaches no other process.
+    await withTaskCancellationHandler {
+        await withCheckedContinuation { waiter in
+            DispatchQueue(label: "child").async {
+                var info: siginfo_t = siginfo_t()
+                while waitid(P_PID, id_t(pid), &info, WEXITED | WNOWAIT) != 0, errno == EINTR {}
+                waiter.resume()
+            }
+        }
+    } onCancel: {
+        kill(pid, SIGTERM)
+    }
+    var status: Int32 = 0
+    waitpid(pid, &status, 0)
+    return status & 0x7F == 0 ? status >> 8 & 0xFF : 255
+}
+
+private func spawn(_ words: [[UInt8]], _ environment: [[UInt8]]) throws -> pid_t {
+    // SAFETY: copies that end in a zero, in lists that end in nil; freed after the call.
+    typealias Strings = [UnsafeMutablePointer<CChar>?]
+    let lists: [Strings] = [words, environment].map {
+        $0.map { strdup($0.map(CChar.init(truncatingIfNeeded:)) + [0]) } + [nil]
+    }
+    defer { for string in lists.joined() { free(string) } }
+    var (attributes, actions): (posix_spawnattr_t, posix_spawn_file_actions_t) = (.init(), .init())
+    posix_spawnattr_init(&attributes)
+    posix_spawn_file_actions_init(&actions)
+    defer {
+        posix_spawnattr_destroy(&attributes)
+        posix_spawn_file_actions_destroy(&actions)
+    }
+    // Signals that this process ignores, or this thread blocks, would stay so.
+    var (all, none): (sigset_t, sigset_t) = (.init(), .init())
+    sigfillset(&all)
+    posix_spawnattr_setsigdefault(&attributes, &all)
+    posix_spawnattr_setsigmask(&attributes, &none)
+    posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK))
+    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+    var pid: pid_t = 0
+    let failure: Int32 = lists[0][0].map { posix_spawnp(&pid, $0, &actions, &attributes, lists[0], lists[1]) } ?? ENOENT
+    guard failure == 0 else {
+        throw CommandFailure(.failed, "exec: \(GoString.quote(words[0])): \(String(cString: strerror(failure)))")
+    }
+    return pid
+}

@@ -1,0 +1,52 @@
+internal import Dispatch
+internal import Glibc
+internal import MartletCommandSupport
+
+enum StandardInput {
+    static func all() throws -> [UInt8] {
+        var (bytes, block): ([UInt8], [UInt8]) = ([], Array(repeating: 0, count: 1 << 16))
+        while case let count = fread(&block, 1, block.count, stream), count > 0 { bytes += block[..<count] }
+        guard ferror(stream) == 0 else { throw CommandFailure(.failed, "cannot read standard input") }
+        return bytes
+    }
+
+    /// Without its line feed; nil at the end.
+    /// - Parameter mayBeOpen: whether a last line counts that has no line feed, and so may be cut short.
+    static func line(mayBeOpen: Bool = false) -> [UInt8]? {
+        var line: [UInt8] = []
+        while case let byte = getc(stream), byte != EOF {
+            if byte == 10 { return line }
+            line.append(UInt8(byte))
+        }
+        return mayBeOpen && !line.isEmpty ? line : nil
+    }
+
+    /// The same, without blocking a thread that tasks need.
+    static func nextLine() async -> [UInt8]? {
+        await withCheckedContinuation { waiter in
+            DispatchQueue(label: "input").async { waiter.resume(returning: line()) }
+        }
+    }
+
+    /// A terminal does not show it.
+    static func password(_ prompt: String) throws -> String {
+        var usual: termios = termios()
+        let isTerminal: Bool = tcgetattr(STDIN_FILENO, &usual) == 0
+        if isTerminal {
+            var silent: termios = usual
+            silent.c_lflag &= ~tcflag_t(ECHO)
+            tcsetattr(STDIN_FILENO, TCSANOW, &silent)
+        }
+        Terminal.write(Array(prompt.utf8))
+        defer {
+            if isTerminal { tcsetattr(STDIN_FILENO, TCSANOW, &usual) }
+            Terminal.print("")
+        }
+        guard var line = line(mayBeOpen: true) else { throw CommandFailure(.arguments, "failed to ask password: EOF") }
+        if line.last == 13 { line.removeLast() }
+        return String(decoding: line, as: UTF8.self)
+    }
+
+    // SAFETY: the C library locks the stream in each call.
+    nonisolated(unsafe) private static let stream: UnsafeMutablePointer<FILE> = fdopen(STDIN_FILENO, "r")
+}

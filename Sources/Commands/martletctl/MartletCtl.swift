@@ -1,0 +1,119 @@
+internal import ArgumentParser
+internal import Base
+internal import FoundationEssentials
+internal import Glibc
+internal import MartletClient
+internal import MartletCommandSupport
+
+/// The command-line client.
+@main struct MartletCtl: ParsableCommand {
+    static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "martletctl", abstract: "A client of Martlet and etcd, with the commands of etcdctl.",
+        discussion: """
+              martletctl put greeting hello
+              martletctl get greet --prefix
+              martletctl --endpoints 10.0.0.1:2379 endpoint status --cluster -w table
+
+            `martletctl options` lists the flags that all commands take.
+            """,
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Key", subcommands: [Get.self, Put.self, Del.self, Txn.self, Watch.self, Compaction.self]),
+            CommandGroup(name: "Coordination", subcommands: [LeaseCommands.self, Lock.self, Elect.self]),
+            CommandGroup(
+                name: "Cluster",
+                subcommands: [
+                    MemberCommands.self, EndpointCommands.self, SnapshotCommands.self, Defrag.self, AlarmCommands.self,
+                    MoveLeader.self, DowngradeCommands.self,
+                ]),
+            CommandGroup(name: "Access", subcommands: [AuthCommands.self, UserCommands.self, RoleCommands.self]),
+            CommandGroup(
+                name: "Other",
+                subcommands: [MakeMirror.self, CheckCommands.self, PrintVersion.self, Completion.self, Options.self]),
+        ])
+
+    static let syntax: Invocation.Syntax = Invocation.Syntax(
+        globals: Globals.self, letters: ["w": "write-out", "d": "discovery-srv", "i": "interactive", "l": "listen"])
+
+    static func main() async {
+        do {
+            var invocation: Invocation = try Invocation(Terminal.words, root: self, syntax: syntax)
+            try invocation.readEnvironment(ProcessInfo.processInfo.environment, prefix: "ETCDCTL_")
+            var command: any ParsableCommand = try Terminal.parse(invocation, as: self)
+            if let command = command as? any ClientCommand {
+                try await command.run(Session(command.globals, invocation))
+            } else {
+                try command.run()
+            }
+            // Without closing connections, which the kernel does faster.
+            Glibc.exit(0)
+        } catch let error as ClientError {
+            Terminal.fail(CommandFailure(error))
+        } catch {
+            Terminal.fail(error is CancellationError ? CommandFailure(.failed, "context canceled") : error)
+        }
+    }
+}
+
+/// A command that talks to a cluster.
+protocol ClientCommand: ParsableCommand, Sendable {
+    var globals: Globals { get }
+    func run(_ session: Session) async throws
+}
+
+extension CommandConfiguration {
+    /// - Parameter form: the name, and what follows it.
+    init(_ form: String, _ abstract: String, _ discussion: String = "") {
+        let words: [Substring] = form.split(separator: " ")
+        let name: Substring = words.last { $0.first?.isLowercase == true } ?? ""
+        self.init(
+            commandName: String(name), abstract: abstract, usage: "martletctl \(form) [FLAGS]", discussion: discussion)
+    }
+}
+
+extension CommandFailure {
+    /// With what to try.
+    init(_ error: ClientError, _ code: Code = .failed) {
+        switch error.code {
+        case .configuration: self.init(.arguments, "\(error)")
+        case .unauthenticated:
+            let isLogin: Bool = error.message.contains("authentication failed")
+            self.init(
+                isLogin ? .noConnection : code, "\(error)\nName a user: --user NAME:PASSWORD, or --cert and --key.")
+        case .timedOut, .unavailable:
+            self.init(
+                code, "\(error)\nCheck --endpoints, its scheme and --cacert; `endpoint status` works without a quorum.")
+        case .noSpace: self.init(code, "\(error)\nFree space with `compaction` and `defrag`, then `alarm disarm`.")
+        default: self.init(code, "\(error)")
+        }
+    }
+}
+
+struct PrintVersion: ParsableCommand {
+    static let configuration: CommandConfiguration = .init(
+        "version", "Prints the version of etcdctl that this one stands for.")
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+
+    func run() { Terminal.printVersion(of: "etcdctl") }
+}
+
+struct Completion: ParsableCommand {
+    static let configuration: CommandConfiguration = .init(
+        "completion SHELL", "Prints a script that completes commands.", "  source <(martletctl completion bash)")
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+    @Argument(help: "bash, zsh or fish.") var shell: String
+
+    func run() throws { try Terminal.printCompletion(of: MartletCtl.self, shell: shell) }
+}
+
+struct Options: ParsableCommand {
+    static let configuration: CommandConfiguration = .init(
+        "options", "Lists the flags that all commands take.",
+        "Each is also a variable, such as ETCDCTL_DIAL_TIMEOUT. It must not be given both ways.")
+
+    @OptionGroup var globals: Globals
+
+    func run() { Terminal.print(MartletCtl.helpMessage(for: Self.self)) }
+}

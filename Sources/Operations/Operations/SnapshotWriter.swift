@@ -1,0 +1,42 @@
+internal import MartletPlatformLinux
+internal import Platform
+internal import Synchronization
+
+/// A snapshot that is being received. It replaces the file of its name only when it is whole.
+package final class SnapshotWriter: Sendable {
+    private let path: String
+    private let file: any DiskFile
+    private let size: Atomic<Int64> = Atomic(0)
+    private let isFinished: Atomic<Bool> = Atomic(false)
+
+    package init(_ path: String) throws {
+        self.path = path
+        file = try LinuxDisk().open(path + ".part", .create)
+        do throws(DiskError) { try file.lock(.flock) } catch  where error.reason == .locked {
+            throw OperationError("another process is saving \(path)")
+        } catch {
+            // A network's file system may have no locks.
+        }
+        try file.truncate(to: 0)
+    }
+
+    package func append(_ bytes: [UInt8]) throws {
+        try file.write(bytes.span.bytes, at: size.add(Int64(bytes.count), ordering: .relaxed).oldValue)
+    }
+
+    /// Verifies what the file holds, and gives it its name.
+    package func finish() throws {
+        let written: SnapshotReader = try SnapshotReader(file.path)
+        guard written.hasChecksum else { throw OperationError("sha256 checksum not found [bytes: \(written.size)]") }
+        try written.read(verifying: true, progress: { _, _ in }) { _, _ in }
+        try file.sync()
+        try LinuxDisk().rename(file.path, to: path)
+        isFinished.store(true, ordering: .relaxed)
+        try LinuxDisk().syncDirectory(parent(of: path))
+    }
+
+    /// Does nothing after `finish`.
+    package func discard() {
+        if !isFinished.load(ordering: .relaxed) { try? LinuxDisk().remove(file.path) }
+    }
+}

@@ -144,6 +144,12 @@ var targets: [Target] = [
     .systemLibrary(
         name: "CMartletLibYAML", path: "Sources/Support/CLibYAML", pkgConfig: "yaml-0.1",
         providers: [.apt(["libyaml-dev"]), .brew(["libyaml"])]),
+    layer(
+        "MartletProxy", at: "Sources/Network/Proxy",
+        [
+            "Base", "MartletEtcdProto", "MartletConnections", "MartletTLS", "MartletHTTP2", protobuf, nioCore, nioPosix,
+            nioHTTP1, logging,
+        ]),
     // Apart from the product, so that `martlet` is built without swift-service-lifecycle.
     layer(
         "MartletServerCore", at: "Sources/Server/ServerCore",
@@ -162,7 +168,7 @@ var targets: [Target] = [
         name: "martlet",
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletHTTP2", "MartletServerCore",
-            "CMartletLibYAML", logging,
+            "MartletConnections", "MartletTLS", "MartletProxy", "CMartletLibYAML", nioCore, nioPosix, logging,
         ], path: "Sources/Commands/martlet", swiftSettings: strict),
     .executableTarget(
         name: "embedded-members", dependencies: ["MartletServer", logging], path: "Examples/EmbeddedMembers",
@@ -179,7 +185,7 @@ var targets: [Target] = [
         swiftSettings: strict),
     layer(
         "MartletClient", at: "Sources/Client/MartletClient",
-        ["Base", "MartletEtcdProto", protobuf, grpc, transport, algorithms, logging, lifecycle]),
+        ["Base", "MartletEtcdProto", protobuf, grpc, transport, nioCore, nioSSL, algorithms, logging, lifecycle]),
     layer(
         "MartletOperations", at: "Sources/Operations/Operations",
         [
@@ -201,7 +207,7 @@ var targets: [Target] = [
         name: "martletctl",
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletClient", "MartletOperations",
-            "MartletCommandSupport", protobuf, algorithms, nioCore, nioPosix, nioSSL, logging, arguments,
+            "MartletCommandSupport", "MartletTLS", protobuf, algorithms, nioCore, nioPosix, logging, arguments,
         ], path: "Sources/Commands/martletctl", swiftSettings: strict),
     .executableTarget(
         name: "leader-election", dependencies: ["MartletClient", "MartletServer", logging],
@@ -372,7 +378,7 @@ var targets: [Target] = [
             lifecycle,
         ]),
     tests("ToolTests", ["Base", "MartletCommandSupport", "TestSupport", "HTTPTestSupport", arguments]),
-    tests("ClientTests", ["Base", "MartletClient", "Checkers", "TestSupport"]),
+    tests("ClientTests", ["Base", "MartletClient", "MartletEtcdProto", "Checkers", "TestSupport", protobuf]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),
     tests(
         "ClusterSimulationTests", ["Checkers", "Simulation", "ClusterSimulation", "martlet-sim", "TestSupport"]),

@@ -55,6 +55,10 @@ enum LayerRules {
             "Logging", "Tracing", "FoundationEssentials", "Synchronization",
         ]),
         "OTLP": ["Base", "Connections", "HTTP2", "EtcdProto", "NIOCore", "Logging", "Tracing", "Synchronization"],
+        "Proxy": sockets.union([
+            "Base", "EtcdProto", "Connections", "TLS", "HTTP2", "SwiftProtobuf", "Logging", "FoundationEssentials",
+            "Glibc", "Synchronization",
+        ]),
         "ServerCore": sockets.union([
             "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "MemberCore", "MemberRuntime", "Membership",
             "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "SwiftProtobuf", "Logging", "Tracing",
@@ -65,7 +69,8 @@ enum LayerRules {
             "ServerCore", "Logging", "ServiceLifecycle", "Synchronization",
         ],
         "martlet": [
-            "Base", "Platform", "PlatformLinux", "MemberCore", "HTTP2", "ServerCore", "Logging", "CLibYAML",
+            "Base", "Platform", "PlatformLinux", "MemberCore", "HTTP2", "ServerCore", "Connections", "TLS", "Proxy",
+            "NIOCore", "NIOPosix", "Logging", "CLibYAML",
             "Dispatch", "FoundationEssentials", "Glibc", "Synchronization",
         ],
         "martlet-bench": sockets.union([
@@ -85,14 +90,12 @@ enum LayerRules {
         // Nothing here is Linux's alone.
         "MartletClient": [
             "Base", "EtcdProto", "SwiftProtobuf", "GRPCCore", "GRPCNIOTransportHTTP2Posix", "AsyncAlgorithms",
-            "Logging",
-            "ServiceLifecycle", "Synchronization", "FoundationEssentials", "Foundation",
+            "NIOCore", "NIOSSL", "Logging", "ServiceLifecycle", "Synchronization", "FoundationEssentials", "Foundation",
         ],
         "martletctl": sockets.union([
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "CommandSupport", "NIOSSL",
+            "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "CommandSupport", "TLS",
             "SwiftProtobuf", "AsyncAlgorithms", "ArgumentParser", "Logging", "Dispatch", "FoundationEssentials",
-            "Glibc",
-            "Synchronization",
+            "Glibc", "Synchronization",
         ]),
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
@@ -141,6 +144,7 @@ enum LayerRules {
     /// `WAL` for `public import WAL`, `import struct WAL.Record`; nil for other lines.
     static func importedModule(_ code: String) -> String? {
         var words = code.split(whereSeparator: { $0 == " " || $0 == "." })
+        if words.first == "@preconcurrency" { words.removeFirst() }
         while let first = words.first, ["public", "package", "internal", "fileprivate", "private"].contains(first) {
             words.removeFirst()
         }

@@ -10,6 +10,9 @@ internal import MartletServerCore
     static func main() async {
         StartSettings.apply()
         let arguments = Array(CommandLine.arguments.dropFirst())
+        if let role = arguments.first.flatMap(ProxyFlags.Role.init) {
+            await ProxyProcess.run(role, arguments.dropFirst())
+        }
         switch read(arguments) {
         case .success(.help):
             print(HelpText.help, terminator: "")

@@ -31,12 +31,12 @@ final class Session {
         defer { nghttp2_option_del(option) }
         // Closed streams would be kept for the priority tree, as many as may be open: 2^32 − 1.
         nghttp2_option_set_no_closed_streams(option, 1)
+        // A streaming call that wants no more messages keeps the other side's window closed.
+        nghttp2_option_set_no_auto_window_update(option, 1)
         var session: OpaquePointer?
         let result: Int32
         switch role {
         case .server:
-            // A streaming call whose service wants no more messages keeps its client's window closed.
-            nghttp2_option_set_no_auto_window_update(option, 1)
             // It would reset calls that Go's servers accept: without a host, or with the path of a Unix socket as the
             // host, which etcd's clients send. The connection validates the headers instead.
             nghttp2_option_set_no_http_messaging(option, 1)
@@ -194,7 +194,7 @@ final class Session {
         return stream > 0 ? stream : nil
     }
 
-    /// Reopens a client's flow-control windows by the size of a DATA frame.
+    /// Reopens the other side's flow-control windows by the size of a DATA frame.
     /// - Parameter stream: the stream whose window opens as well as the connection's; nil for the connection's alone.
     func consume(_ count: Int, of stream: StreamID?) {
         // A failure is lack of memory, which the next call into the session reports.

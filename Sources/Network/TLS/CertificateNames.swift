@@ -20,6 +20,12 @@ package struct CertificateNames: Equatable {
         self.addresses = addresses
     }
 
+    /// Of the first certificate in a PEM file; nil for an empty path.
+    package init?(file: String) throws {
+        guard !file.isEmpty, let first = try NIOSSLCertificate.fromPEMFile(file).first else { return nil }
+        try self.init(first)
+    }
+
     init(_ certificate: NIOSSLCertificate) throws {
         commonName = certificate.subjectName.last { $0.type == .commonName }?.value ?? ""
         let body: DERTree? = try DERTree(certificate.toDERBytes()).children.first

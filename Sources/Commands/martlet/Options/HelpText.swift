@@ -8,6 +8,10 @@ package enum HelpText {
           martlet [flags]
             Start a member.
 
+          martlet gateway start [flags]
+          martlet grpc-proxy start [flags]
+            Stand in front of a cluster; --help shows the flags of each.
+
           martlet --version
             Show the version.
 

@@ -16,6 +16,8 @@ struct ClientCall {
     var response = MessageReader()
     /// Set when the call has ended for its caller while the stream is still being closed.
     var isFinished = false
+    /// Received while the call is paused; nil while it is not.
+    var withheldBytes: Int?
     var deadline: Scheduled<Void>?
     /// Counted as the server does; starts again with the trailers.
     var headerListBytes = 0

@@ -4,6 +4,8 @@ public import NIOCore
 public struct ClientConfiguration: Sendable {
     /// The largest response message, decompressed. etcd's client takes 2 GiB − 1.
     public var maxMessageBytes = Int(Int32.max)
+    /// Bytes of the other responses that are arriving, above which a call that receives more fails.
+    package var maxIncompleteBytes: Int = .max
     /// Calls that may be open at once on one connection; more fail at once.
     public var maxOpenCalls = 100_000
     /// Bytes of request messages that may wait to be sent; a call that exceeds it fails at once.

@@ -19,6 +19,8 @@ final class ClientConnection: ChannelInboundHandler {
     private var freeSlots: [Int] = []
     private var slots: [StreamID: Int] = [:]
     private var queuedBytes = 0
+    /// Of the messages that are arriving.
+    private var incompleteBytes: Int = 0
     private var headSlot = -1
     private var done: [Delivery] = []
     private var output = ByteBuffer()
@@ -127,6 +129,19 @@ final class ClientConnection: ChannelInboundHandler {
         scheduleWrite()
     }
 
+    /// While a call is paused, the server can send no more than the rest of its window.
+    func setPaused(_ isPaused: Bool, _ stream: StreamID) {
+        guard let slot = slots[stream], isPaused != (calls[slot]?.withheldBytes != nil) else { return }
+        if let bytes = calls[slot]?.withheldBytes, bytes > 0 {
+            sessionIfOpen?.consumeWithheld(bytes, of: stream)
+            scheduleWrite()
+        }
+        calls[slot]?.withheldBytes = isPaused ? 0 : nil
+    }
+
+    /// False once the connection is closed, or the server has announced its end.
+    var takesCalls: Bool { context != nil && !isGoingAway }
+
     /// Ends a call without waiting for the server.
     func cancel(_ stream: StreamID) {
         guard let slot = slots[stream] else { return }
@@ -194,7 +209,18 @@ final class ClientConnection: ChannelInboundHandler {
 
     func didReceiveData<Bytes: RandomAccessCollection<UInt8>>(_ stream: StreamID, _ bytes: Bytes)
     where Bytes.Index == Int {
+        let withholds: Bool = slots[stream].map { calls[$0]?.withheldBytes != nil } ?? false
+        sessionIfOpen?.consume(bytes.count, of: withholds ? nil : stream)
         guard let slot = slots[stream], calls[slot]?.isFinished == false else { return }
+        calls[slot]?.withheldBytes? += bytes.count
+        let before: Int = calls[slot]?.response.bytes.count ?? 0
+        defer {
+            incompleteBytes += (calls[slot]?.response.bytes.count ?? 0) - before
+            // One response alone may have any size that is allowed.
+            if incompleteBytes - (calls[slot]?.response.bytes.count ?? 0) > configuration.maxIncompleteBytes {
+                end(slot, .tooManyQueuedBytes, reset: ErrorCode.cancel)
+            }
+        }
         let limit = configuration.maxMessageBytes
         switch calls[slot]?.caller {
         case .streaming(let handler):
@@ -221,6 +247,7 @@ final class ClientConnection: ChannelInboundHandler {
         calls[slot] = nil
         freeSlots.append(slot)
         queuedBytes -= call.request.queued
+        incompleteBytes -= call.response.bytes.count
         call.deadline?.cancel()
         if call.isFinished { return }
         switch call.caller {

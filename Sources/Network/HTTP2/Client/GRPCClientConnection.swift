@@ -78,6 +78,9 @@ public final class GRPCClientConnection: Sendable {
     /// Completes when either side has closed the connection.
     public var closeFuture: EventLoopFuture<Void> { channel.closeFuture }
 
+    /// Whether a new call would be sent. To be read on the event loop.
+    package var takesCalls: Bool { connection.value.takesCalls }
+
     public var eventLoop: any EventLoop { channel.eventLoop }
 
     private static func bootstrap(

@@ -32,6 +32,11 @@ public final class GRPCClientStream: Sendable {
         onLoop { connection, stream in if let stream = stream.value { connection.send(nil, on: stream) } }
     }
 
+    /// Keeps the server from sending more than the rest of its window, or lets it go on.
+    package func setPaused(_ isPaused: Bool) {
+        onLoop { connection, stream in if let stream = stream.value { connection.setPaused(isPaused, stream) } }
+    }
+
     /// Ends the call with CANCELLED on both sides.
     public func cancel() {
         onLoop { connection, stream in if let stream = stream.value { connection.cancel(stream) } }

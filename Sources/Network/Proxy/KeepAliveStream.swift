@@ -1,0 +1,90 @@
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import SwiftProtobuf
+
+/// Merges the renewals of a lease by one user.
+///
+/// A request gets the response to a renewal that was sent after it came: an earlier one would promise too much time.
+final class Renewals {
+    typealias Waiter = (Result<Etcdserverpb_LeaseKeepAliveResponse, GRPCStatus>) -> Void
+
+    private struct Key: Hashable {
+        let caller: Caller
+        let lease: Int64
+    }
+
+    private let upstream: Upstream
+    private let counters: ProxyCounters
+    /// For each renewal under way, those who wait for the next.
+    private var waiting: [Key: [Waiter]] = [:]
+
+    init(_ upstream: Upstream, _ counters: ProxyCounters) {
+        self.upstream = upstream
+        self.counters = counters
+    }
+
+    func renew(_ lease: Int64, as caller: Caller, _ waiter: @escaping Waiter) {
+        let key: Key = Key(caller: caller, lease: lease)
+        if waiting[key]?.append(waiter) == nil { send(key, for: [waiter]) }
+    }
+
+    private func send(_ key: Key, for waiters: [Waiter]) {
+        waiting[key] = []
+        counters.add(waiters.count - 1, to: .mergedRenewals)
+        upstream.call(
+            "Lease/LeaseKeepAlive", Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = key.lease }, as: key.caller
+        ) {
+            [self] result in
+            if let next = waiting.removeValue(forKey: key), !next.isEmpty { send(key, for: next) }
+            for waiter in waiters { waiter(result) }
+        }
+    }
+}
+
+/// A client's stream of renewals.
+final class KeepAliveStream: ProxiedCall {
+    /// Requests without a response that has left, at which no more are read.
+    private static let limit: Int = 1000
+
+    private let downstream: Downstream
+    private let renewals: Renewals
+    private var underWay: Int = 0
+    private var unsent: Int = 0
+    private var hasEnded: Bool = false
+
+    init(_ downstream: Downstream, _ renewals: Renewals) {
+        self.downstream = downstream
+        self.renewals = renewals
+    }
+
+    func receive(_ message: [UInt8]) {
+        guard let request = try? Etcdserverpb_LeaseKeepAliveRequest(serializedBytes: message) else {
+            return downstream.end(.undecodable)
+        }
+        underWay += 1
+        if underWay + unsent >= Self.limit { downstream.connection.pauseReading(downstream.stream) }
+        renewals.renew(request.id, as: downstream.caller) { [weak self] in self?.answer($0) }
+    }
+
+    private func answer(_ result: Result<Etcdserverpb_LeaseKeepAliveResponse, GRPCStatus>) {
+        switch result {
+        case .failure(let status): downstream.end(status)
+        case .success(let response):
+            (underWay, unsent) = (underWay - 1, unsent + 1)
+            downstream.send(response.bytes)
+            if hasEnded { halfClosed() }
+        }
+    }
+
+    func halfClosed() {
+        hasEnded = true
+        if underWay == 0 { downstream.end(.success) }
+    }
+
+    func drained() {
+        unsent = 0
+        if underWay < Self.limit { downstream.connection.resumeReading(downstream.stream) }
+    }
+
+    func close() {}
+}

@@ -1,0 +1,87 @@
+internal import Base
+internal import FoundationEssentials
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import NIOCore
+internal import NIOHTTP1
+internal import SwiftProtobuf
+internal import Synchronization
+
+/// The figures of all event loops of a proxy.
+final class ProxyCounters: Sendable {
+    enum Figure: Int { case watchers, feeds, mergedEvents, mergedRenewals }
+
+    private let values: Mutex<[Int]> = Mutex([0, 0, 0, 0])
+
+    func add(_ amount: Int, to figure: Figure) { values.withLock { $0[figure.rawValue] += amount } }
+
+    var page: String {
+        let now: [Int] = values.withLock { $0 }
+        func family(_ name: String, _ help: String, _ value: Int, _ type: String) -> String {
+            "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n\(name) \(value)\n"
+        }
+        return family(
+            "etcd_grpc_proxy_watchers_coalescing_total", "Watchers that share another one's watch.", now[0] - now[1],
+            "gauge")
+            + family(
+                "etcd_grpc_proxy_events_coalescing_total", "Events that the member has not had to send.", now[2],
+                "counter")
+            + family(
+                "martlet_grpc_proxy_upstream_watches", "Watches that the proxy has at the members.", now[1], "gauge")
+            + family(
+                "martlet_grpc_proxy_merged_renewals_total", "Renewals that have shared another one's call.", now[3],
+                "counter")
+    }
+}
+
+/// Serves one request for health or metrics on a connection.
+final class ProxyPages: ChannelInboundHandler {
+    typealias InboundIn = HTTPServerRequestPart
+
+    private let upstream: Upstream
+    private let counters: ProxyCounters
+    private var hasRequest: Bool = false
+
+    init(_ upstream: Upstream, _ counters: ProxyCounters) {
+        self.upstream = upstream
+        self.counters = counters
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard case .head(let request) = unwrapInboundIn(data), !exchange(&hasRequest, with: true) else { return }
+        let channel: any Channel = context.channel
+        func respond(_ status: HTTPResponseStatus, _ type: String, _ text: String) {
+            let headers: HTTPHeaders = [
+                "Content-Type": type, "Content-Length": "\(text.utf8.count)", "Connection": "close",
+            ]
+            channel.write(
+                HTTPServerResponsePart.head(.init(version: request.version, status: status, headers: headers)),
+                promise: nil)
+            if request.method != .HEAD {
+                channel.write(HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(string: text))), promise: nil)
+            }
+            channel.writeAndFlush(HTTPServerResponsePart.end(nil)).whenComplete { _ in channel.close(promise: nil) }
+        }
+        switch request.uri.prefix(while: { $0 != "?" }) {
+        case "/metrics", "/proxy/metrics": respond(.ok, "text/plain; version=0.0.4", counters.page)
+        case "/health", "/proxy/health":
+            upstream.call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("health".utf8) }) {
+                (result: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
+                var reason: String = ""
+                // The proxy has no user, and a member that misses one is well.
+                if case .failure(let status) = result, !status.message.contains("user name is empty"),
+                    !status.message.contains("permission denied")
+                {
+                    reason = "GET ERROR:\(status.message)"
+                }
+                let body: JSON = .object([
+                    .init("health", .string("\(reason.isEmpty)")), .init("reason", .string(reason)),
+                ])
+                respond(reason.isEmpty ? .ok : .serviceUnavailable, "application/json", body.text)
+            }
+        default: respond(.notFound, "text/plain", "404 page not found\n")
+        }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
+}

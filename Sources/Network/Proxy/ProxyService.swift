@@ -1,0 +1,183 @@
+internal import FoundationEssentials
+internal import MartletConnections
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import NIOCore
+internal import SwiftProtobuf
+
+/// A client's call, as the proxy serves it.
+protocol ProxiedCall: AnyObject {
+    func receive(_ message: [UInt8])
+    func halfClosed()
+    /// All that was sent has left.
+    func drained()
+    /// The call is over: releases what it has upstream.
+    func close()
+}
+
+/// The way back to a client.
+struct Downstream {
+    let connection: ServerConnection
+    let stream: StreamID
+    let caller: Caller
+    unowned let service: ProxyService
+
+    func send(_ message: [UInt8]) {
+        connection.send(stream, message: message[...])
+        connection.flush()
+    }
+
+    func end(_ status: GRPCStatus) {
+        if status.code == GRPCStatus.ok {
+            connection.end(stream)
+        } else {
+            connection.fail(stream, code: status.code, message: status.message)
+        }
+        connection.flush()
+        service.cancelled(stream, on: connection)
+    }
+}
+
+/// Serves the clients of one event loop: merges their watches and keep-alives, and passes all other calls on.
+final class ProxyService: GRPCService {
+    private struct CallKey: Hashable {
+        let connection: UInt32
+        let stream: StreamID
+    }
+
+    /// Every method of etcd's packages, by its number here.
+    private static let methods: [(path: String, definition: Google_Protobuf_MethodDescriptorProto)] =
+        ServiceDefinitions.files.filter { !$0.package.hasPrefix("grpc.reflection") }.flatMap { file in
+            file.service.flatMap { service in service.method.map { ("/\(file.package).\(service.name)/\($0.name)", $0) }
+            }
+        }
+
+    let upstream: Upstream
+    let namespace: Namespace
+    let counters: ProxyCounters
+    private let settings: GRPCProxy.Settings
+    private let feeds: WatchFeeds
+    private let renewals: Renewals
+    private let memory: MemoryShare
+    private var calls: [CallKey: any ProxiedCall] = [:]
+
+    init(_ settings: GRPCProxy.Settings, _ upstream: Upstream, _ counters: ProxyCounters, memory: MemoryBudget) {
+        self.settings = settings
+        self.upstream = upstream
+        self.counters = counters
+        self.memory = MemoryShare(of: memory)
+        namespace = Namespace(prefix: Data(settings.namespace.utf8))
+        feeds = WatchFeeds(upstream, namespace, counters, fragmentBytes: settings.maxRequestBytes)
+        renewals = Renewals(upstream, counters)
+    }
+
+    func resolve(_ path: [UInt8]) -> MethodResolution {
+        guard let number = Self.methods.firstIndex(where: { $0.path.utf8.elementsEqual(path) }) else {
+            return .unknownMethod
+        }
+        return Self.methods[number].definition.clientStreaming ? .streaming(number) : .unary(number)
+    }
+
+    func connectionOpened(_ connection: ServerConnection) {}
+    func connectionClosed(_ connection: ServerConnection) {}
+
+    func receive(_ received: inout [UnaryCall], on connection: ServerConnection) {
+        for call in received {
+            let downstream: Downstream = Downstream(
+                connection: connection, stream: call.stream, caller: Caller(call.metadata), service: self)
+            let (path, definition): (String, Google_Protobuf_MethodDescriptorProto) = Self.methods[call.method]
+            if path == "/etcdserverpb.Cluster/MemberList", !settings.advertised.isEmpty {
+                settings.members(upstream, as: downstream.caller) {
+                    connection.respond(call.stream, message: $0.bytes[...])
+                    connection.flush()
+                }
+                continue
+            }
+            guard let request = try? namespace.request(call.message, of: path.dropFirst()) else {
+                downstream.end(.undecodable)
+                continue
+            }
+            let bytes: Int = request.count + Relay.overhead
+            guard memory.hasRoom(for: connection.workBytes + bytes, adding: bytes) else {
+                downstream.end(GRPCStatus(code: GRPCStatus.resourceExhausted, message: "etcdserver: too many requests"))
+                continue
+            }
+            calls[CallKey(connection: connection.id, stream: call.stream)] = Relay(
+                call, request, path, isStreamed: definition.serverStreaming, downstream, memory)
+        }
+    }
+
+    func receive(_ events: inout [StreamEvent], on connection: ServerConnection) {
+        for event in events {
+            let key: CallKey = CallKey(connection: connection.id, stream: event.stream)
+            switch event {
+            case .opened(let call):
+                let downstream: Downstream = Downstream(
+                    connection: connection, stream: call.stream, caller: Caller(call.metadata), service: self)
+                calls[key] =
+                    Self.methods[call.method].definition.name == "Watch"
+                    ? WatchStream(downstream, feeds) : KeepAliveStream(downstream, renewals)
+            case .message(_, let message): calls[key]?.receive(message)
+            case .halfClosed: calls[key]?.halfClosed()
+            }
+        }
+    }
+
+    func cancelled(_ stream: StreamID, on connection: ServerConnection) {
+        calls.removeValue(forKey: CallKey(connection: connection.id, stream: stream))?.close()
+    }
+
+    func drained(_ stream: StreamID, on connection: ServerConnection) {
+        calls[CallKey(connection: connection.id, stream: stream)]?.drained()
+    }
+}
+
+/// A call with one request, passed on once and never repeated.
+private final class Relay: ProxiedCall {
+    /// The memory of a call besides its request.
+    static let overhead: Int = 8 << 10
+
+    private let downstream: Downstream
+    private let memory: MemoryShare
+    private let bytes: Int
+    private var upstream: UpstreamCall?
+
+    init(
+        _ call: UnaryCall, _ request: [UInt8], _ path: String, isStreamed: Bool, _ downstream: Downstream,
+        _ memory: MemoryShare
+    ) {
+        self.downstream = downstream
+        self.memory = memory
+        bytes = request.count + Self.overhead
+        memory.add(bytes)
+        downstream.connection.workBytes += bytes
+        let bound: [(name: String, value: String)] =
+            call.metadata?.maxStaleness.map { [("martlet-max-staleness-ms", String(decoding: $0, as: UTF8.self))] }
+            ?? []
+        upstream = downstream.service.upstream.open(
+            path, request, headers: downstream.caller.headers + bound, deadline: call.deadline
+        ) {
+            [self] event in
+            switch event {
+            case .message(let message):
+                guard let response = try? downstream.service.namespace.response(message, of: path.dropFirst()) else {
+                    return downstream.end(.undecodable)
+                }
+                // The member sends no more than its window until the client has taken this.
+                if isStreamed { upstream?.setPaused(true) }
+                downstream.send(response)
+            case .ended(let status): downstream.end(status)
+            }
+        }
+    }
+
+    func receive(_ message: [UInt8]) {}
+    func halfClosed() {}
+    func drained() { upstream?.setPaused(false) }
+
+    func close() {
+        upstream.take()?.cancel()
+        memory.add(-bytes)
+        downstream.connection.workBytes -= bytes
+    }
+}

@@ -1,0 +1,210 @@
+internal import FoundationEssentials
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import SwiftProtobuf
+
+/// A client's stream of watches.
+final class WatchStream: ProxiedCall {
+    /// Bytes that have not left, at which its watchers wait until all have.
+    private static let backlogLimit: Int = 8 << 20
+    private static let watcherLimit: Int = 100_000
+
+    let downstream: Downstream
+    private let feeds: WatchFeeds
+    private var watchers: [Int64: Watcher] = [:]
+    private var nextID: Int64 = 0
+    private var backlog: Int = 0
+    private var paused: [Watcher] = []
+    /// While a watch is being checked, the requests behind it wait, and no more are read.
+    private var check: UpstreamCall?
+    private var requests: ArraySlice<[UInt8]> = []
+    private var isClosed: Bool = false
+
+    init(_ downstream: Downstream, _ feeds: WatchFeeds) {
+        self.downstream = downstream
+        self.feeds = feeds
+    }
+
+    func receive(_ message: [UInt8]) {
+        requests.append(message)
+        work()
+    }
+
+    /// Its watches go on.
+    func halfClosed() {}
+
+    func close() {
+        isClosed = true
+        check.take()?.cancel()
+        for watcher in watchers.values { watcher.detach() }
+        (watchers, paused) = ([:], [])
+    }
+
+    func drained() {
+        backlog = 0
+        for watcher in exchange(&paused, with: []) where watchers[watcher.id] === watcher { feeds.attach(watcher) }
+        work()
+    }
+
+    private func work() {
+        while check == nil, backlog < Self.backlogLimit, !isClosed, let message = requests.popFirst() {
+            guard let request = try? Etcdserverpb_WatchRequest(serializedBytes: message) else {
+                return downstream.end(.undecodable)
+            }
+            switch request.requestUnion {
+            case .createRequest(let create): self.create(create)
+            case .cancelRequest(let cancel): self.cancel(cancel.watchID, as: Etcdserverpb_WatchResponse())
+            case .progressRequest: requestProgress()
+            case nil: break
+            }
+        }
+        if requests.isEmpty {
+            requests = []
+            downstream.connection.resumeReading(downstream.stream)
+        } else {
+            downstream.connection.pauseReading(downstream.stream)
+        }
+    }
+
+    private func send(_ bytes: [UInt8]) {
+        backlog += bytes.count
+        downstream.send(bytes)
+    }
+
+    // MARK: Creating and cancelling
+
+    /// The member is asked whether the user may read the keys now, because a feed that it joins may be older than the
+    /// loss of that right. A transaction checks the steps of both branches, and reads nothing for the one not taken.
+    private func create(_ request: Etcdserverpb_WatchCreateRequest) {
+        var subject: Watcher.Subject = Watcher.Subject(token: downstream.caller.token, request: .init())
+        (subject.request.key, subject.request.rangeEnd) = feeds.namespace.added(
+            request.key.isEmpty ? Data([0]) : request.key, request.rangeEnd)
+        (subject.request.filters, subject.request.prevKv) = (request.filters, request.prevKv)
+        let step: Etcdserverpb_RequestOp = .with {
+            ($0.requestRange.key, $0.requestRange.rangeEnd) = (subject.request.key, subject.request.rangeEnd)
+            $0.requestRange.serializable = true
+        }
+        check = feeds.upstream.call(
+            "KV/Txn", Etcdserverpb_TxnRequest.with { $0.failure = [step] }, as: downstream.caller
+        ) {
+            [self] (result: Result<Etcdserverpb_TxnResponse, GRPCStatus>) in
+            check = nil
+            switch result {
+            case .success(let response): created(request, subject, response.header)
+            case .failure(let status):
+                guard let code = GRPCCode(rawValue: status.code),
+                    [.permissionDenied, .unauthenticated, .invalidArgument].contains(code)
+                else { return downstream.end(status) }
+                refuse("rpc error: code = \(code.name) desc = \(status.message)", Etcdserverpb_ResponseHeader())
+            }
+            work()
+        }
+    }
+
+    private func created(
+        _ request: Etcdserverpb_WatchCreateRequest, _ subject: Watcher.Subject, _ header: Etcdserverpb_ResponseHeader
+    ) {
+        let (key, end): (Data, Data) = (subject.request.key, subject.request.rangeEnd)
+        guard end.isEmpty || end == Data([0]) || key.lexicographicallyPrecedes(end) else {
+            return refuse("mvcc: watcher range is empty", header)
+        }
+        guard request.watchID == 0 || watchers[request.watchID] == nil else {
+            return refuse("mvcc: duplicate watch ID provided on the WatchStream", header)
+        }
+        guard request.startRevision >= 0 else {
+            return refuse("etcdserver: mvcc: required revision has been compacted", header)
+        }
+        guard watchers.count < Self.watcherLimit else { return refuse("etcdserver: too many requests", header) }
+        var id: Int64 = request.watchID
+        if id == 0 {
+            while watchers[nextID] != nil { nextID += 1 }
+            (id, nextID) = (nextID, nextID + 1)
+        }
+        let next: Int64 = request.startRevision == 0 ? header.revision + 1 : request.startRevision
+        let watcher: Watcher = Watcher(id: id, subject, request, next: next, on: self)
+        watchers[id] = watcher
+        send(Etcdserverpb_WatchResponse.with { ($0.header, $0.watchID, $0.created) = (header, id, true) }.bytes)
+        feeds.attach(watcher)
+    }
+
+    private func refuse(_ reason: String, _ header: Etcdserverpb_ResponseHeader) {
+        send(
+            Etcdserverpb_WatchResponse.with {
+                ($0.header, $0.watchID, $0.created, $0.canceled, $0.cancelReason) = (header, -1, true, true, reason)
+            }.bytes)
+    }
+
+    /// - Parameter cause: the member's response, if it is the one that cancels.
+    func cancel(_ id: Int64, as cause: Etcdserverpb_WatchResponse) {
+        guard let watcher = watchers.removeValue(forKey: id) else { return }
+        watcher.detach()
+        var response: Etcdserverpb_WatchResponse = cause
+        (response.watchID, response.created, response.canceled) = (id, false, true)
+        if !response.hasHeader { response.header.revision = watcher.next - 1 }
+        send(response.bytes)
+    }
+
+    // MARK: Events and progress
+
+    /// - Parameters:
+    ///   - response: events, or none for progress; without a watch's ID.
+    ///   - bytes: its encoding.
+    ///   - last: the revision through which it is complete.
+    func deliver(_ response: Etcdserverpb_WatchResponse, _ bytes: [UInt8], through last: Int64, to watcher: Watcher) {
+        guard last + 1 >= watcher.next else { return }
+        guard
+            backlog == 0
+                || backlog < Self.backlogLimit && downstream.connection.reserve(bytes.count, for: downstream.stream)
+        else {
+            watcher.detach()
+            return paused.append(watcher)
+        }
+        let first: Int64 = exchange(&watcher.next, with: last + 1)
+        func address(_ bytes: [UInt8]) {
+            var message: [UInt8] = bytes
+            // Fields may come in any order.
+            if watcher.id != 0 { Wire.appendVarintField(2, UInt64(bitPattern: watcher.id), to: &message) }
+            send(message)
+        }
+        guard let oldest = response.events.first?.kv.modRevision else {
+            return watcher.wantsProgress ? address(bytes) : ()
+        }
+        let isSplit: Bool = watcher.takesFragments && bytes.count > feeds.fragmentBytes
+        if oldest >= first, !isSplit { return address(bytes) }
+        var rest: ArraySlice<Mvccpb_Event> = response.events.drop { $0.kv.modRevision < first }
+        while !rest.isEmpty {
+            var (part, size): (Etcdserverpb_WatchResponse, Int) = (.with { $0.header = response.header }, 0)
+            while let event = rest.first, case let more = isSplit ? event.bytes.count + 8 : 0,
+                size == 0 || size + more < feeds.fragmentBytes
+            {
+                part.events.append(rest.removeFirst())
+                size += more
+            }
+            part.fragment = !rest.isEmpty
+            address(part.bytes)
+        }
+    }
+
+    /// The answer is a revision that all its watchers have reached. There is none while one of them is behind.
+    private func requestProgress() {
+        let asked: [Watcher] = Array(watchers.values)
+        var sources: [ObjectIdentifier: WatchFeed] = [:]
+        for watcher in asked {
+            guard let feed = watcher.feed else { return }
+            sources[ObjectIdentifier(feed)] = feed
+        }
+        var headers: [Etcdserverpb_ResponseHeader] = []
+        for feed in sources.values {
+            feed.requestProgress(for: self) { [weak self, count = sources.count, known = Set(sources.keys)] header in
+                headers.append(header)
+                guard let self, headers.count == count, let oldest = headers.min(by: { $0.revision < $1.revision }),
+                    watchers.values.allSatisfy({ watcher in
+                        watcher.feed.map { known.contains(ObjectIdentifier($0)) } == true
+                            && watcher.next <= oldest.revision + 1
+                    })
+                else { return }
+                send(Etcdserverpb_WatchResponse.with { ($0.header, $0.watchID) = (oldest, -1) }.bytes)
+            }
+        }
+    }
+}

@@ -1,0 +1,275 @@
+import Foundation
+import MartletClient
+import MartletEtcdProto
+import SwiftProtobuf
+import TestSupport
+import Testing
+
+/// `martlet grpc-proxy` or `martlet gateway`, with one event loop, so that all that can be merged is.
+struct Front {
+    let process: ChildProcess
+    let endpoint: String
+
+    static func run(
+        _ role: String, before members: [TestServer], _ arguments: [String] = [],
+        _ body: (Front, EtcdClient) async throws -> Void
+    ) async throws {
+        guard let martlet = Server.martlet.program else { return }
+        let endpoint = "127.0.0.1:\(LoopbackPorts.next())"
+        let log = try PackageFiles.temporaryDirectory("front")
+        defer { try? FileManager.default.removeItem(atPath: log) }
+        let allowed = try String(contentsOfFile: "/proc/self/status", encoding: .utf8).firstMatch(
+            of: /Cpus_allowed_list:\s*(\d+)/)
+        let process = try ChildProcess(
+            "/usr/bin/taskset",
+            ["-c", String(try #require(allowed).1), martlet.path, role, "start", "--listen-addr", endpoint]
+                + ["--endpoints", members.map(\.endpoint).joined(separator: ",")] + arguments,
+            outputPath: log + "/log", errorPath: log + "/log")
+        defer { process.signal(.kill) }
+        try await withClient(.init(endpoints: [endpoint])) { client in
+            _ = try await client.status()
+            try await body(Front(process: process, endpoint: endpoint), client)
+        }
+        #expect(process.isRunning, "\((try? String(contentsOfFile: log + "/log", encoding: .utf8)) ?? "")")
+    }
+
+    func page(_ path: String) async throws -> String {
+        try await Subprocess.run("/usr/bin/env", ["curl", "-s", endpoint + path]).text
+    }
+
+    /// The watches at the member, and the watchers beyond these.
+    var watches: [Int] {
+        get async throws {
+            let lines = try await page("/proxy/metrics").split(separator: "\n")
+            return ["martlet_grpc_proxy_upstream_watches ", "etcd_grpc_proxy_watchers_coalescing_total "].compactMap {
+                name in
+                lines.first { $0.hasPrefix(name) }.flatMap { Int($0.dropFirst(name.count)) }
+            }
+        }
+    }
+}
+
+private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, any Error>, revisions: Locked<[Int64]>) {
+    let revisions = Locked<[Int64]>([])
+    let task = Task {
+        for try await events in changes {
+            for case .put(let entry) in events { revisions.change { $0.append(entry.modRevision) } }
+        }
+    }
+    return (task, revisions)
+}
+
+@Suite struct ProxyTests {
+    @Test(arguments: [Server.martlet, .etcd35]) func watchersOfAnyRevisionEndUpInOneWatch(server: Server) async throws {
+        try await withCluster(server) { members, direct in
+            try await Front.run("grpc-proxy", before: members) { front, client in
+                for _ in 0..<10 { try await direct.put("k", "") }
+                let starts: [Int64] = [12, 12, 2, 7, 15, 11]
+                var watchers: [(task: Task<Void, any Error>, revisions: Locked<[Int64]>)] = []
+                for start in starts { watchers.append(collect(try await client.watch(.prefix("k"), from: start))) }
+                for _ in 0..<10 { try await client.put("k", "") }
+                try await eventually { watchers.allSatisfy { $0.revisions.value.last == 21 } }
+                #expect(zip(starts, watchers).allSatisfy { $1.revisions.value == Array($0...21) })
+                try await eventually { try await front.watches == [1, 5] }
+                try await direct.compact(before: 10)
+                #expect(
+                    await code { for try await _ in try await client.watch(.prefix("k"), from: 3) {} } == .compacted)
+                for watcher in watchers { watcher.task.cancel() }
+                try await eventually { try await front.watches == [0, 0] }
+                #expect(try await front.page("/health").contains(#""health":"true""#))
+            }
+        }
+    }
+
+    @Test func aClientThatDoesNotReadDelaysNobodyAndLosesNothing() async throws {
+        try await withCluster(.martlet) { members, direct in
+            try await Front.run("grpc-proxy", before: members) { front, client in
+                try await withClient(.init(endpoints: [front.endpoint])) { other in
+                    var slow = try await other.watch("k").makeAsyncIterator()
+                    let quick = collect(try await client.watch("k"))
+                    try await direct.put("k", "")
+                    _ = try await slow.next()
+                    try await eventually { try await front.watches == [1, 1] }
+                    for _ in 0..<60 { try await direct.put("k", ByteString(bytes: Data(count: 1 << 20))) }
+                    try await eventually { quick.revisions.value == Array(2...62) }
+                    #expect(try await front.watches == [1, 0])
+                    for revision in 3...62 as ClosedRange<Int64> {
+                        guard case .put(let entry)? = try await slow.next()?.first else { throw CancellationError() }
+                        #expect(entry.modRevision == revision)
+                    }
+                    quick.task.cancel()
+                    // More than a window, which the proxy passes on as it is taken.
+                    let sizes = try await client.snapshot().reduce(0) { $0 + $1.data.count }
+                    #expect(sizes > 60 << 20 && sizes % 512 == 32)
+                }
+            }
+        }
+    }
+
+    @Test func noEventPassesToAUserWithoutTheRight() async throws {
+        guard let etcdctl = Programs.etcdctl("3.5", for: "users") else { return }
+        try await withCluster(.martlet) { members, _ in
+            let members = members
+            try await Front.run("grpc-proxy", before: members) { front, anonymous in
+                func ctl(_ lines: String...) async throws {
+                    for line in lines {
+                        let words = ["--user=root:r"] + line.split(separator: " ").map(String.init)
+                        try #require(try await EtcdCtl(path: etcdctl, endpoint: front.endpoint).run(words).status == 0)
+                    }
+                }
+                func configuration(_ user: String) -> EtcdClient.Configuration {
+                    var configuration = EtcdClient.Configuration(endpoints: [front.endpoint])
+                    configuration.credentials = .password(user: user, password: "p")
+                    return configuration
+                }
+                func refusal(_ client: EtcdClient) async -> ClientError.Code? {
+                    await code { for try await _ in try await client.watch("k", from: 100) {} }
+                }
+                let early = collect(try await anonymous.watch("k"))
+                try await eventually { try await front.watches == [1, 0] }
+                try await ctl(
+                    "user add root:r", "user add reader:p", "user add other:p", "role add r",
+                    "role grant-permission r read k",
+                    "user grant-role reader r", "auth enable")
+                #expect(await refusal(anonymous) == .unauthenticated)
+                early.task.cancel()
+                try await withClient(configuration("reader")) { reader in
+                    let watcher = collect(try await reader.watch("k"))
+                    try await ctl("put k 1")
+                    try await eventually { watcher.revisions.value == [2] }
+                    try await withClient(configuration("other")) { other in
+                        let code = await refusal(other)
+                        #expect(code == .permissionDenied)
+                    }
+                    // Its token and its first watch stay.
+                    try await ctl("user revoke-role reader r")
+                    #expect(await refusal(reader) == .permissionDenied)
+                    watcher.task.cancel()
+                }
+            }
+        }
+    }
+
+    @Test func aNamespaceHoldsAllKeys() async throws {
+        try await withCluster(.martlet) { members, direct in
+            try await Front.run("grpc-proxy", before: members, ["--namespace", "app/"]) { _, client in
+                for key in ["ap", "app0", "app/a"] as [ByteString] { try await direct.put(key, "outside") }
+                var states = client.mirror(.all).makeAsyncIterator()
+                #expect(try await states.next()?.entries.keys.sorted() == ["a"])
+                try await client.commit(
+                    Transaction().when(.exists("a"), .isMissing("ap")).then(.put("b", "1"), .delete("a")))
+                #expect(try await states.next()?.entries.keys.sorted() == ["b"])
+                try await client.withLock("lock", timeToLive: .seconds(2)) { lock in
+                    try await client.renew(lock.lease.id)
+                    try await direct.put("secret", "", lease: lock.lease.id)
+                    let lease: Etcdserverpb_LeaseTimeToLiveResponse = try await client.call(
+                        "Lease/LeaseTimeToLive",
+                        Etcdserverpb_LeaseTimeToLiveRequest.with { ($0.id, $0.keys) = (lock.lease.id.rawValue, true) },
+                        as: .local)
+                    #expect(lease.keys == [lock.key.data])
+                }
+                // A comparison from the empty key on, in a nested transaction.
+                let probe = Etcdserverpb_Compare.with {
+                    ($0.rangeEnd, $0.target, $0.result, $0.value) = (Data([0]), .value, .equal, Data("1".utf8))
+                }
+                let txn: Etcdserverpb_TxnResponse = try await client.call(
+                    "KV/Txn", Etcdserverpb_TxnRequest.with { $0.success = [.with { $0.requestTxn.compare = [probe] }] },
+                    as: .change)
+                #expect(txn.responses[0].responseTxn.succeeded)
+                #expect(try await client.delete(.all) == 1)
+                #expect(try await direct.page(.all, limit: 10).entries.map(\.key) == ["ap", "app0"])
+            }
+        }
+    }
+
+    @Test func progressFollowsTheEvents() async throws {
+        try await withCluster(.martlet) { members, direct in
+            try await Front.run("grpc-proxy", before: members) { _, client in
+                try await direct.put("k", "")
+                let last = try await direct.put("other", "")
+                let seen = Locked<[Int64]>([])
+                let watch = Task {
+                    try await client.watch(.with { ($0.key, $0.startRevision) = (Data("k".utf8), 1) }) {
+                        try await Task.sleep(for: .milliseconds(20))
+                    } receive: { response in
+                        seen.change { $0.append(response.events.first?.kv.modRevision ?? -response.header.revision) }
+                    }
+                }
+                try await eventually { seen.value.count >= 2 }
+                watch.cancel()
+                #expect(seen.value.prefix(2) == [last - 1, -last])
+            }
+        }
+    }
+
+    /// It knows one member at first. That one hangs, and the next is killed.
+    @Test func followsTheMembershipAroundFailures() async throws {
+        try await withCluster(.martlet, size: 5) { members, direct in
+            let members = members
+            let flags = [
+                "--endpoints-auto-sync-interval=50ms", "--resolver-prefix=proxies", "--resolver-ttl=60",
+                "--advertise-client-url=here:1",
+            ]
+            try await Front.run("grpc-proxy", before: [members[0]], flags) { _, client in
+                let watcher = collect(try await client.watch("k"))
+                try await eventually { try await direct.get("proxies/here:1") != nil }
+                #expect(try await client.members().map(\.clientURLs) == [["here:1"]])
+                try await Task.sleep(for: .milliseconds(500))
+                members[0].pause()
+                await members[1].crash()
+                try await eventually { (try? await client.withTimeout(.seconds(1)).put("k", "")) != nil }
+                let version = try await client.get("k")?.version
+                try await eventually { Int64(watcher.revisions.value.count) == version }
+                watcher.task.cancel()
+            }
+        }
+    }
+
+    @Test func aGatewayPassesBytesAndAvoidsADeadMember() async throws {
+        try await withCluster(.martlet, size: 3) { members, _ in
+            let members = members
+            try await Front.run("gateway", before: members) { front, client in
+                try await client.put("large", ByteString(bytes: Data(count: 1 << 20)))
+                var ids: Set<UInt64> = []
+                for round in 0..<9 {
+                    if round == 3 { await members[0].crash() }
+                    try await withClient(.init(endpoints: [front.endpoint])) { each in
+                        ids.insert(try await each.status().id)
+                        #expect(try await each.get("large")?.value.data.count == 1 << 20)
+                    }
+                }
+                #expect(ids.count == 3)
+                #expect(try await front.page("/version").contains("etcdserver"))
+                // Both sockets of a connection are closed when its client has left.
+                try await eventually {
+                    try FileManager.default.contentsOfDirectory(atPath: "/proc/\(front.process.pid)/fd").count {
+                        (try? FileManager.default.destinationOfSymbolicLink(
+                            atPath: "/proc/\(front.process.pid)/fd/\($0)"))?.hasPrefix("socket") == true
+                    } <= 3
+                }
+            }
+        }
+    }
+
+    @Test func refusesWhatWouldBeWrong() async throws {
+        let directory = try PackageFiles.temporaryDirectory("proxy")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        guard let martlet = Server.martlet.program,
+            let authority = try await TestAuthority.make(in: directory, for: "proxy")
+        else { return }
+        let root = try await authority.issue("root", commonName: "root")
+        let cases = [
+            ("grpc-proxy start --cert \(root.certificate) --key \(root.key)", "Common Name"),
+            ("grpc-proxy start --experimental-leasing-prefix=a", "not supported"),
+            ("grpc-proxy start --resolver-ttl 5", "go together"),
+            ("grpc-proxy start --max-send-bytes x", "invalid argument"),
+            ("gateway start --namespace a", "unknown flag"),
+            ("gateway start --listen-addr 127.0.0.1:1 --endpoints localhost:1", "listen address"),
+            ("gateway stop", "unknown command"),
+        ]
+        for (line, text) in cases {
+            let result = try await Subprocess.run(martlet.path, line.split(separator: " ").map(String.init))
+            #expect(result.status == 1 && result.errorText.contains(text), "\(line): \(result.errorText)")
+        }
+    }
+}

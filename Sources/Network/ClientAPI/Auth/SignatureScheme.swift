@@ -1,8 +1,9 @@
-internal import Crypto
+// Its types are `Sendable` from version 4 on.
+@preconcurrency internal import Crypto
 internal import FoundationEssentials
 internal import MartletTLS
 internal import SwiftASN1
-internal import _CryptoExtras
+@preconcurrency internal import _CryptoExtras
 
 /// Why tokens cannot be signed or verified with the configured keys.
 public struct SignatureSetupError: Error, CustomStringConvertible {

@@ -1,4 +1,5 @@
-internal import Crypto
+// Its types are `Sendable` from version 4 on.
+@preconcurrency internal import Crypto
 package import Logging
 internal import MartletBackend
 package import MartletEtcdProto

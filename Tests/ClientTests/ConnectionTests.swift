@@ -94,7 +94,8 @@ import Testing
             let stranger = try await TestAuthority.make(in: directory, name: "stranger", for: "TLS")
         else { return }
         let (own, user) = (
-            try await authority.issue("server", commonName: "s"), try await authority.issue("user", commonName: "u")
+            try await authority.issue("server", commonName: "s", key: "P-521"),
+            try await authority.issue("user", commonName: "u")
         )
         var options = TestServer.Options(dataDirectory: directory + "/data")
         options.security = TestSecurity(authority: authority.certificate, server: own, client: user)
@@ -120,7 +121,8 @@ import Testing
         }
         // A certificate for another name, from the right authority.
         await server.stop()
-        options.security?.server = try await authority.issue("elsewhere", commonName: "e", names: ["DNS:other"])
+        options.security?.server = try await authority.issue(
+            "elsewhere", commonName: "e", names: ["DNS:other"], key: "ed25519")
         let other = try await TestServer.start(martlet, options)
         for (endpoint, tls, works) in [(other.endpoint, good, false), (named, good, false), (named, misnamed, true)] {
             var configuration = EtcdClient.Configuration(endpoints: [endpoint])

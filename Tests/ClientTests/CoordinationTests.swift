@@ -22,6 +22,25 @@ import Testing
         }
     }
 
+    @Test func aCancelledHolderKeepsTheLockWhileItCleansUp() async throws {
+        try await withCluster(.martlet) { _, client in
+            let log = Locked<[String]>([])
+            let first = Task {
+                try await client.withLock("name", timeToLive: .seconds(2)) { _ in
+                    log.change { $0.append("first") }
+                    try? await Task.sleep(for: .seconds(60))
+                    try await Task { try await Task.sleep(for: .seconds(4)) }.value
+                    log.change { $0.append("clean") }
+                }
+            }
+            try await eventually { log.value == ["first"] }
+            first.cancel()
+            try await client.withLock("name") { _ in log.change { $0.append("second") } }
+            #expect(log.value == ["first", "clean", "second"])
+            try await first.value
+        }
+    }
+
     /// The holder knows one member only, which stops answering.
     @Test func aHolderThatIsCutOffEndsBeforeTheNextBegins() async throws {
         try await withCluster(.martlet, size: 3) { members, _ in

@@ -91,6 +91,16 @@ import Testing
         }
     }
 
+    @Test func aSignalDoesNotReleaseTheLockOfAProgram() async throws {
+        guard let martlet = Programs.martlet(for: "locks") else { return }
+        try await withServer(martlet) { server in
+            let ctl = EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
+            let get = "\(ctl.path) --endpoints \(server.endpoint) get $ETCD_LOCK_KEY"
+            let result = try await ctl.run(["lock", "name", "--", "sh", "-c", "kill $PPID; sleep 1; \(get)"])
+            #expect(try result.succeeded().hasPrefix("name/"))
+        }
+    }
+
     @Test func endsTheProgramWhenTheLockIsLost() async throws {
         guard let martlet = Programs.martlet(for: "locks") else { return }
         try await withServer(martlet) { server in

@@ -18,6 +18,8 @@ extension EtcdClient {
         public var maxRequestBytes: Int = 2 << 20
         /// The largest response.
         public var maxResponseBytes: Int = Int(Int32.max)
+        /// Replaces NIOSSL's verification: `martletctl` has to accept the certificates that Go does.
+        package var makeHandshake: (@Sendable (TLS) throws -> Handshake)?
 
         /// Settings without TLS and log-in.
         public init(endpoints: [String] = ["127.0.0.1:2379"]) { self.endpoints = endpoints }
@@ -25,7 +27,7 @@ extension EtcdClient {
 
     /// Files in PEM format, read when the client is made.
     public struct TLS: Sendable {
-        /// The authorities of the servers' certificates; nil for the system's.
+        /// The root authorities of the servers' certificates; nil for the system's.
         public var trustedAuthoritiesFile: String?
         /// The client's certificate, and the chain behind it.
         public var certificateFile: String?

@@ -87,7 +87,7 @@ extension EtcdClient {
     /// Rewrites the database of the member that gets the call; see ``eachEndpoint`` and ``withTimeout(_:)``.
     public func defragment() async throws {
         let _: Etcdserverpb_DefragmentResponse = try await call(
-            "Maintenance/Defragment", Etcdserverpb_DefragmentRequest(), as: .change)
+            "Maintenance/Defragment", Etcdserverpb_DefragmentRequest(), as: .local)
     }
 
     /// Hands the leadership to a voter. The call must go to the leader; see ``eachEndpoint``.

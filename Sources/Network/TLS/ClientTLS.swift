@@ -82,7 +82,7 @@ package final class ClientTLS: Sendable {
         return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { _ = try self.files() }
     }
 
-    /// Adds the handlers to a channel that is about to connect. Blocks on the disk the first time, unless it is
+    /// Puts the handlers first in a channel that is about to connect. Blocks on the disk the first time, unless it is
     /// `ready`.
     /// - Parameter host: name or address for which the server's certificate must be valid, unless the settings say
     ///   another one.
@@ -94,14 +94,15 @@ package final class ClientTLS: Sendable {
         var check = check
         let (context, verifier) = try files()
         guard verifiesServers else {
-            try pipeline.addHandler(NIOSSLClientHandler(context: context.current().context, serverHostname: name))
-            return try pipeline.addHandler(HandshakeGuard(side: .client, check: check, logger: logger))
+            return try pipeline.addHandlers(
+                NIOSSLClientHandler(context: context.current().context, serverHostname: name),
+                HandshakeGuard(side: .client, check: check, logger: logger), position: .first)
         }
         check.host = host
         let chain = VerifiedChain(verifier)
-        try pipeline.addHandler(
+        try pipeline.addHandlers(
             NIOSSLClientHandler(
-                context: context.current().context, serverHostname: name, customVerificationCallback: chain.verify))
-        try pipeline.addHandler(HandshakeGuard(side: .client, check: check, chain: chain, logger: logger))
+                context: context.current().context, serverHostname: name, customVerificationCallback: chain.verify),
+            HandshakeGuard(side: .client, check: check, chain: chain, logger: logger), position: .first)
     }
 }

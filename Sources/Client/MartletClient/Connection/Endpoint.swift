@@ -1,6 +1,7 @@
 internal import Base
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
+internal import NIOCore
 internal import Synchronization
 
 /// The connection to one member. Each has a gRPC client of its own, because its address decides on TLS and on the name
@@ -47,18 +48,18 @@ final class Endpoint: Sendable {
             } else {
                 .ipv4(address: url.host, port: url.port)
             }
-        do {
-            let security: Transport.TransportSecurity =
-                isSecure ? try Self.security(configuration.tls ?? EtcdClient.TLS()) : .plaintext
-            grpc = GRPCClient(transport: try Transport(target: target, transportSecurity: security, config: settings))
-        } catch let error as RuntimeError {
-            let files: [String?] = [
-                configuration.tls?.trustedAuthoritiesFile, configuration.tls?.certificateFile,
-                configuration.tls?.keyFile,
-            ]
-            throw ClientError(
-                .configuration, "cannot use \(files.compactMap(\.self)) for TLS: \(innermostCause(of: error))")
+        if isSecure {
+            let handshake: Handshake = try Self.handshake(configuration)
+            // A socket is named as `host:port`.
+            let socket: Substring? = url.host.split(separator: "/").last?.prefix { $0 != ":" }
+            let host: String = configuration.tls?.serverName ?? (url.isUnixSocket ? String(socket ?? "") : url.host)
+            settings.channelDebuggingCallbacks.onCreateTCPConnection = { channel in
+                channel.eventLoop.submit { try handshake(channel, host) }
+            }
         }
+        grpc = GRPCClient(
+            transport: try Transport(
+                target: target, transportSecurity: isSecure ? .customSecure : .plaintext, config: settings))
     }
 
     private static func url(_ name: String) throws(ClientError) -> ServerURL {
@@ -68,22 +69,22 @@ final class Endpoint: Sendable {
             let isSocket: Bool = name.hasPrefix("unix:") || name.hasPrefix("unixs:")
             text = isSocket ? name.replacing(":", with: "://", maxReplacements: 1) : "http://\(name)"
         }
-        if text.hasSuffix("/") { text.removeLast() }
+        // Go's client ignores a path.
+        if text.lowercased().hasPrefix("http") {
+            text = text.split(separator: "/", omittingEmptySubsequences: false).prefix(3).joined(separator: "/")
+        }
         text = text.replacing("://:", with: "://localhost:")
         do { return try ServerURL(text) } catch { throw ClientError(.configuration, "endpoint: \(error)") }
     }
 
-    private static func security(_ files: EtcdClient.TLS) throws(ClientError) -> Transport.TransportSecurity {
-        guard (files.certificateFile == nil) == (files.keyFile == nil) else {
+    private static func handshake(_ configuration: EtcdClient.Configuration) throws(ClientError) -> Handshake {
+        let tls: EtcdClient.TLS = configuration.tls ?? EtcdClient.TLS()
+        guard (tls.certificateFile == nil) == (tls.keyFile == nil) else {
             throw ClientError(.configuration, "a client's certificate and its key go together")
         }
-        return .tls { tls in
-            if let path = files.trustedAuthoritiesFile {
-                tls.trustRoots = .certificates([.file(path: path, format: .pem)])
-            }
-            if let path = files.certificateFile { tls.certificateChain = [.file(path: path, format: .pem)] }
-            if let path = files.keyFile { tls.privateKey = .file(path: path, format: .pem) }
-            if files.unsafeSkipsVerification { tls.serverCertificateVerification = .noVerification }
+        do { return try configuration.makeHandshake?(tls) ?? tls.handshake() } catch {
+            let files: [String] = [tls.trustedAuthoritiesFile, tls.certificateFile, tls.keyFile].compactMap(\.self)
+            throw ClientError(.configuration, "cannot use \(files) for TLS: \(error)")
         }
     }
 }

@@ -42,7 +42,8 @@ extension EtcdClient {
     /// Runs `body` while a new lease is kept alive, and revokes the lease afterwards.
     ///
     /// If no renewal is confirmed in time, `body` is cancelled a tenth of the time to live before the lease can
-    /// expire, counted on this machine's clock from the moment the last confirmed renewal was sent.
+    /// expire, counted on this machine's clock from the moment the last confirmed renewal was sent. The lease is
+    /// renewed until `body` has returned, also after a cancellation.
     /// - Throws: ``ClientError/Code/lost`` in that case, or if somebody has revoked the lease; what `body` throws.
     public func withLease<Result: Sendable>(
         timeToLive: Duration = .seconds(10), _ body: @escaping @Sendable (Lease) async throws -> Result
@@ -116,19 +117,37 @@ private final class Tenure: Sendable {
 }
 
 /// Runs `body` until it ends, or cancels it when a guard throws, and then throws that guard's error.
+///
+/// The caller's cancellation reaches `body` alone: while that cleans up, its lease must still be renewed.
 func racing<Result: Sendable>(
     _ body: @escaping @Sendable () async throws -> Result, against guards: (@Sendable () async throws -> Never)...
 ) async throws -> Result {
-    try await withThrowingTaskGroup(of: Result?.self) { group in
-        group.addTask { try await body() }
-        for check in guards {
-            // When the caller is cancelled, `body` decides how it ends.
-            group.addTask {
-                do { try await check() } catch  where Task.isCancelled { return nil }
+    let work: Task<Result, any Error> = Task { try await body() }
+    let loss: Loss = Loss()
+    let watch: Task<Void, Never> = Task {
+        await withDiscardingTaskGroup { group in
+            for check in guards {
+                group.addTask {
+                    do { try await check() } catch {
+                        loss.first.withLock { $0 = $0 ?? error }
+                        work.cancel()
+                    }
+                }
             }
         }
-        defer { group.cancelAll() }
-        for try await case let result? in group { return result }
-        throw CancellationError()
     }
+    let result: Swift.Result<Result, any Error> = await withTaskCancellationHandler {
+        await work.result
+    } onCancel: {
+        work.cancel()
+    }
+    let lost: (any Error)? = loss.first.withLock { $0 }
+    watch.cancel()
+    await watch.value
+    if let lost { throw lost }
+    return try result.get()
+}
+
+private final class Loss: Sendable {
+    let first: Mutex<(any Error)?> = Mutex(nil)
 }

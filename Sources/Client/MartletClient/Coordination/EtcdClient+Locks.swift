@@ -14,13 +14,13 @@ public struct Ownership: Sendable, Hashable {
     public var isHeld: Condition { .createRevision(of: key, .equal, fencingRevision) }
 }
 
-// Each candidate puts `NAME/LEASE` and waits until all older keys under `NAME/` are gone, as the clients of Go's package
+// Each candidate puts `NAME/LEASE` and waits until all older keys under `NAME/` are gone, as clients of Go's package
 // `concurrency` and the servers' own services do.
 extension EtcdClient {
     /// Waits for a lock, runs `body`, and releases it. Those who wait get it in the order in which they came.
     ///
-    /// `body` is cancelled before the lock can pass to another holder by expiry, as in ``withLease(timeToLive:_:)``, and
-    /// when its key is deleted. One name must not be another one followed by a slash.
+    /// `body` is cancelled before the lock can pass to another holder by expiry, as in ``withLease(timeToLive:_:)``,
+    /// and when its key is deleted. One name must not be another one followed by a slash.
     /// - Throws: ``ClientError/Code/lost`` then, also while it waits; what `body` throws.
     public func withLock<Result: Sendable>(
         _ name: ByteString, timeToLive: Duration = .seconds(10),

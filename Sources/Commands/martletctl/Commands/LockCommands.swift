@@ -10,7 +10,7 @@ struct Lock: ClientCommand {
         "lock NAME [-- PROGRAM…]", "Holds a lock while a program runs, or until a signal.",
         """
         PROGRAM gets ETCD_LOCK_KEY, and ETCD_LOCK_REV, which rises from holder to holder. If the lock cannot be kept, \
-        it gets SIGTERM before another one can have it.
+        it gets SIGTERM before another one can have it. Signals to martletctl do not reach it.
 
           martletctl lock backup -- ./backup.sh
         """)
@@ -23,11 +23,16 @@ struct Lock: ClientCommand {
         try operands.require(1...Int.max, "lock takes a lock name argument and an optional command to execute")
         let client: EtcdClient = try session.client
         let program: [Bytes] = Array(operands.dropFirst())
-        let status: Int32 = try await untilSignal {
+        // A signal that ended a script would leave its children at work without the lock.
+        let isRunning: Shared<Bool> = Shared(false)
+        let isDeaf: @Sendable () -> Bool = { isRunning.value }
+        let status: Int32 = try await untilSignal(unless: isDeaf) {
             try await client.withLock(ByteString(bytes: operands[0].bytes), timeToLive: .seconds(ttl > 0 ? ttl : 60)) {
                 lock in
                 let response: Etcdserverpb_RangeResponse = try await session.read(lock.key)
                 if program.isEmpty { return try await session.hold(response) }
+                isRunning.change { $0 = true }
+                try Task.checkCancellation()
                 return try await execute(
                     program,
                     adding: [

@@ -39,7 +39,8 @@ struct MakeMirror: ClientCommand {
             settings.tls = .init(trustedAuthoritiesFile: destCacert, certificateFile: destCert, keyFile: destKey)
         }
         settings.credentials = try Session.credentials(destUser, destPassword, prompt: "Destination Password: ")
-        let target: EtcdClient = try session.start(settings)
+        // It waits for a destination that is down: a new start would miss the deletions of the meantime.
+        let target: EtcdClient = try session.start(settings).withTimeout(.seconds(365 * 24 * 3600))
         let source: EtcdClient = try session.client
         let (old, new): (Data, Data) = (
             prefix.data, noDestPrefix || !destPrefix.bytes.isEmpty ? destPrefix.data : prefix.data

@@ -3,7 +3,6 @@ internal import MartletClient
 internal import MartletCommandSupport
 internal import NIOCore
 internal import NIOPosix
-internal import NIOSSL
 
 /// The resident memory of the first endpoint, from its `/metrics`; nil, with a note, if that cannot be read.
 func residentBytes(_ settings: EtcdClient.Configuration) async -> Double? {
@@ -21,24 +20,14 @@ private func metrics(_ settings: EtcdClient.Configuration) async throws -> Strin
     let endpoint: String = settings.endpoints.first ?? ""
     let url: ServerURL = try ServerURL(
         endpoint.contains("://") ? endpoint : (settings.tls == nil ? "http://" : "https://") + endpoint)
-    var tls: TLSConfiguration = .makeClientConfiguration()
-    if let path = settings.tls?.trustedAuthoritiesFile { tls.trustRoots = .file(path) }
-    if let path = settings.tls?.certificateFile {
-        tls.certificateChain = try NIOSSLCertificate.fromPEMFile(path).map { .certificate($0) }
-    }
-    if let path = settings.tls?.keyFile { tls.privateKey = .privateKey(try NIOSSLPrivateKey(file: path, format: .pem)) }
-    if settings.tls?.unsafeSkipsVerification == true { tls.certificateVerification = .none }
-    let context: NIOSSLContext? = url.isSecure ? try NIOSSLContext(configuration: tls) : nil
+    let handshake: Handshake? = url.isSecure ? try goHandshake(settings.tls ?? .init(), offering: []) : nil
     let connection: NIOAsyncChannel<ByteBuffer, ByteBuffer> = try await ClientBootstrap(
         group: .singletonMultiThreadedEventLoopGroup
     )
     .connect(host: url.host, port: url.port) { channel in
         channel.eventLoop.scheduleTask(in: TimeAmount(settings.timeout)) { channel.close(promise: nil) }
         return channel.eventLoop.makeCompletedFuture {
-            if let context {
-                try channel.pipeline.syncOperations.addHandler(
-                    NIOSSLClientHandler(context: context, serverHostname: IPAddress.isValid(url.host) ? nil : url.host))
-            }
+            try handshake?(channel, settings.tls?.serverName ?? url.host)
             return try NIOAsyncChannel(wrappingChannelSynchronously: channel)
         }
     }

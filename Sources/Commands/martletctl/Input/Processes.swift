@@ -4,13 +4,15 @@ internal import Glibc
 internal import MartletCommandSupport
 
 /// Runs `body`, and cancels it at `SIGINT` or `SIGTERM`.
-func untilSignal<Result: Sendable>(_ body: @escaping @Sendable () async throws -> Result) async throws -> Result {
+func untilSignal<Result: Sendable>(
+    unless isDeaf: @escaping @Sendable () -> Bool = { false }, _ body: @escaping @Sendable () async throws -> Result
+) async throws -> Result {
     let numbers: [Int32] = [SIGINT, SIGTERM]
     for number in numbers { signal(number, SIG_IGN) }
     let task: Task<Result, any Error> = Task { try await body() }
     let sources: [any DispatchSourceSignal] = numbers.map { number in
         let source: any DispatchSourceSignal = DispatchSource.makeSignalSource(signal: number)
-        source.setEventHandler { task.cancel() }
+        source.setEventHandler { if !isDeaf() { task.cancel() } }
         source.resume()
         return source
     }

@@ -1,0 +1,69 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// `martletctl` where the cluster is not healthy, or not plain.
+@Suite struct TroubleTests {
+    @Test(arguments: ["P-521", "ed25519"]) func trustsWhatGoTrusts(key: String) async throws {
+        try await withDirectory { directory in
+            guard let martlet = Programs.martlet(for: "TLS"),
+                let root = try await TestAuthority.make(in: directory, for: "TLS"),
+                let stranger = try await TestAuthority.make(in: directory, name: "stranger", for: "TLS")
+            else { return }
+            let middle = try await root.intermediate("middle")
+            let own = try await middle.issue("server", commonName: "s", names: ["IP:127.0.0.1"], key: key)
+            let user = try await root.issue("user", commonName: "u")
+            var options = TestServer.Options(dataDirectory: directory + "/data")
+            options.security = TestSecurity(authority: root.certificate, server: own, client: user)
+            let server = try await TestServer.start(martlet, options)
+            let cases = [
+                (root.certificate, "127.0.0.1", ""), (middle.certificate, "127.0.0.1", ""),
+                (own.certificate, "127.0.0.1", ""), (stranger.certificate, "127.0.0.1", "x509: "),
+                (root.certificate, "localhost", "x509: "),
+            ]
+            for (trusted, host, error) in cases {
+                let result = try await Subprocess.run(
+                    tool("martletctl"),
+                    [
+                        "--endpoints", "https://\(host):\(options.clientPort)/v3", "--cacert", trusted, "--cert",
+                        user.certificate, "--key", user.key, "--command-timeout", error.isEmpty ? "20s" : "2s", "put",
+                        "a", "1",
+                    ])
+                #expect(error.isEmpty ? result.status == 0 : result.errorText.contains(error), "\(result.errorText)")
+            }
+            await server.stop()
+        }
+    }
+
+    @Test func defragmentsAMemberWithoutALeader() async throws {
+        guard let martlet = Programs.martlet(for: "defrag") else { return }
+        try await withDirectory { directory in
+            let server = try await TestServer.start(martlet, .init(dataDirectory: directory + "/data"))
+            let ctl = EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
+            let absent = TestServer.Options(dataDirectory: directory + "/absent")
+            try await ctl.run(["member", "add", "absent", "--peer-urls", absent.peerURL]).succeeded()
+            try await eventually { try await ctl.run(["endpoint", "status"]).succeeded().contains(", false, false,") }
+            try await ctl.run(["defrag"]).succeeded()
+            await server.crash()
+        }
+    }
+
+    @Test func theMirrorWaitsForItsDestination() async throws {
+        guard let martlet = Programs.martlet(for: "make-mirror") else { return }
+        try await withDirectory { directory in
+            let source = try await TestServer.start(martlet, .init(dataDirectory: directory + "/source"))
+            let options = TestServer.Options(dataDirectory: directory + "/target")
+            let (path, address) = (tool("martletctl"), "127.0.0.1:\(options.clientPort)")
+            try await EtcdCtl(path: path, endpoint: source.endpoint).run(["put", "a", "copied"]).succeeded()
+            let mirror = try ChildProcess(
+                path, ["--endpoints", source.endpoint, "--command-timeout", "2s", "make-mirror", address],
+                outputPath: directory + "/log", errorPath: directory + "/log")
+            defer { mirror.signal(.kill) }
+            try await Task.sleep(for: .seconds(4))
+            let target = try await TestServer.start(martlet, options)
+            let ctl = EtcdCtl(path: path, endpoint: target.endpoint)
+            try await eventually { try await ctl.run(["get", "a"]).succeeded().contains("copied") }
+            for server in [source, target] { await server.crash() }
+        }
+    }
+}

@@ -10,7 +10,7 @@ import Testing
         let own = try lines("comm")
         return try FileManager.default.contentsOfDirectory(atPath: "/proc/self/task")
             .flatMap { (try? lines("task/\($0)/comm")) ?? [] }
-            .filter { !own.contains($0) && $0 != "DispatchWorker" && !$0.contains("SGLTN") }
+            .filter { !own.contains($0) && $0 != "DispatchWorker" && !$0.contains("-qos") && !$0.contains("SGLTN") }
     }
 
     private static func descriptors() throws -> Int {

@@ -1,8 +1,8 @@
 # Values that put Martlet in place of etcd in bitnami's `etcd` chart: helm upgrade --install etcd … -f helm-values.yaml
 # The chart passes all settings as variables, which Martlet reads. The image has none of bitnami's scripts, so that
 # - the probes use HTTP;
-# - members are added and removed with `etcdctl member` before the number of replicas is changed;
-# - authentication is enabled with `etcdctl auth enable`: the chart's root password would have no effect.
+# - members are added and removed with `martletctl member` before the number of replicas is changed;
+# - authentication is enabled with `martletctl auth enable`: the chart's root password would have no effect.
 image:
   registry: registry.example.com
   repository: martlet/etcd

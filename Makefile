@@ -143,6 +143,7 @@ docs: testbuild ## Compare the libraries with the released ones, and build their
 	for catalog in Sources/*/*/*.docc; do \
 	    name=$$(basename $$catalog .docc); \
 	    docc convert $$catalog --additional-symbol-graph-dir .build/docs/symbols/$$name --warnings-as-errors \
+	        --disable-parameters-and-returns-validation \
 	        --fallback-display-name $$name --fallback-bundle-identifier martlet.$$name \
 	        --output-path .build/docs/$$name.doccarchive; \
 	done

@@ -91,11 +91,12 @@ package struct Invocation {
             if text == "--" { return others + [word] + words }
             if Self.isFlag(word) {
                 others.append(word)
+                if text.contains("=") || (!text.hasPrefix("--") && word.count > 2) { continue }
                 // It may belong to the next word's command, as in `endpoint --cluster status`.
-                let name: String = String(text.dropFirst(2))
+                let name: String =
+                    text.last.flatMap { text.count == 2 ? syntax.letters[$0] : nil } ?? String(text.dropFirst(2))
                 let kind: Kind? = kinds[name] ?? children.lazy.compactMap { Self.kinds(of: $0)[name] }.first
-                let hasValue: Bool = text.contains("=") || (!text.hasPrefix("--") && word.count > 2)
-                let standsAlone: Bool = hasValue || kind == .flag || kind == .switch || ["--help", "-h"].contains(text)
+                let standsAlone: Bool = kind == .flag || kind == .switch || ["--help", "-h"].contains(text)
                 if !standsAlone, let value = words.popFirst() { others.append(value) }
             } else if text == "help", path.isEmpty {
                 wantsHelp = true

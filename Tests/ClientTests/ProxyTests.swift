@@ -23,7 +23,7 @@ struct Front {
         let process = try ChildProcess(
             "/usr/bin/taskset",
             ["-c", String(try #require(allowed).1), martlet.path, role, "start", "--listen-addr", endpoint]
-                + ["--endpoints", members.map(\.endpoint).joined(separator: ",")] + arguments,
+                + members.map { "--endpoints=\($0.endpoint)" } + arguments,
             outputPath: log + "/log", errorPath: log + "/log")
         defer { process.signal(.kill) }
         try await withClient(.init(endpoints: [endpoint])) { client in
@@ -221,6 +221,50 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
                 let version = try await client.get("k")?.version
                 try await eventually { Int64(watcher.revisions.value.count) == version }
                 watcher.task.cancel()
+            }
+        }
+    }
+
+    /// A watch that moved would find its revision compacted. The proxy knows the members by other names than theirs.
+    @Test func aQuietWatchOutlastsALossOfQuorum() async throws {
+        try await withCluster(.martlet, size: 3) { members, direct in
+            let members = members
+            let flags = [
+                "--endpoints-auto-sync-interval=50ms", "--endpoints=localhost:\(members[0].options.clientPort)",
+            ]
+            try await Front.run("grpc-proxy", before: [], flags) { _, client in
+                let seen = Locked<[Etcdserverpb_WatchResponse]>([])
+                let request = Etcdserverpb_WatchRequest.with { $0.createRequest.key = Data("quiet".utf8) }
+                let watch = Task {
+                    try await client.call("Watch/Watch", request, as: .local) { response in
+                        seen.change { $0.append(response) }
+                    }
+                }
+                defer { watch.cancel() }
+                try await eventually { seen.value.count == 1 }
+                for _ in 0..<3 { try await direct.put("other", "") }
+                try await direct.compact(before: direct.put("other", ""))
+                for member in members[1...] { member.pause() }
+                try await Task.sleep(for: .seconds(6))
+                for member in members[1...] { member.resume() }
+                try await eventually { (try? await direct.put("quiet", "")) != nil }
+                try await eventually { seen.value.count > 1 }
+                #expect(!seen.value[1].events.isEmpty)
+            }
+        }
+    }
+
+    @Test func aWriteWaitsForAMemberThatRestarts() async throws {
+        try await withCluster(.martlet) { members, _ in
+            let old = members[0]
+            try await Front.run("grpc-proxy", before: members) { _, client in
+                await old.crash()
+                try await Task.sleep(for: .milliseconds(200))
+                async let revision = client.put("k", "")
+                try await Task.sleep(for: .milliseconds(500))
+                members[0] = try TestServer(old.program, old.options)
+                let written = try await revision
+                #expect(written == 2)
             }
         }
     }

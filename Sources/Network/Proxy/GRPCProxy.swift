@@ -89,10 +89,11 @@ package final class GRPCProxy: Sendable {
                 (result: Result<Etcdserverpb_MemberListResponse, GRPCStatus>) in
                 switch result {
                 case .success(let list):
-                    endpoints.replace(
-                        with: list.members.filter { !$0.isLearner }.flatMap(\.clientUrls).compactMap {
-                            try? ServerURL($0)
-                        })
+                    let urls: [ServerURL] = list.members.filter { !$0.isLearner }.flatMap(\.clientUrls)
+                        .compactMap { try? ServerURL($0) }
+                    if endpoints.replace(with: urls) {
+                        logger.info("the endpoints have changed", metadata: ["endpoints": .array(urls.map { "\($0)" })])
+                    }
                 case .failure(let status):
                     logger.warning("cannot list the members", metadata: ["error": "\(status.message)"])
                 }

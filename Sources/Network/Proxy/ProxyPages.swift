@@ -65,7 +65,9 @@ final class ProxyPages: ChannelInboundHandler {
         switch request.uri.prefix(while: { $0 != "?" }) {
         case "/metrics", "/proxy/metrics": respond(.ok, "text/plain; version=0.0.4", counters.page)
         case "/health", "/proxy/health":
-            upstream.call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("health".utf8) }) {
+            upstream.call(
+                "KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("health".utf8) }, within: .seconds(2)
+            ) {
                 (result: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
                 var reason: String = ""
                 // The proxy has no user, and a member that misses one is well.

@@ -22,7 +22,10 @@ package final class Endpoints: Sendable {
 
     var all: [ServerURL] { list.withLock { $0 } }
 
-    func replace(with urls: [ServerURL]) { if !urls.isEmpty { list.withLock { $0 = urls } } }
+    /// - Returns: whether the list has changed.
+    func replace(with urls: [ServerURL]) -> Bool {
+        !urls.isEmpty && list.withLock { exchange(&$0, with: urls) != urls }
+    }
 
     func connect(to url: ServerURL, _ settings: ClientConfiguration, on loop: any EventLoop) -> EventLoopFuture<
         GRPCClientConnection
@@ -69,18 +72,25 @@ final class UpstreamCall {
 
 /// One event loop's connection to a member. It moves on to the next endpoint when that one fails. Used on its loop.
 final class Upstream {
-    private typealias Waiter = (Result<GRPCClientConnection, GRPCStatus>) -> Void
+    private typealias Link = (url: ServerURL, connection: GRPCClientConnection)
+    private typealias Waiter = (
+        call: UpstreamCall, end: NIODeadline, resume: (Result<GRPCClientConnection, GRPCStatus>) -> Void
+    )
 
     /// The time for an endpoint to show that it serves, and the interval at which it is asked again.
-    private static let patience: TimeAmount = .seconds(2)
+    private static let patience: TimeAmount = .seconds(1)
+    /// How long a call waits while no endpoint answers: a member that restarts is back by then.
+    private static let longestWait: TimeAmount = .seconds(10)
+    private static let retryInterval: TimeAmount = .milliseconds(200)
 
     let loop: any EventLoop
     private let endpoints: Endpoints
     private let settings: ClientConfiguration
     private let logger: Logger
-    private var current: (url: ServerURL, connection: GRPCClientConnection)?
+    private var current: Link?
     /// One for each call of a client, whose number is limited.
     private var waiters: [Waiter] = []
+    private var lastWarning: NIODeadline = .distantPast
     private var turn: Int = Int.random(in: 0..<1 << 16)
 
     init(_ endpoints: Endpoints, _ settings: ClientConfiguration, on loop: any EventLoop, logger: Logger) {
@@ -106,7 +116,7 @@ final class Upstream {
                 bound.value.handler.take()?(event)
             }
         }
-        withConnection { result in
+        withConnection(for: call, until: min(deadline ?? .distantFuture, .now() + Self.longestWait)) { result in
             guard call.handler != nil else { return }
             switch result {
             case .failure(let status): deliver(.ended(status))
@@ -122,11 +132,12 @@ final class Upstream {
     /// A call with one response.
     @discardableResult func call<Response: Message>(
         _ method: String, _ request: some Message, as caller: Caller = Caller(nil),
+        within time: TimeAmount = .seconds(10),
         _ finish: @escaping (Result<Response, GRPCStatus>) -> Void
     ) -> UpstreamCall {
         var response: Response?
-        return open("/etcdserverpb.\(method)", request.bytes, headers: caller.headers, deadline: .now() + .seconds(10))
-        { event in
+        return open("/etcdserverpb.\(method)", request.bytes, headers: caller.headers, deadline: .now() + time) {
+            event in
             switch event {
             case .message(let bytes): response = try? Response(serializedBytes: bytes)
             case .ended(let status):
@@ -137,39 +148,68 @@ final class Upstream {
         }
     }
 
-    private func withConnection(_ waiter: @escaping Waiter) {
-        if let current, current.connection.takesCalls { return waiter(.success(current.connection)) }
+    private func withConnection(
+        for call: UpstreamCall, until end: NIODeadline,
+        _ resume: @escaping (Result<GRPCClientConnection, GRPCStatus>) -> Void
+    ) {
+        if let current, current.connection.takesCalls { return resume(.success(current.connection)) }
         current = nil
-        waiters.append(waiter)
-        if waiters.count == 1 {
-            search { [self] found in for waiter in exchange(&waiters, with: []) { waiter(found) } }
+        waiters.append((call, end, resume))
+        if waiters.count == 1 { connect() }
+    }
+
+    /// Looks for an endpoint with a leader, and then for one that answers at all, for as long as calls wait.
+    private func connect(requiresLeader: Bool = true) {
+        search(among: endpoints.all, requiresLeader: requiresLeader) { [self] result in
+            switch result {
+            case .success(let link):
+                adopt(link)
+                for waiter in exchange(&waiters, with: []) { waiter.resume(.success(link.connection)) }
+            case .failure where requiresLeader: connect(requiresLeader: false)
+            case .failure(let status):
+                let now: NIODeadline = .now()
+                if now > lastWarning + Self.longestWait {
+                    lastWarning = now
+                    logger.warning("no endpoint answers", metadata: ["error": "\(status.message)"])
+                }
+                let over: [Waiter] = waiters.filter { $0.end <= now }
+                waiters.removeAll { $0.end <= now || $0.call.handler == nil }
+                if !waiters.isEmpty {
+                    loop.assumeIsolated().scheduleTask(in: Self.retryInterval) { [self] in connect() }
+                }
+                let failure: GRPCStatus = GRPCStatus(
+                    code: GRPCStatus.unavailable, message: "grpc-proxy: no endpoint answers: \(status.message)")
+                for waiter in over { waiter.resume(.failure(failure)) }
+            }
         }
     }
 
-    /// Tries each endpoint for one with a leader, and then each for one that answers at all.
-    private func search(requiresLeader: Bool = true, tried: Int = 0, _ finish: @escaping Waiter) {
-        let urls: [ServerURL] = endpoints.all
+    private func adopt(_ link: Link) {
+        logger.info("connected to an endpoint", metadata: ["endpoint": "\(link.url)"])
+        current = link
+        watch(link)
+    }
+
+    /// - Parameter urls: not empty.
+    private func search(
+        among urls: [ServerURL], requiresLeader: Bool, tried: Int = 0,
+        _ finish: @escaping (Result<Link, GRPCStatus>) -> Void
+    ) {
         turn += 1
         let url: ServerURL = urls[turn % urls.count]
         func next(_ reason: String) {
             logger.debug("an endpoint does not serve", metadata: ["endpoint": "\(url)", "error": "\(reason)"])
-            if tried + 1 < urls.count { return search(requiresLeader: requiresLeader, tried: tried + 1, finish) }
-            if requiresLeader { return search(requiresLeader: false, finish) }
-            finish(
-                .failure(
-                    GRPCStatus(code: GRPCStatus.unavailable, message: "grpc-proxy: no endpoint answers: \(reason)")))
+            if tried + 1 < urls.count {
+                return search(among: urls, requiresLeader: requiresLeader, tried: tried + 1, finish)
+            }
+            finish(.failure(GRPCStatus(code: GRPCStatus.unavailable, message: "\(url): \(reason)")))
         }
         endpoints.connect(to: url, settings, on: loop).assumeIsolated().whenComplete { [self] result in
             switch result {
             case .failure(let error): next(NetworkErrorText.text(error))
             case .success(let connection):
-                probe(connection, requiresLeader: requiresLeader) { [self] fault in
-                    guard let fault else {
-                        logger.info("connected to an endpoint", metadata: ["endpoint": "\(url)"])
-                        current = (url, connection)
-                        watch(connection)
-                        return finish(.success(connection))
-                    }
+                probe(connection, requiresLeader: requiresLeader) { fault in
+                    guard let fault else { return finish(.success((url, connection))) }
                     _ = connection.close()
                     next(fault.message)
                 }
@@ -179,11 +219,12 @@ final class Upstream {
 
     /// A read without a key needs no user: a member that serves refuses it as invalid.
     private func probe(
-        _ connection: GRPCClientConnection, requiresLeader: Bool, _ finish: @escaping (GRPCStatus?) -> Void
+        _ connection: GRPCClientConnection, requiresLeader: Bool, within time: TimeAmount = patience,
+        _ finish: @escaping (GRPCStatus?) -> Void
     ) {
         connection.call(
             path: "/etcdserverpb.KV/Range", message: [], metadata: requiresLeader ? [("hasleader", "true")] : [],
-            deadline: .now() + Self.patience
+            deadline: .now() + time
         ).assumeIsolated().whenComplete { result in
             guard case .failure(let status as GRPCStatus) = result, status.code != GRPCStatus.invalidArgument else {
                 return finish(nil)
@@ -192,21 +233,30 @@ final class Upstream {
         }
     }
 
-    /// Leaves a member that has left the list, or that hangs or lacks a leader twice in a row while there are others.
-    private func watch(_ connection: GRPCClientConnection, hasFailed: Bool = false) {
+    /// Leaves a member that hangs or lacks a leader twice in a row, but only for one that has a leader: a move fails
+    /// the open calls, and a quiet watch may find its revision compacted.
+    private func watch(_ link: Link, hasFailed: Bool = false) {
+        func isInUse() -> Bool { current?.connection === link.connection && link.connection.takesCalls }
         loop.assumeIsolated().scheduleTask(in: Self.patience) { [self] in
-            guard let (url, _) = current, current?.connection === connection, connection.takesCalls else { return }
-            probe(connection, requiresLeader: endpoints.all.count > 1) { [self] fault in
-                let urls: [ServerURL] = endpoints.all
-                guard current?.connection === connection else { return }
-                guard !urls.contains(url) || (fault != nil && hasFailed && urls.count > 1) else {
-                    return watch(connection, hasFailed: fault != nil)
+            guard isInUse() else { return }
+            let others: [ServerURL] = endpoints.all.filter { $0 != link.url }
+            guard !others.isEmpty else { return watch(link) }
+            probe(link.connection, requiresLeader: true) { [self] fault in
+                guard let fault, hasFailed else { return watch(link, hasFailed: fault != nil) }
+                search(among: others, requiresLeader: true) { [self] result in
+                    guard case .success(let other) = result else { return watch(link) }
+                    // It may have found the leader at the same time as the other one.
+                    probe(link.connection, requiresLeader: true, within: Self.retryInterval) { [self] lasting in
+                        guard lasting != nil, isInUse() else {
+                            _ = other.connection.close()
+                            return watch(link)
+                        }
+                        logger.warning(
+                            "leaving an endpoint", metadata: ["endpoint": "\(link.url)", "reason": "\(fault.message)"])
+                        adopt(other)
+                        _ = link.connection.close()
+                    }
                 }
-                logger.warning(
-                    "leaving an endpoint",
-                    metadata: ["endpoint": "\(url)", "reason": "\(fault?.message ?? "not listed")"])
-                current = nil
-                _ = connection.close()
             }
         }
     }

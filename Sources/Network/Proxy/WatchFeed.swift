@@ -8,7 +8,7 @@ internal import SwiftProtobuf
 final class Watcher {
     /// What watches must have in common to be merged. With the token in it, no event passes between users.
     struct Subject: Hashable {
-        var token: String?
+        var caller: Caller
         /// In the namespace, without ID, revision, progress and fragments.
         var request: Etcdserverpb_WatchCreateRequest
     }
@@ -107,10 +107,8 @@ final class WatchFeed {
     private func open() {
         var request: Etcdserverpb_WatchRequest = .with { $0.createRequest = subject.request }
         (request.createRequest.startRevision, request.createRequest.progressNotify) = (next, true)
-        var caller: Caller = Caller(nil)
-        (caller.token, caller.requiresLeader) = (subject.token, true)
         call = all.upstream.open(
-            "/etcdserverpb.Watch/Watch", request.bytes, headers: caller.headers, endsRequests: false
+            "/etcdserverpb.Watch/Watch", request.bytes, headers: subject.caller.headers, endsRequests: false
         ) {
             [self] event in
             switch event {
@@ -126,7 +124,7 @@ final class WatchFeed {
 
     private func lost(_ status: GRPCStatus) {
         call = nil
-        if status.isLackOfLeader { endStreams(status) { $0.requiresLeader } }
+        if status.isLackOfLeader { endStreams(status) }
         if status.code == GRPCStatus.unauthenticated { endStreams(Self.stale) }
         all.upstream.loop.assumeIsolated().scheduleTask(in: Self.retryInterval) { [self] in
             if !watchers.isEmpty { open() }
@@ -137,8 +135,8 @@ final class WatchFeed {
     private static let stale: GRPCStatus = GRPCStatus(
         code: GRPCStatus.unavailable, message: "grpc-proxy: the token of a watch has expired")
 
-    private func endStreams(_ status: GRPCStatus, where applies: (Caller) -> Bool = { _ in true }) {
-        for watcher in Array(watchers.values) where watcher.feed === self && applies(watcher.stream.downstream.caller) {
+    private func endStreams(_ status: GRPCStatus) {
+        for watcher in Array(watchers.values) where watcher.feed === self {
             watcher.stream.downstream.end(status)
         }
     }

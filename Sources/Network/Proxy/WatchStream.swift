@@ -76,9 +76,10 @@ final class WatchStream: ProxiedCall {
     /// The member is asked whether the user may read the keys now, because a feed that it joins may be older than the
     /// loss of that right. A transaction checks the steps of both branches, and reads nothing for the one not taken.
     private func create(_ request: Etcdserverpb_WatchCreateRequest) {
-        var subject: Watcher.Subject = Watcher.Subject(token: downstream.caller.token, request: .init())
+        var subject: Watcher.Subject = Watcher.Subject(caller: downstream.caller, request: .init())
         (subject.request.key, subject.request.rangeEnd) = feeds.namespace.added(
             request.key.isEmpty ? Data([0]) : request.key, request.rangeEnd)
+        if request.key.isEmpty, !feeds.namespace.prefix.isEmpty { subject.request.key = feeds.namespace.prefix }
         (subject.request.filters, subject.request.prevKv) = (request.filters, request.prevKv)
         let step: Etcdserverpb_RequestOp = .with {
             ($0.requestRange.key, $0.requestRange.rangeEnd) = (subject.request.key, subject.request.rangeEnd)

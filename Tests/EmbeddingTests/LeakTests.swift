@@ -48,7 +48,8 @@ import Testing
                         open = [try await HTTPSocket(port: member.port), try await HTTPSocket(port: member.port)]
                         try await open[0].post("/v3/watch", #"{"create_request":{"key":"YQ=="}}"#)
                         try await open[0].wait { $0.contains("created") }
-                        #expect(try Self.threads().count >= 3 * 6)
+                        let threads = try Self.threads()
+                        #expect(threads.count >= 3 * 6 && threads.count { $0 == "wal" } == 3, "\(threads)")
                         #expect(try Self.lines("maps").contains { $0.contains(directory) })
                         #expect(try Self.settings() == settings)
                     }

@@ -61,9 +61,11 @@ public func spawnThread(named name: String, body: sending @escaping () -> Void) 
 
 /// Uses `/proc`, because the Swift import of pthread.h omits `pthread_setname_np`. Errors are ignored.
 private func nameCurrentThread(_ name: String) {
-    guard let file = try? LinuxDisk().open("/proc/thread-self/comm", .readWrite) else { return }
-    let bytes = Array(name.utf8.prefix(15))
-    try? file.write(bytes.span.bytes, at: 0)
+    // The file refuses a write at an offset.
+    let file: Int32 = open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
+    guard file >= 0 else { return }
+    _ = write(file, name, min(name.utf8.count, 15))
+    close(file)
 }
 
 /// Kernel threads, parked on condition variables.

@@ -60,7 +60,7 @@ package struct RestoreOptions: ParsableArguments {
             try restore.run(from: file[0], progress: $0)
         }
         Terminal.note(
-            "restored snapshot into \(restore.dataDirectory): member \(member) of cluster \(cluster)"
+            "restored snapshot into \(restore.dataDirectory): added member \(member) to cluster \(cluster)"
                 + (revision.map { ", revision \($0)" } ?? ""))
     }
 }

@@ -14,6 +14,7 @@ struct Defrag: ParsableCommand {
     func run() throws {
         let file: DatabaseFile = DatabaseFile(inDirectory: dataDir, patience: globals.timeout.duration)
         try Terminal.withProgress("defragmenting") { try file.defragment(progress: $0) }
+        Terminal.note("finished defragmenting directory \(dataDir)")
     }
 }
 

@@ -41,7 +41,7 @@ struct SnapshotReader {
         )
         guard stored == found else {
             throw OperationError(
-                "\(file.path) is damaged: expected sha256 \(Hexadecimal.text(stored)), got \(Hexadecimal.text(found))")
+                "expected sha256 \(Hexadecimal.text(stored)), got \(Hexadecimal.text(found)): \(file.path) is damaged")
         }
     }
 }

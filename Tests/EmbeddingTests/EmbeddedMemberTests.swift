@@ -82,6 +82,15 @@ import Testing
                     (.configuration, "reserving", { $0.cluster = .founding(["default": "http://127.0.0.1:0"]) }),
                     (.configuration, "local name", { $0.cluster = .founding(["b": "http://127.0.0.1:1"]) }),
                     (.configuration, "key/cert", { $0.clientAddresses = ["https://127.0.0.1:0"] }),
+                    (.configuration, ".alone", { $0.cluster = .founding([:]) }),
+                    (.configuration, ".alone", { $0.cluster = .discovering(domain: "") }),
+                    (.configuration, ".alone", { $0.cluster = .discovering(at: [], token: "t") }),
+                    (.configuration, "https", { $0.clientTLS = .init(certificateFile: "c", keyFile: "k") }),
+                    (.configuration, "https", { $0.peerTLS = .init(certificateFile: "c", keyFile: "k") }),
+                    (
+                        .unreachable, "cluster info",
+                        { $0.cluster = .joining(["default": "http://127.0.0.1:1", "b": "http://127.0.0.1:2"]) }
+                    ),
                     (.disk, "not a directory", { $0.dataDirectory = "/dev/null/data" }),
                     (.listen, "in use", { $0.clientAddresses = [.init(other[0].clientURLs[0])] }),
                     (.listen, "in use", { $0.peerAddresses = [.init(other[0].peerURLs[0])] }),
@@ -96,6 +105,53 @@ import Testing
                 }
             }
             try await running([.init(dataDirectory: directory + "/data")]) { try await $0[0].put("a", "1") }
+        }
+    }
+
+    @Test func aBusyPeerPortFoundsNoCluster() async throws {
+        try await withDirectory { directory in
+            try await running([.init(dataDirectory: directory + "/other")]) { other in
+                var configuration = EmbeddedMember.Configuration(dataDirectory: directory + "/data")
+                configuration.peerAddresses = [.init(other[0].peerURLs[0])]
+                let member = EmbeddedMember(configuration, logger: RecordedLog().logger)
+                await #expect(throws: Failure.self) { try await member.run() }
+                #expect(!FileManager.default.fileExists(atPath: configuration.dataDirectory))
+            }
+        }
+    }
+
+    @Test func tooFewDescriptorsAreThrown() async throws {
+        try await withDirectory { directory in
+            var configuration = EmbeddedMember.Configuration(dataDirectory: directory)
+            configuration.eventLoops = 200
+            var limit = rlimit()
+            getrlimit(Int32(RLIMIT_NOFILE.rawValue), &limit)
+            var lower = rlimit(rlim_cur: 512, rlim_max: limit.rlim_max)
+            setrlimit(Int32(RLIMIT_NOFILE.rawValue), &lower)
+            defer { setrlimit(Int32(RLIMIT_NOFILE.rawValue), &limit) }
+            let member = EmbeddedMember(configuration, logger: RecordedLog().logger)
+            let failure = try await #require(throws: Failure.self) { try await member.run() }
+            #expect(failure.description.contains("file descriptor limit"))
+        }
+    }
+
+    @Test func noSocketPassesToAChildProcess() async throws {
+        func inherited() throws -> Set<String> {
+            let files = FileManager.default
+            return try Set(
+                files.contentsOfDirectory(atPath: "/proc/self/fd").filter { fcntl(Int32($0)!, F_GETFD) == 0 }
+                    .compactMap { try? files.destinationOfSymbolicLink(atPath: "/proc/self/fd/\($0)") }
+                    .filter { $0.hasPrefix("socket:") })
+        }
+        try await withDirectory { directory in
+            let before = try inherited()
+            try await running(cluster(of: ["a", "b"], in: directory)) { _ in
+                // A socket that is opened at this moment has no flag yet.
+                let first = try inherited()
+                try await Task.sleep(for: .milliseconds(100))
+                let lasting = try first.intersection(inherited())
+                #expect(lasting.isSubset(of: before))
+            }
         }
     }
 

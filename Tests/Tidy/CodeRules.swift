@@ -21,6 +21,8 @@ enum CodeRules {
         "Sources/Network/Connections/HostLookups.swift",
         // The address of a socket.
         "Sources/Network/Connections/PortReservation.swift",
+        // The descriptor of a channel.
+        "Sources/Network/Connections/CloseOnExec.swift",
         // The bytes of a key, for `Hasher`.
         "Sources/Operations/Operations/DatabaseFile+Inspection.swift",
         // The bytes of gRPC's messages.

@@ -62,7 +62,7 @@ enum LayerRules {
         "ServerCore": sockets.union([
             "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "MemberCore", "MemberRuntime", "Membership",
             "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "SwiftProtobuf", "Logging", "Tracing",
-            "FoundationEssentials",
+            "FoundationEssentials", "Synchronization",
         ]),
         "MartletServer": [
             "Base", "Platform", "PlatformLinux", "MemberCore", "Connections", "PeerTransport", "ClientAPI",

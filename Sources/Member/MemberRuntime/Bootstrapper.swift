@@ -82,7 +82,8 @@ package struct Bootstrapper {
         let probe = "\(configuration.dataDirectory)/.touch"
         do {
             try disk.open(probe, .truncate).close()
-            try disk.remove(probe)
+            // Another member that starts here has the same probe.
+            do throws(DiskError) { try disk.remove(probe) } catch { if error.reason != .notFound { throw error } }
             // Incomplete databases from peers, and those of interrupted defragmentations.
             for name in try disk.list(configuration.snapshotDirectory)
             where name.hasPrefix("tmp") || name.hasPrefix("db.tmp.") && name.dropFirst(7).first?.isNumber == true {

@@ -48,11 +48,15 @@ public struct Listener: Sendable {
             // One at a time, so that the limit is checked before the next.
             .serverChannelOption(.maxMessagesPerRead, value: 1)
             .serverChannelInitializer { [limit] channel in
-                channel.eventLoop.makeCompletedFuture {
+                channel.closeOnExec()
+                return channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(AcceptLimiter(limit))
                 }
             }
-            .childChannelInitializer { channel in channel.eventLoop.makeCompletedFuture { try accepted(channel) } }
+            .childChannelInitializer { channel in
+                channel.closeOnExec()
+                return channel.eventLoop.makeCompletedFuture { try accepted(channel) }
+            }
         return bind(bootstrap)
     }
 }

@@ -7,8 +7,9 @@ package final class PortReservation: Sendable {
     package let port: Int
     private let descriptor: CInt
 
-    package init(host: String) throws {
-        let address: SocketAddress = try SocketAddress(ipAddress: Listener.address(of: host), port: 0)
+    /// - Parameter wanted: 0 for any.
+    package init(host: String, port wanted: Int = 0) throws {
+        let address: SocketAddress = try SocketAddress(ipAddress: Listener.address(of: host), port: wanted)
         let descriptor: CInt = socket(address.protocol.rawValue, CInt(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         guard descriptor >= 0 else { throw IOError(errnoCode: errno, reason: "socket") }
         var isOn: CInt = 1
@@ -30,6 +31,14 @@ package final class PortReservation: Sendable {
         self.descriptor = descriptor
         // The port follows the family.
         port = Int(UInt16(bigEndian: bound[1]))
+    }
+
+    /// Whether somebody listens there. Other obstacles show when a listener is bound.
+    package static func isTaken(host: String, port: Int) -> Bool {
+        do { _ = try PortReservation(host: host, port: port) } catch {
+            return (error as? IOError)?.errnoCode == EADDRINUSE
+        }
+        return false
     }
 
     deinit { close(descriptor) }

@@ -51,6 +51,7 @@ struct PeerConnector: Sendable {
                 value: .init(low: PeerLimits.streamBufferBytes / 2, high: PeerLimits.streamBufferBytes)
             )
             .channelInitializer { [tls] channel in
+                channel.closeOnExec()
                 let ready = address.isSecure ? tls?.ready(on: channel.eventLoop) : nil
                 return (ready ?? channel.eventLoop.makeSucceededVoidFuture()).flatMapThrowing {
                     if case .tls(let host, _) = address {

@@ -235,4 +235,6 @@ package struct PeerListenError: Error, CustomStringConvertible {
     package var url: String
     package var reason: String
     package var description: String { "cannot listen on \(url): \(reason)" }
+
+    package init(url: String, reason: String) { (self.url, self.reason) = (url, reason) }
 }

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletPlatformLinux
 internal import MartletServerCore
 
 extension EmbeddedMember.Configuration {
@@ -23,8 +24,9 @@ extension EmbeddedMember.Configuration {
         try checkRanges()
         var settings: ServerConfiguration = ServerConfiguration()
         settings.name = name
-        settings.dataDirectory = dataDirectory
-        settings.walDirectory = walDirectory ?? ""
+        // The host may change its working directory.
+        settings.dataDirectory = LinuxDisk().absolutePath(dataDirectory)
+        settings.walDirectory = walDirectory.flatMap { $0.isEmpty ? nil : LinuxDisk().absolutePath($0) } ?? ""
         settings.listenClientURLs = try Self.urls(clientAddresses)
         settings.advertiseClientURLs = try Self.urls(advertisedClientAddresses ?? clientAddresses)
         settings.listenPeerURLs = try Self.urls(peerAddresses)
@@ -32,6 +34,12 @@ extension EmbeddedMember.Configuration {
             advertisedPeerAddresses ?? cluster.members[name].map { [$0] } ?? peerAddresses)
         settings.listenMetricsURLs = try Self.urls(metricsAddresses)
         try describeCluster(in: &settings)
+        guard clientTLS == nil || (settings.listenClientURLs + settings.listenMetricsURLs).contains(where: \.isSecure)
+        else { throw ValueError("clientTLS would protect nothing: no client address has https") }
+        let peers: [ServerURL] = try Self.urls(peerAddresses + cluster.members.values)
+        guard peerTLS == nil || peers.contains(where: \.isSecure) else {
+            throw ValueError("peerTLS would protect nothing: no peer address has https")
+        }
         settings.clientSecurity = clientTLS?.options ?? SecurityOptions()
         settings.peerSecurity = peerTLS?.options ?? SecurityOptions()
         settings.heartbeatMilliseconds = Self.milliseconds(heartbeatInterval)
@@ -69,6 +77,11 @@ extension EmbeddedMember.Configuration {
         guard !clientAddresses.isEmpty, !peerAddresses.isEmpty, advertisedPeerAddresses?.isEmpty != true else {
             throw ValueError("a member needs a client address and a peer address")
         }
+        // As from a variable that is not set: each instance would found a cluster of its own.
+        guard
+            cluster.isAlone || !cluster.members.isEmpty || !cluster.domain.isEmpty
+                || !cluster.discoveryEndpoints.isEmpty
+        else { throw ValueError("the cluster has no members, no domain and no endpoints; for one member use .alone") }
         // They separate the entries of a cluster's list.
         for name in [name] + cluster.members.keys.sorted() where name.isEmpty || name.contains(where: ",=".contains) {
             throw ValueError("the name \(name.debugDescription) is empty, or has a comma or an equals sign")

@@ -42,7 +42,7 @@ extension EmbeddedMember {
         public var clientMemoryBytes: Int?
         /// Further clients wait until one leaves; nil for an eighth of the process's limit of open files.
         public var maxClientConnections: Int?
-        /// The number of threads that serve sockets; nil for one for each processor.
+        /// The number of threads that serve sockets; nil for one for each processor, up to four.
         public var eventLoops: Int?
         /// How long open calls may take when the member stops.
         public var shutdownTimeout: Duration = .seconds(5)
@@ -61,12 +61,13 @@ extension EmbeddedMember {
         /// By name.
         var members: [String: Address] = [:]
         var joins: Bool = false
+        var isAlone: Bool = false
         var token: String = "etcd-cluster"
         var domain: String = ""
         var discoveryEndpoints: [String] = []
 
         /// Founds a cluster of one member.
-        public static let alone: Cluster = Cluster()
+        public static let alone: Cluster = Cluster(isAlone: true)
 
         /// Founds a cluster with the other members, each of which has the same list and token.
         /// - Parameters:

@@ -1,6 +1,7 @@
 internal import MartletClientAPI
 internal import MartletMemberCore
 internal import MartletPeerTransport
+internal import MartletServerCore
 internal import Platform
 
 extension EmbeddedMember {
@@ -15,6 +16,8 @@ extension EmbeddedMember {
             public static let configuration: Kind = Kind(description: "configuration")
             /// An address cannot be listened at.
             public static let listen: Kind = Kind(description: "listen")
+            /// No member of the cluster to join has answered. A later start may succeed.
+            public static let unreachable: Kind = Kind(description: "unreachable")
             /// The data directory cannot be used as it is, or a call of the disk has failed.
             public static let disk: Kind = Kind(description: "disk")
             /// The data are damaged.
@@ -43,6 +46,7 @@ extension EmbeddedMember {
                 case let error as MemberError: Self.kind(of: error)
                 case is DiskError: .disk
                 case is ListenError, is PeerListenError: .listen
+                case is ClusterUnreachable: .unreachable
                 default: .configuration
                 }
         }

@@ -10,6 +10,7 @@ internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
 internal import Platform
+internal import Synchronization
 
 /// A member with its listeners, from its start until its task is cancelled. It changes nothing of the process, and
 /// leaves no thread, file or socket behind.
@@ -51,6 +52,8 @@ package struct MemberServer: Sendable {
     package static let processors: Int = min(System.coreCount, ProcessResources().processors ?? .max)
     /// Threads that read and write the databases of snapshots for peers.
     private static let diskThreads: Int = 2
+    /// Members of one process must not count on the same free descriptors.
+    private static let makingGroup: Mutex<Void> = Mutex(())
 
     private let configuration: ServerConfiguration
     private let allowance: Allowance
@@ -135,7 +138,7 @@ package struct MemberServer: Sendable {
     ) async throws -> (MemberID, ClusterID) {
         let tls: MemberTLS = try MemberTLS(configuration, logger: logger)
         let authentication: Authentication = try Authentication(configuration, logger: logger)
-        let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: allowance.eventLoops)
+        let group: MultiThreadedEventLoopGroup = try Self.makeGroup(loops: allowance.eventLoops)
         parts.group = group
         let budget: ConnectionBudget = try allowance.connections()
         let diskThreads: NIOThreadPool = NIOThreadPool(numberOfThreads: Self.diskThreads)
@@ -166,6 +169,21 @@ package struct MemberServer: Sendable {
             member.transport.share { channel, http1 in try server.install(on: channel, http1: http1) }
         }
         return (member.member.memberID, member.member.clusterID)
+    }
+
+    /// NIO traps if it cannot open the three descriptors of a loop.
+    private static func makeGroup(loops: Int) throws -> MultiThreadedEventLoopGroup {
+        try makingGroup.withLock { _ in
+            // Some are left for what other threads open meanwhile.
+            let (open, limit): (Int, Int) = (ProcessStatistics.current().openDescriptors, OpenFileLimit.current)
+            let needed: Int = open + 3 * loops + 16
+            guard needed <= limit else {
+                throw ValueError(
+                    "file descriptor limit of etcd process is too low; please set higher "
+                        + "(limit: \(limit), needed: more than \(needed))")
+            }
+            return MultiThreadedEventLoopGroup(numberOfThreads: loops)
+        }
     }
 
     private func listen(_ server: ClientServer, _ tls: MemberTLS) async throws {

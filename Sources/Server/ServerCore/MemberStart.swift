@@ -89,6 +89,13 @@ enum MemberStart {
             eventLoop: eventLoop, logger: logger)
         let platform = MemberPlatform(
             disk: disk, clock: clock, threads: LinuxThreads(), entropy: LinuxEntropy(), passwords: LinuxPasswords())
+        if try !settings.hasLog(on: disk) {
+            // A new log records the peer URL, which a start at another port would not correct.
+            for url in configuration.listenPeerURLs
+            where !url.isUnixSocket && PortReservation.isTaken(host: url.host, port: url.port) {
+                throw PeerListenError(url: url.description, reason: "address already in use")
+            }
+        }
         let opened = try MemberLoop.open(settings, on: platform, logger: logger)
         if configuration.checksDataAtStart {
             let directory = ClusterDirectory(

@@ -1,3 +1,4 @@
+internal import MartletConnections
 public import NIOCore
 internal import NIOPosix
 
@@ -91,7 +92,8 @@ public final class GRPCClientConnection: Sendable {
             .channelOption(.maxMessagesPerRead, value: 4)
             .channelOption(.writeBufferWaterMark, value: .init(low: 64 << 10, high: 256 << 10))
             .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture { try configuration.secure?(channel) }
+                channel.closeOnExec()
+                return channel.eventLoop.makeCompletedFuture { try configuration.secure?(channel) }
             }
     }
 

@@ -62,8 +62,7 @@ struct ClusterEntry {
         let directory = ClusterDirectory(
             eventLoop: eventLoop, timeout: Self.joiningTimeout, tls: tls, source: try configuration.peerSource)
         guard let cluster = await directory.cluster(at: otherURLs(settings)) else {
-            throw ValueError(
-                "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs")
+            throw ClusterUnreachable()
         }
         let listed = settings.initialCluster.map(\.peerURL)
         let running = cluster.members.flatMap(\.peerURLs)
@@ -148,4 +147,10 @@ struct ClusterEntry {
             metadata: ["cluster": .array(pairs.map { .string($0.description) })])
         try settings.validateInitialCluster(joins: false)
     }
+}
+
+/// No member of the cluster to join has answered. A later start may succeed.
+package struct ClusterUnreachable: Error, CustomStringConvertible {
+    package let description: String =
+        "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
 }

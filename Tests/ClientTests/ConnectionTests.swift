@@ -27,6 +27,13 @@ import Testing
         try await withCluster(.martlet, size: 3) { members, _ in
             // One refuses connections, and one accepts them and says nothing.
             members[0].pause()
+            // On a busy machine its other threads run on until one has taken the signal.
+            let tasks = "/proc/\(members[0].pid)/task"
+            try await eventually {
+                try FileManager.default.contentsOfDirectory(atPath: tasks).allSatisfy {
+                    (try? String(contentsOfFile: "\(tasks)/\($0)/stat", encoding: .utf8))?.contains(") T ") != false
+                }
+            }
             try await withClient(.init(endpoints: ["127.0.0.1:1", members[0].endpoint])) { client in
                 let error = await failure { try await client.withTimeout(.seconds(1)).put("a", "1") }
                 #expect(error?.code == .timedOut && error?.isOutcomeUnknown == false)

@@ -43,7 +43,7 @@ import Testing
             }
         }
         let endpoints = ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ",")
-        #expect(lines().contains("cluster | etcdctl --endpoints \(endpoints) member list"))
+        #expect(lines().contains("cluster | martletctl --endpoints \(endpoints) member list"))
 
         let writer = try await UnaryClient.connect(port: ports[0], security: nil)
         let put = Etcdserverpb_PutRequest.with {

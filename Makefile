@@ -42,7 +42,7 @@ fixtures: peers ## Make the data directories of etcd that tests read, unless ../
 
 .PHONY: server
 server: deps ## The server alone, .build/release/martlet
-	@[ -x .build/release/martlet ] || echo "The first build takes about 6 minutes on 2 cores; later ones compile only what has changed."
+	@[ -x .build/release/martlet ] || echo "The first build takes about 7 minutes on 2 cores; later ones compile only what has changed."
 	.ci/build $(SHIPPED) --product martlet
 
 .PHONY: build

@@ -35,6 +35,14 @@ import Testing
         }
     }
 
+    /// As under `nohup`.
+    @Test(arguments: ["put key", "txn", "--user name get key"])
+    func anInputThatCannotBeReadIsAnError(line: String) async throws {
+        let script = "exec \"$0\" --endpoints 127.0.0.1:1 \(line) 0>/dev/null"
+        let result = try await Subprocess.run("/bin/sh", ["-c", script, tool("martletctl")])
+        #expect(!result.signalled && result.status != 0 && result.errorText.hasPrefix("Error: "), "\(result.errorText)")
+    }
+
     @Test func defragmentsAMemberWithoutALeader() async throws {
         guard let martlet = Programs.martlet(for: "defrag") else { return }
         try await withDirectory { directory in
@@ -59,6 +67,11 @@ import Testing
                 path, ["--endpoints", source.endpoint, "--command-timeout", "2s", "make-mirror", address],
                 outputPath: directory + "/log", errorPath: directory + "/log")
             defer { mirror.signal(.kill) }
+            try await eventually {
+                String(decoding: try contents(directory + "/log"), as: UTF8.self).contains(
+                    "waiting for the destination")
+            }
+            // Longer than a command's timeout.
             try await Task.sleep(for: .seconds(4))
             let target = try await TestServer.start(martlet, options)
             let ctl = EtcdCtl(path: path, endpoint: target.endpoint)

@@ -41,6 +41,10 @@ struct MakeMirror: ClientCommand {
         settings.credentials = try Session.credentials(destUser, destPassword, prompt: "Destination Password: ")
         // It waits for a destination that is down: a new start would miss the deletions of the meantime.
         let target: EtcdClient = try session.start(settings).withTimeout(.seconds(365 * 24 * 3600))
+        do { _ = try await target.withTimeout(settings.timeout).status() } catch let error as ClientError {
+            // Other errors may concern this call alone; the first change shows them if not.
+            if error.code == .timedOut { Terminal.note("waiting for the destination; check its address: \(error)") }
+        }
         let source: EtcdClient = try session.client
         let (old, new): (Data, Data) = (
             prefix.data, noDestPrefix || !destPrefix.bytes.isEmpty ? destPrefix.data : prefix.data

@@ -4,15 +4,19 @@ internal import MartletCommandSupport
 
 enum StandardInput {
     static func all() throws -> [UInt8] {
+        let failure: CommandFailure = CommandFailure(
+            .arguments, "cannot read standard input; give the value as an argument")
+        guard let stream else { throw failure }
         var (bytes, block): ([UInt8], [UInt8]) = ([], Array(repeating: 0, count: 1 << 16))
         while case let count = fread(&block, 1, block.count, stream), count > 0 { bytes += block[..<count] }
-        guard ferror(stream) == 0 else { throw CommandFailure(.failed, "cannot read standard input") }
+        guard ferror(stream) == 0 else { throw failure }
         return bytes
     }
 
     /// Without its line feed; nil at the end.
     /// - Parameter mayBeOpen: whether a last line counts that has no line feed, and so may be cut short.
     static func line(mayBeOpen: Bool = false) -> [UInt8]? {
+        guard let stream else { return nil }
         var line: [UInt8] = []
         while case let byte = getc(stream), byte != EOF {
             if byte == 10 { return line }
@@ -47,6 +51,7 @@ enum StandardInput {
         return String(decoding: line, as: UTF8.self)
     }
 
+    // Nil if it is not open for reading, as under `nohup`.
     // SAFETY: the C library locks the stream in each call.
-    nonisolated(unsafe) private static let stream: UnsafeMutablePointer<FILE> = fdopen(STDIN_FILENO, "r")
+    nonisolated(unsafe) private static let stream: UnsafeMutablePointer<FILE>? = fdopen(STDIN_FILENO, "r")
 }

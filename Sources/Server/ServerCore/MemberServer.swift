@@ -149,6 +149,9 @@ package struct MemberServer: Sendable {
         try await MemberStart.awaitDirectory(settings, logger)
         try Task.checkCancellation()
         report(.opening)
+        let forced: ForcedStart = ForcedStart(
+            isForced: settings.forcesNewCluster, dataDirectory: settings.dataDirectory, logger: logger)
+        forced.warnIfRepeated()
         let peerLoop: any EventLoop = group.next()
         let member: ClusterMemberProcess = try await MemberStart.start(
             settings, configuration, tls, logger, eventLoop: peerLoop, diskThreads: diskThreads,
@@ -156,6 +159,7 @@ package struct MemberServer: Sendable {
             onReady: { notify.yield(.ready) }, onFailure: { notify.yield(.failed($0)) },
             onRemoved: { notify.yield(.removed) })
         parts.member = member
+        forced.record()
         parts.tracer = try configuration.tracing.tracer(eventLoop: peerLoop, logger: logger)
         var clientServer: ClientServer.Configuration = configuration.clientServer
         clientServer.tracer = parts.tracer

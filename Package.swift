@@ -66,6 +66,7 @@ var targets: [Target] = [
     layer("PlatformSim", at: "Sources/Simulation/PlatformSim", ["Base", "Platform", "MartletPlatformLinux"]),
     layer("MartletEtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
     layer("MartletProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "MartletEtcdProto", protobuf]),
+    layer("MartletUsage", at: "Sources/Protocol/Usage", ["Base"]),
     layer("RaftCore", at: "Sources/Raft/RaftCore", ["Base"]),
     layer("MartletRaftProto", at: "Sources/Protocol/RaftProto", ["Base", "RaftCore", "MartletEtcdProto"]),
     layer(
@@ -136,7 +137,7 @@ var targets: [Target] = [
             "MartletIntegrity", "MartletConnections", "MartletTLS",
             "MartletHTTP2", "MartletEtcdProto", "MartletProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore,
             nioPosix, nioHTTP1,
-            nioWebSocket, logging, tracing,
+            nioWebSocket, logging, tracing, "MartletUsage",
         ]),
     layer(
         "MartletOTLP", at: "Sources/Network/OTLP",

@@ -20,7 +20,7 @@ enum CodeRules {
         // The list that getaddrinfo returns.
         "Sources/Network/Connections/HostLookups.swift",
         // The address of a socket.
-        "Sources/Network/Connections/PortReservation.swift",
+        "Sources/Network/Connections/PortReservation.swift", "Sources/Network/ClientAPI/Audit/CallOrigin.swift",
         // The descriptor of a channel.
         "Sources/Network/Connections/CloseOnExec.swift",
         // The bytes of a key, for `Hasher`.

@@ -18,6 +18,7 @@ enum LayerRules {
         "PlatformSim": ["Base", "Platform", "PlatformLinux", "Synchronization"],
         "EtcdProto": ["Base", "SwiftProtobuf"],
         "ProtoJSON": ["Base", "EtcdProto", "SwiftProtobuf"],
+        "Usage": ["Base"],
         "RaftCore": ["Base"],
         "RaftProto": ["Base", "RaftCore", "EtcdProto"],
         "WAL": ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto", "Synchronization"],
@@ -52,7 +53,7 @@ enum LayerRules {
         "ClientAPI": sockets.union([
             "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity", "Connections", "TLS",
             "HTTP2", "EtcdProto", "ProtoJSON", "SwiftProtobuf", "NIOWebSocket", "Crypto", "_CryptoExtras", "SwiftASN1",
-            "Logging", "Tracing", "FoundationEssentials", "Synchronization",
+            "Logging", "Tracing", "FoundationEssentials", "Synchronization", "Usage",
         ]),
         "OTLP": ["Base", "Connections", "HTTP2", "EtcdProto", "NIOCore", "Logging", "Tracing", "Synchronization"],
         "Proxy": sockets.union([
@@ -95,8 +96,12 @@ enum LayerRules {
         "martletctl": sockets.union([
             "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "CommandSupport", "TLS",
             "SwiftProtobuf", "AsyncAlgorithms", "ArgumentParser", "Logging", "Dispatch", "FoundationEssentials",
-            "Glibc", "Synchronization",
+            "Glibc", "Synchronization", "Usage", "Administration",
         ]),
+        "Administration": [
+            "Base", "EtcdProto", "Usage", "Membership", "MemberCore", "MartletClient", "SwiftProtobuf", "NIOCore",
+            "NIOPosix", "NIOSSL", "FoundationEssentials", "Synchronization",
+        ],
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
             "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Crypto", "Synchronization",

@@ -54,7 +54,18 @@ internal import MartletServerCore
         }
         let arguments = ConfigurationReader.loggable(CommandLine.arguments)
         logger.info("Running: ", metadata: ["args": .array(arguments.map { .string($0) })])
-        await ServerProcess(configuration: configuration, threshold: threshold, logger: logger).run()
+        var audit: AuditLog?
+        do throws(ValueError) {
+            if !configuration.auditLogPath.isEmpty {
+                audit = try AuditLog(
+                    path: configuration.auditLogPath,
+                    rotation: configuration.enableLogRotation ? LogRotation(configuration.logRotation) : nil,
+                    logger: logger)
+            }
+        } catch {
+            refuse(.invalid(error.description))
+        }
+        await ServerProcess(configuration: configuration, threshold: threshold, logger: logger, audit: audit).run()
     }
 
     /// Reports why the process cannot start, and exits.

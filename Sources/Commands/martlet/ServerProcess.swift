@@ -14,6 +14,7 @@ struct ServerProcess {
     let configuration: ServerConfiguration
     let threshold: LogThreshold
     let logger: Logger
+    let audit: AuditLog?
 
     private enum Event: Sendable {
         case member(MemberServer.Event)
@@ -27,10 +28,11 @@ struct ServerProcess {
         let signals: TerminationSignals = TerminationSignals { continuation.yield(.signal($0)) }
         let debugSignal: DebugSignal = DebugSignal(threshold, logger: logger)
         defer { withExtendedLifetime(debugSignal) {} }
-        let server: MemberServer = MemberServer(configuration, allowance: allowance(), logger: logger) {
+        var server: MemberServer = MemberServer(configuration, allowance: allowance(), logger: logger) {
             continuation.yield(.member($0))
         }
-        let serving: Task<Void, Never> = Task {
+        if let audit { server.audit = { audit.append($0) } }
+        let serving: Task<Void, Never> = Task { [server] in
             do { continuation.yield(.ended(.success(try await server.run()))) } catch {
                 continuation.yield(.ended(.failure(error)))
             }
@@ -38,6 +40,7 @@ struct ServerProcess {
         var hasOpened: Bool = false
         var received: TerminationSignals.Signal?
         for await event in events {
+            if case .ended = event { audit?.close() }
             switch event {
             case .member(.opening): hasOpened = true
             case .member(.ready): announce()
@@ -45,6 +48,7 @@ struct ServerProcess {
             case .member(.failed(let error)):
                 // Without waiting for the shutdown: the disk may hang.
                 logger.critical("member failed", metadata: ["error": "\(error)"])
+                audit?.close(within: 1)
                 exit(1)
             case .signal(let signal) where !hasOpened:
                 logger.info(

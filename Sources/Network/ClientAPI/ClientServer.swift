@@ -44,6 +44,8 @@ public final class ClientServer: Sendable {
         public var measuresCalls = false
         /// Gets a span of each unary call, with one for each stage of a change if the member reports these.
         public var tracer: (any Tracer)?
+        /// Takes the lines of the audit log; nil for none.
+        package var audit: AuditRecorder.Output?
         /// Serves the processor time of these threads at `/debug/pprof/`; nil: there is no such page.
         public var threads: (@Sendable () -> [ThreadUsage])?
         /// Timeout of the HTTP endpoints' requests to the member.
@@ -232,6 +234,7 @@ extension ClientServer.Configuration {
         limits.slowCall = TimeAmount(slowCall)
         limits.measuresCalls = measuresCalls
         limits.tracer = tracer.map { CallTracer($0) }
+        (limits.observesCalls, limits.audit) = (true, audit)
         limits.watchProgressInterval = TimeAmount(watchProgressInterval)
         limits.fragmentBytes = maxRequestBytes + Self.messageOverhead
         limits.probeTimeout = TimeAmount(requestTimeout)

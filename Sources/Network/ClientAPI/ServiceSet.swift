@@ -1,5 +1,6 @@
 internal import Logging
 internal import MartletHTTP2
+internal import MartletUsage
 internal import NIOCore
 
 /// The services of all event loops; each is created on its loop at its first use.
@@ -41,7 +42,20 @@ final class ServiceSet: Sendable {
 
     /// The routes for the HTTP requests of an event loop. Call on that loop, which must be one of the group's.
     func routes(of eventLoop: any EventLoop, _ endpoints: HTTPEndpoints) -> HTTPRoutes {
-        HTTPRoutes(endpoints: endpoints, probe: service(of: eventLoop), gateway: gateway(of: eventLoop))
+        HTTPRoutes(
+            endpoints: endpoints, probe: service(of: eventLoop), gateway: gateway(of: eventLoop),
+            inspection: InspectionEndpoints(service: service(of: eventLoop)) { self.activity(on: eventLoop) })
+    }
+
+    private func activity(on eventLoop: any EventLoop) -> EventLoopFuture<Activity> {
+        let each: [EventLoopFuture<Activity>] = boxes.map { box in
+            box.eventLoop.submit {
+                [box.value.grpc?.observation, box.value.gateway?.observation].reduce(into: Activity()) {
+                    $0.add($1?.activity.report(at: .now()) ?? Activity())
+                }
+            }
+        }
+        return EventLoopFuture.reduce(into: Activity(), each, on: eventLoop) { $0.add($1) }
     }
 
     private func gateway(of eventLoop: any EventLoop) -> Gateway? {

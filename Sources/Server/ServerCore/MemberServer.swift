@@ -59,6 +59,8 @@ package struct MemberServer: Sendable {
     private let allowance: Allowance
     private let logger: Logger
     private let report: @Sendable (Event) -> Void
+    /// Takes the lines of the audit log, and must not block; nil for none.
+    package var audit: (@Sendable ([UInt8]) -> Void)?
 
     /// - Parameter report: must not block.
     package init(
@@ -163,6 +165,7 @@ package struct MemberServer: Sendable {
         parts.tracer = try configuration.tracing.tracer(eventLoop: peerLoop, logger: logger)
         var clientServer: ClientServer.Configuration = configuration.clientServer
         clientServer.tracer = parts.tracer
+        clientServer.audit = audit
         let server: ClientServer = ClientServer(
             configuration: clientServer, member: member, group: group,
             limit: ConnectionLimit(maximum: budget.clients, logger: logger), authentication: authentication,

@@ -1,4 +1,5 @@
 package import Base
+internal import Glibc
 internal import Logging
 package import MartletPlatformLinux
 internal import Platform
@@ -45,7 +46,11 @@ package final class LogFileWriter: Sendable {
         }
     }
 
-    static func openForAppending(_ path: String) throws(ValueError) -> OutputFile {
+    static func openForAppending(_ path: String, isPrivate: Bool = false) throws(ValueError) -> OutputFile {
+        // An error shows again below.
+        if isPrivate, case let made = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600), made >= 0 {
+            close(made)
+        }
         do { return try OutputFile(appendingTo: path) } catch {
             throw ValueError("couldn't open sink \"\(path)\": \(error)")
         }

@@ -14,31 +14,41 @@ struct RotatingLogFile: LogOutput {
     private let path: String
     private let backups: LogBackups
     private let rotation: LogRotation
+    /// Whether only the owner may read new files.
+    private let isPrivate: Bool
     private let cleaning = DispatchQueue(label: "log-rotation", qos: .utility)
     private var file: OutputFile
     private var bytes: Int
 
     /// Appends to an existing file.
-    init(_ path: String, _ rotation: LogRotation) throws(ValueError) {
+    init(_ path: String, _ rotation: LogRotation, isPrivate: Bool = false) throws(ValueError) {
+        self.isPrivate = isPrivate
         self.path = path
         self.rotation = rotation
         backups = LogBackups(of: String(path.split(separator: "/").last ?? ""))
-        file = try LogFileWriter.openForAppending(path)
+        file = try LogFileWriter.openForAppending(path, isPrivate: isPrivate)
         bytes = file.size
         clean()
     }
 
-    mutating func write(_ line: [UInt8], level: Logger.Level) {
-        if bytes > 0 && bytes + line.count > rotation.fileBytes { rotate() }
-        file.write(line, level: level)
-        bytes += line.count
+    mutating func write(_ line: [UInt8], level: Logger.Level) { _ = append(line) }
+
+    /// - Returns: how many of the bytes have reached the file.
+    mutating func append(_ lines: [UInt8]) -> Int {
+        if bytes > 0 && bytes + lines.count > rotation.fileBytes { rotate() }
+        let before: Int = file.size
+        let written: Int = file.write(lines) ? lines.count : min(max(file.size - before, 0), lines.count)
+        bytes += written
+        return written
     }
 
     /// If the full file cannot be renamed, continues to write to it, and retries after the same number of bytes.
     private mutating func rotate() {
         bytes = 0
         let old = directory + "/" + backups.name(at: now)
-        guard rename(path, old) == 0, let new = try? LogFileWriter.openForAppending(path) else { return }
+        guard rename(path, old) == 0, let new = try? LogFileWriter.openForAppending(path, isPrivate: isPrivate) else {
+            return
+        }
         file = new
         clean()
     }
@@ -58,20 +68,21 @@ struct RotatingLogFile: LogOutput {
     }
 
     private func clean() {
-        cleaning.async { [directory, backups, rotation, now] in
+        cleaning.async { [directory, backups, rotation, now, isPrivate] in
             let names = (try? LinuxDisk().list(directory)) ?? []
             let work = backups.work(on: names, rotation, now: now)
             for name in work.expired { unlink(directory + "/" + name) }
-            for name in work.uncompressed { Self.compress(directory + "/" + name) }
+            for name in work.uncompressed { Self.compress(directory + "/" + name, isPrivate: isPrivate) }
         }
     }
 
     /// Compresses a file in parts, each a separate gzip member. The compressed file is renamed when it is complete.
-    private static func compress(_ path: String) {
+    private static func compress(_ path: String, isPrivate: Bool) {
         let target = LogBackups.compressedName(of: path)
         let unfinished = target + ".tmp"
         unlink(unfinished)
-        guard let source = try? LinuxDisk().open(path, .read), let output = try? OutputFile(appendingTo: unfinished)
+        guard let source = try? LinuxDisk().open(path, .read),
+            let output = try? LogFileWriter.openForAppending(unfinished, isPrivate: isPrivate)
         else { return }
         var offset: Int64 = 0
         while true {

@@ -14,9 +14,13 @@ extension ServerConfiguration {
         if logOutputs.count > 1, logOutputs.contains("systemd/journal") {
             throw ValueError("--log-outputs: systemd/journal must be the only value")
         }
+        if !auditLogPath.isEmpty, logOutputs.contains(auditLogPath) {
+            throw ValueError("--audit-log-path must be a file of its own, not one of --log-outputs")
+        }
         guard enableLogRotation else { return }
         let files = logOutputs.filter { !streams.contains($0) }
-        if files.count > 1 || files == ["systemd/journal"] || (files.isEmpty && logOutputs.count == 1) {
+        let hasNoFile = files == ["systemd/journal"] || (files.isEmpty && logOutputs.count == 1)
+        if files.count > 1 || (hasNoFile && auditLogPath.isEmpty) {
             throw ValueError("--log-outputs requires a single file path when --log-rotate-config-json is defined")
         }
         _ = try LogRotation(logRotation)

@@ -244,7 +244,7 @@ package enum FlagTable {
                 .choice(["zap", "capnslog"]), "logger", "zap", "Type of logger; log messages are always structured."),
             .bool(
                 "enable-log-rotation", "false", \.enableLogRotation,
-                "Rotate the log file in --log-outputs according to --log-rotation-config-json."),
+                "Rotate the file in --log-outputs, and the audit log, according to --log-rotation-config-json."),
             .text(
                 "log-rotation-config-json",
                 #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#,
@@ -317,6 +317,9 @@ package enum FlagTable {
             .unsigned(
                 "client-memory-bytes", "536870912", \.clientMemoryBytes,
                 "Bytes for all clients' requests and responses; by default at most a quarter of the cgroup's memory."),
+            .text(
+                "audit-log-path", "", \.auditLogPath,
+                "File that gets a JSON line for each change, log-in, refusal and administrative call."),
             .bool(
                 "peer-grpc", "false", \.peerGRPC,
                 "Also serve gRPC clients at peer URLs, as etcd up to 3.5 does."),

@@ -21,6 +21,10 @@ public enum AuthOperation: Sendable {
     case role([UInt8])
     /// Checks that the client is an administrator, before the server does expensive work for it. The response is empty.
     case administrator
+    /// The same by this member's state, so that it needs no quorum.
+    case localAdministrator
+    /// The name of the client's user, by this member's state; empty while authentication is off.
+    case userName
     /// The data to check a user's password against, for the server itself: an encoded ``Account``.
     case account([UInt8])
     /// A token for a user whose password was correct. The response is `AuthenticateResponse`.
@@ -55,14 +59,14 @@ extension AuthOperation {
     func authorize(_ identity: ClientIdentity, in auth: inout AuthStore) throws(EtcdError) {
         assert(auth.isEnabled, "without authentication every client has all rights")
         switch self {
-        case .change, .users, .roles, .administrator: try auth.checkAdministrator(identity)
+        case .change, .users, .roles, .administrator, .localAdministrator: try auth.checkAdministrator(identity)
         case .user(let name):
             if !name.isEmpty, name == identity.user { return }
             try auth.checkAdministrator(identity)
         case .role(let name):
             if auth.user(identity.user)?.roles.contains(name) ?? false { return }
             try auth.checkAdministrator(identity)
-        case .status, .account, .authenticate: break
+        case .status, .account, .authenticate, .userName: break
         }
     }
 
@@ -70,7 +74,7 @@ extension AuthOperation {
     func answer(from auth: AuthStore, to out: inout [UInt8]) throws(EtcdError) {
         switch self {
         case .change, .authenticate: preconditionFailure("a change is not answered without a log entry")
-        case .administrator: break
+        case .administrator, .localAdministrator, .userName: break
         case .status:
             if auth.isEnabled { Wire.appendVarintField(2, 1, to: &out) }
             Wire.appendVarintField(3, auth.revision, to: &out)
@@ -96,7 +100,7 @@ extension AuthOperation {
     /// Whether the response to a client starts with the member's header.
     var hasHeader: Bool {
         switch self {
-        case .administrator, .account: false
+        case .administrator, .localAdministrator, .userName, .account: false
         default: true
         }
     }

@@ -114,6 +114,8 @@ extension Member {
             try propose(kind, message, request, address, deadline)
         case .auth(.authenticate(let command)):
             try propose(.authenticate, command.encoded, request, address, deadline)
+        case .auth(.localAdministrator): answer(request.body, to: address, until: deadline)
+        case .auth(.userName): context.responses.answer(address, with: request.identity.user[...])
         case .auth: try awaitReadIndex(request, address, deadline)
         case .watch, .cancel: preconditionFailure("handled before")
         }
@@ -273,6 +275,7 @@ extension ClientRequest.Body {
         switch self {
         case .range(let bytes), .rangeStream(let bytes): (try? RangeCommand(bytes))?.isSerializable == false
         case .txn(_, .linearizableRead), .lease, .downgrade, .memberList(true): true
+        case .auth(.localAdministrator): false
         case .auth(let operation): if case .authenticate = operation { false } else { true }
         default: isChange
         }

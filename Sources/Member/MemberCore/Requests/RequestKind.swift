@@ -25,7 +25,7 @@ package enum RequestKind: Sendable, CaseIterable {
         switch request.body {
         case .probe(false), .cancel, .watch(.changes), .watch(.leave): self = .housekeeping
         case .probe(true): self = .readiness
-        case .status: self = .status
+        case .status, .auth(.localAdministrator): self = .status
         case .rangePart: self = .serializableRange
         case .range(let bytes):
             self = Self.isSerializable(bytes) ? .serializableRange : isBounded ? .otherStaleRead : .data

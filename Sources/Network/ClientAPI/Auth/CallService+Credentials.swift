@@ -27,7 +27,7 @@ extension CallService where Connection == ServerConnection {
 
 /// The credentials of a call. A stream or a lock may outlast its signed token, so each of its requests asks anew.
 struct CallCredentials: Sendable {
-    private var credentials: ClientCredentials
+    private(set) var credentials: ClientCredentials
     private var expires: Date?
 
     init(_ credentials: ClientCredentials = .none) { self.credentials = credentials }

@@ -9,10 +9,11 @@ internal import Platform
 // Locks, elections, and calls with passwords: each call is a task that makes other calls of this loop's service.
 extension CallService {
     func compose(
-        _ call: UnaryCall, _ method: Method, _ credentials: CallCredentials, on connection: Connection
+        _ call: UnaryCall, _ method: Method, _ credentials: CallCredentials, _ origin: CallOrigin,
+        on connection: Connection
     ) {
         let key = CallKey(connection: connection.id, stream: call.stream)
-        let bound = NIOLoopBound((service: self, connection: connection), eventLoop: eventLoop)
+        let bound = NIOLoopBound((service: self, connection: connection, origin: origin), eventLoop: eventLoop)
         let (eventLoop, message) = (eventLoop, call.message)
         // A client may send an expired token along with its login.
         let member = localMember(method == .authenticate ? CallCredentials() : credentials, for: key)
@@ -29,6 +30,7 @@ extension CallService {
         }
         let end: @Sendable (Result<[UInt8]?, any Error>) -> Void = { result in
             eventLoop.execute {
+                bound.value.service.observe(method, of: bound.value.origin, request: message, result)
                 bound.value.service.composedEnded(
                     key, method, since: start, result, throughGateway: throughGateway, on: bound.value.connection)
             }

@@ -11,6 +11,8 @@ package protocol CallConnection: AnyObject, SendableMetatype {
     /// The client behind a stream, as ``ClientRequest/client`` names it.
     func client(of stream: StreamID) -> UInt32
     var remoteAddress: SocketAddress? { get }
+    /// The same where the streams belong to different clients.
+    func remoteAddress(of stream: StreamID) -> SocketAddress?
     /// See ``ServerConnection/reserve(_:for:)``.
     func reserve(_ bytes: Int, for stream: StreamID) -> Bool
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>)
@@ -27,6 +29,10 @@ package protocol CallConnection: AnyObject, SendableMetatype {
 package struct CallKey: Hashable, Sendable {
     var connection: UInt32
     var stream: StreamID
+}
+
+extension CallConnection {
+    package func remoteAddress(of stream: StreamID) -> SocketAddress? { remoteAddress }
 }
 
 extension ServerConnection: CallConnection {
@@ -52,6 +58,9 @@ package struct CallLimits: Sendable {
     package var measuresCalls = false
     /// Gets a span of each unary call, and of its stages in the member; nil: none are made.
     package var tracer: CallTracer?
+    /// Whether calls are counted by client and prefix, and passed to `audit`.
+    package var observesCalls = false
+    package var audit: AuditRecorder.Output?
     /// Interval of progress notifications for watchers without events, if their clients request them; up to a tenth
     /// more. etcd: `--watch-progress-notify-interval`.
     package var watchProgressInterval = TimeAmount.minutes(10)

@@ -9,6 +9,7 @@ internal import NIOCore
 struct StreamClient {
     var credentials = CallCredentials()
     var requiresLeader = false
+    var origin = CallOrigin()
 }
 
 // Calls whose clients send many messages.
@@ -49,7 +50,8 @@ extension CallService {
             return counters.finish(method, error.code)
         }
         let client = StreamClient(
-            credentials: credentials, requiresLeader: call.metadata?.requiresLeader ?? false)
+            credentials: credentials, requiresLeader: call.metadata?.requiresLeader ?? false,
+            origin: origin(credentials, connection.remoteAddress(of: call.stream)))
         switch method {
         case .watch: watches.open(key, client, on: connection)
         case .leaseKeepAlive: keepAlives.open(key, client, on: connection)
@@ -113,6 +115,7 @@ extension CallService {
     private func endKeepAlive(_ stream: KeepAliveStream<Connection>, _ error: EtcdError?) {
         guard keepAlives.close(stream.key) != nil else { return }
         if let error {
+            observe(.leaseKeepAlive, of: stream.client.origin, request: [], .failure(error))
             stream.connection.fail(stream.key.stream, code: error.code.rawValue, message: error.message)
         } else {
             stream.connection.end(stream.key.stream)

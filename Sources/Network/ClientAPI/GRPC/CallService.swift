@@ -25,7 +25,11 @@ package final class CallService<Connection: CallConnection> {
         case openedStream(CallKey)
         /// A service within the server.
         case local(EventLoopPromise<[UInt8]>)
+        case inner(InnerReceiver)
     }
+
+    /// Takes a response as the member has made it, and the bytes of its batch.
+    typealias InnerReceiver = (ResponseBatch.Response, [UInt8]) -> Void
 
     struct Call {
         var connection: Connection
@@ -45,6 +49,7 @@ package final class CallService<Connection: CallConnection> {
         var metadata: CallMetadata?
         /// Whether its response may be dropped, and read again when there is room for it.
         var mayBePostponed = false
+        var origin = CallOrigin()
 
         /// Memory for the request while it is in progress: a change is in the WAL's buffer, in the backend's batch, in
         /// the events for watchers and in the messages to the peers. The constant covers the call's stream, its entries
@@ -65,6 +70,7 @@ package final class CallService<Connection: CallConnection> {
     let limits: CallLimits
     let logger: Logger
     let logins: Logins
+    let observation: CallObservation?
     /// The users that clients' certificates name, by connection.
     var certificateNames: [UInt32: String] = [:]
     private let siblings: @Sendable () -> EventLoopFuture<CallCounters>
@@ -111,6 +117,7 @@ package final class CallService<Connection: CallConnection> {
         self.member = member
         self.limits = limits
         self.logins = logins
+        observation = limits.observesCalls ? CallObservation(audit: limits.audit) : nil
         self.logger = logger
         self.siblings = siblings
         pendingCalls = PendingCalls(limit: limits.callsUnderWay)
@@ -203,12 +210,14 @@ extension CallService {
     func accept(_ call: UnaryCall, on connection: Connection, start: NIODeadline, mayBeHeld: Bool, isNew: Bool) {
         guard let method = Method(rawValue: call.method) else { preconditionFailure("method \(call.method)") }
         let requestBytes = call.message.count
+        var origin = CallOrigin()
         do throws(EtcdError) {
             let terms = try terms(of: call.metadata)
             if isNew { counters.start(method, bytes: requestBytes, version: terms.version) }
             let credentials = credentials(terms, call.metadata, on: connection)
+            origin = self.origin(credentials, connection.remoteAddress(of: call.stream))
             if method.isComposed {
-                compose(call, method, credentials, on: connection)
+                compose(call, method, credentials, origin, on: connection)
                 return
             }
             if method.isHealth {
@@ -221,6 +230,8 @@ extension CallService {
                 start: start, deadline: call.deadline)
             if method == .rangeStream, case .range = body { handed.isSortedStream = true }
             (handed.message, handed.metadata) = (call.message, call.metadata)
+            handed.origin = origin
+            if limits.audit != nil, let change = body.canonicalChange { handed.message = change }
             handed.mayBePostponed = requestBytes <= Self.largestPostponedRequest && body.readsKeys
             if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
             let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
@@ -236,6 +247,7 @@ extension CallService {
                     requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials.current,
                     maxStaleness: maxStaleness))
         } catch {
+            observe(method, of: origin, request: call.message, .failure(error))
             connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             counters.finish(method, error.code)
         }
@@ -284,6 +296,7 @@ extension CallService {
         switch event {
         case .sent(let bytes): counters.send(.watch, bytes: bytes)
         case .ended(let code): counters.finish(.watch, code)
+        case .refused(let reason, let origin): observe(watchRefusal: reason, of: origin)
         }
     }
 
@@ -402,7 +415,9 @@ extension CallService {
             // Internal services do not accept long responses.
             let error = response.error ?? response.next.map { .responseTooLarge(response.range.count + ($0.left ?? 0)) }
             if let error { promise.fail(error) } else { promise.succeed(Array(bytes[response.range])) }
+        case .inner(let receive): receive(response, bytes)
         case .call(let call):
+            observe(call, response, bytes, now)
             count(call, -call.memory)
             forgetCancellation(call)
             if isCancelled(call, now) {
@@ -473,7 +488,9 @@ extension CallService {
     /// Fails a call without the member; outside ``receive(_:on:)`` the caller flushes.
     func fail(_ callID: UInt64, with error: EtcdError) {
         switch pendingCalls.remove(callID) {
+        case .inner(let receive): receive(.init(callID: callID, range: 0..<0, error: error), [])
         case .call(let call):
+            observe(call.method, of: call.origin, request: call.message, .failure(error))
             count(call, -call.memory)
             forgetCancellation(call)
             call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)

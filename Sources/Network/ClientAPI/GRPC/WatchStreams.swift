@@ -70,6 +70,7 @@ final class WatchStreams<Connection: CallConnection> {
     enum Event {
         case sent(bytes: Int)
         case ended(GRPCCode)
+        case refused(String, CallOrigin)
     }
 
     init(
@@ -213,7 +214,11 @@ final class WatchStreams<Connection: CallConnection> {
                     fail(number, .noLeader)
                 }
             case .ended(let error): for number in streams.keys.sorted() { fail(number, error) }
-            case .answer(_, let request, _): changed.append(request.stream)
+            case .answer(let answer, let request, _):
+                changed.append(request.stream)
+                if case .refused(let reason, _) = answer, let stream = streams[request.stream], stream.call != nil {
+                    self.report(.refused(reason, stream.client.origin))
+                }
             case .published, .changes, .compacted: break
             }
             hub.receive(report, reserve: reserve)

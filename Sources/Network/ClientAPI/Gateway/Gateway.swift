@@ -32,6 +32,7 @@ final class Gateway: CallConnection {
         set {}
     }
     var remoteAddress: SocketAddress? { nil }
+    func remoteAddress(of stream: StreamID) -> SocketAddress? { calls[stream]?.remoteAddress }
     let eventLoop: any EventLoop
     let limits: Limits
     private let service: CallService<Gateway>
@@ -96,6 +97,7 @@ final class Gateway: CallConnection {
     /// The number of calls in progress.
     var openCalls: Int { calls.count }
     var metrics: CallCounters { service.metrics }
+    var observation: CallObservation? { service.observation }
 
     /// Ends streams; other calls finish.
     func drain() {

@@ -36,6 +36,8 @@ final class GatewayCall {
     /// Identifies the call within the gateway.
     let stream: StreamID
     let route: GatewayRoute
+    /// Read at the start: a change is audited even if its client has gone.
+    let remoteAddress: SocketAddress?
     private let metadata: CallMetadata
     private let deadline: NIODeadline?
     private var timer: Scheduled<Void>?
@@ -92,6 +94,7 @@ final class GatewayCall {
         self.headers = headers
         self.gateway = gateway
         self.response = response
+        remoteAddress = response.channel?.remoteAddress
     }
 
     /// To be called once, before anything else.

@@ -99,6 +99,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
 }
 
 extension WebSocketHandler: HTTPResponseWriter {
+    var channel: (any Channel)? { context?.channel }
     var isWritable: Bool { context?.channel.isWritable ?? false }
 
     /// The status is part of the body, too.

@@ -137,6 +137,7 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
 // MARK: Responses
 
 extension HTTP1Handler: HTTPResponseWriter {
+    var channel: (any Channel)? { context?.channel }
     var isWritable: Bool { context?.channel.isWritable ?? false }
 
     func respond(_ status: HTTPResponseStatus, _ headers: HTTPHeaders, _ body: ByteBuffer) {

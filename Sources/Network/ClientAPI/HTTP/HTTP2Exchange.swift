@@ -12,6 +12,7 @@ final class HTTP2Exchange: HTTPResponseWriter {
     private let services: HTTP2Services
     private var exchange = HTTPRoutes.Exchange.none
     private(set) var isWritable = true
+    var channel: (any Channel)? { connection.channel }
     /// The response has ended.
     private(set) var isOver = false
 

@@ -52,6 +52,14 @@ package struct HTTPEndpoints: Sendable {
         return access.headers(for: request)
     }
 
+    /// The same for ``InspectionEndpoints``. They show keys to browsers, and so are off where the gateway is.
+    func inspectionHeaders(for request: HTTPRequest) -> HTTPHeaders? {
+        guard hasGateway, case .client(let access) = scope, InspectionEndpoints.serves(request),
+            access.intercept(request) == nil
+        else { return nil }
+        return access.headers(for: request)
+    }
+
     /// Whether a page may open a WebSocket to the gateway: browsers leave that to the server.
     func allowsWebSocket(_ request: HTTPRequest) -> Bool {
         guard let headers = gatewayHeaders(for: request) else { return false }

@@ -8,6 +8,8 @@ internal import NIOHTTP1
 protocol HTTPResponseWriter: AnyObject {
     /// Whether more can be written; if not, the caller must wait.
     var isWritable: Bool { get }
+    /// The client's connection; nil once it is closed.
+    var channel: (any Channel)? { get }
 
     /// Sends a whole response.
     func respond(_ status: HTTPResponseStatus, _ headers: HTTPHeaders, _ body: ByteBuffer)

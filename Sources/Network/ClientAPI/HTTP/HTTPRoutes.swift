@@ -21,6 +21,7 @@ struct HTTPRoutes {
     let probe: any MemberProbe
     /// Nil for none.
     let gateway: Gateway?
+    let inspection: InspectionEndpoints
 
     /// Processes the head of a request.
     func begin(_ head: HTTPRequestHead, isSecure: Bool, _ response: any HTTPResponseWriter) -> Exchange {
@@ -40,6 +41,10 @@ struct HTTPRoutes {
         case .none: break
         case .call(let call): call.endRequest()
         case .endpoint(let request):
+            if let headers = endpoints.inspectionHeaders(for: request) {
+                // A pipelined request arrives while the service sends the response before it, and cannot be entered.
+                return probe.eventLoop.assumeIsolated().execute { inspection.respond(to: request, headers, response) }
+            }
             endpoints.response(to: request, by: probe).assumeIsolated().whenSuccess { result in
                 let status = HTTPResponseStatus(statusCode: result.status)
                 guard result.body.utf8.count >= Self.compressedFrom, request.takesGzip else {

@@ -84,6 +84,8 @@ package struct ServerConfiguration: Sendable, Equatable {
     /// `--debug` of etcd 3.4: as `--log-level=debug`.
     package var logsDebug = false
     package var logFormat = "json"
+    /// Empty for none.
+    package var auditLogPath = ""
     package var enableLogRotation = false
     package var logRotation = #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#
     package var enablePprof = false

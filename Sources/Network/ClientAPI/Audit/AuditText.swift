@@ -1,0 +1,64 @@
+internal import Base
+
+// The pieces of a line of the audit log.
+extension [UInt8] {
+    mutating func append(literal: StaticString) {
+        literal.withUTF8Buffer { append(contentsOf: $0) }
+    }
+
+    mutating func append(decimal value: UInt64) {
+        var (rest, first): (UInt64, Int) = (value, count)
+        repeat {
+            append(UInt8(ascii: "0") + UInt8(truncatingIfNeeded: rest % 10))
+            rest /= 10
+        } while rest > 0
+        var last: Int = count - 1
+        while first < last {
+            swapAt(first, last)
+            (first, last) = (first + 1, last - 1)
+        }
+    }
+
+    /// Appends any bytes as a JSON string whose text is safe on a terminal, too: what is not printable reads `\xNN`,
+    /// and a backslash is doubled.
+    package mutating func append(escaping bytes: [UInt8], _ range: Range<Int>) {
+        append(UInt8(ascii: "\""))
+        var (plain, index): (Int, Int) = (range.lowerBound, range.lowerBound)
+        while index < range.upperBound {
+            let byte: UInt8 = bytes[index]
+            if byte &- 0x20 < 0x5F, byte != UInt8(ascii: "\""), byte != UInt8(ascii: "\\") {
+                index += 1
+            } else if byte >= 0x80, let length = Self.printableLength(bytes[index..<range.upperBound]) {
+                index += length
+            } else {
+                append(contentsOf: bytes[plain..<index])
+                switch byte {
+                case UInt8(ascii: "\""): append(literal: #"\""#)
+                case UInt8(ascii: "\\"): append(literal: #"\\\\"#)
+                default:
+                    append(literal: #"\\x"#)
+                    append(Hexadecimal.digit(byte >> 4))
+                    append(Hexadecimal.digit(byte & 15))
+                }
+                index += 1
+                plain = index
+            }
+        }
+        append(contentsOf: bytes[plain..<index])
+        append(UInt8(ascii: "\""))
+    }
+
+    /// The length of the character at the start, if it is UTF-8 and can be seen.
+    private static func printableLength(_ bytes: ArraySlice<UInt8>) -> Int? {
+        let length: Int = (~bytes[bytes.startIndex]).leadingZeroBitCount
+        guard let scalar = String(validating: bytes.prefix(length), as: UTF8.self)?.unicodeScalars.first else {
+            return nil
+        }
+        switch scalar.properties.generalCategory {
+        case .control, .format, .surrogate, .privateUse, .unassigned, .lineSeparator, .paragraphSeparator,
+            .spaceSeparator:
+            return nil
+        default: return length
+        }
+    }
+}

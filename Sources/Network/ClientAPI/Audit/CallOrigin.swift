@@ -1,0 +1,98 @@
+package import NIOCore
+
+/// Who has made a call, and from where.
+package struct CallOrigin {
+    package enum User {
+        case none
+        case name(String)
+        case bytes([UInt8])
+        /// The holder of a simple token, whom only the member knows.
+        case holder(TokenHolder)
+
+        /// Appends the name, or its first `limit` bytes.
+        func append(to out: inout [UInt8], limit: Int) {
+            switch self {
+            case .none: break
+            case .name(let name): out.append(contentsOf: name.utf8.prefix(limit))
+            case .bytes(let name): out.append(contentsOf: name.prefix(limit))
+            case .holder(let holder): out.append(contentsOf: holder.name.prefix(limit))
+            }
+        }
+    }
+
+    package var address: ClientAddress
+    package var user: User
+
+    package init(address: ClientAddress = ClientAddress(nil), user: User = .none) {
+        (self.address, self.user) = (address, user)
+    }
+}
+
+/// The user of a simple token. Used on one event loop only.
+package final class TokenHolder {
+    /// Empty until the member has named it.
+    var name: [UInt8] = []
+    /// When the member may be asked again; nil while it is being asked, and once it has named the user.
+    var retry: NIODeadline? = .uptimeNanoseconds(0)
+}
+
+/// An IP address and a port, as a value without references: it outlasts its connection, and costs nothing to copy.
+package struct ClientAddress: Equatable {
+    static let byteCount: Int = 18
+    private static let mappedIPv4: UInt128 = 0xFFFF << 32
+
+    /// IPv6, into which IPv4 is mapped; 0 for a Unix socket.
+    private var host: UInt128 = 0
+    private var port: UInt16 = 0
+
+    package init(_ address: SocketAddress?) {
+        guard let address, let number = address.port else { return }
+        port = UInt16(truncatingIfNeeded: number)
+        let isIPv4: Bool = if case .v4 = address { true } else { false }
+        // SAFETY: the loads lie within `sockaddr_in` and `sockaddr_in6`. NIO gives the host otherwise only as text.
+        host = address.withSockAddr { socket, _ in
+            let bytes: UnsafeRawPointer = UnsafeRawPointer(socket)
+            return isIPv4
+                ? Self.mappedIPv4 | UInt128(UInt32(bigEndian: bytes.loadUnaligned(fromByteOffset: 4, as: UInt32.self)))
+                : UInt128(bigEndian: bytes.loadUnaligned(fromByteOffset: 8, as: UInt128.self))
+        }
+    }
+
+    /// - Parameter bytes: begin with those of ``append(to:)``.
+    init(bytes: [UInt8]) {
+        port = UInt16(bytes[0]) << 8 | UInt16(bytes[1])
+        host = bytes[2..<Self.byteCount].reduce(0) { $0 << 8 | UInt128($1) }
+    }
+
+    /// The port in two bytes, then the host.
+    func append(to out: inout [UInt8]) {
+        out.append(UInt8(port >> 8))
+        out.append(UInt8(port & 0xFF))
+        for index in 0..<16 { out.append(UInt8(truncatingIfNeeded: host >> (120 - 8 * index))) }
+    }
+
+    /// `127.0.0.1:40000`, `[::1]:40000` or `unix`; without a port that is 0.
+    package var text: String {
+        var out: [UInt8] = []
+        appendText(to: &out)
+        return String(decoding: out, as: UTF8.self)
+    }
+
+    func appendText(to out: inout [UInt8]) {
+        if host == 0 { return out.append(literal: "unix") }
+        if host >> 32 == Self.mappedIPv4 >> 32 {
+            for index in 0..<4 {
+                if index > 0 { out.append(UInt8(ascii: ".")) }
+                out.append(decimal: UInt64(UInt8(truncatingIfNeeded: host >> (24 - 8 * index))))
+            }
+        } else {
+            var bytes: [UInt8] = []
+            append(to: &bytes)
+            let address: SocketAddress? = try? SocketAddress(packedIPAddress: ByteBuffer(bytes: bytes[2...]), port: 0)
+            out += "[\(address?.ipAddress ?? "")]".utf8
+        }
+        guard port != 0 else { return }
+        out.append(UInt8(ascii: ":"))
+        out.append(decimal: UInt64(port))
+    }
+}

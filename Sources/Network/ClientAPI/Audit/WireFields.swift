@@ -1,0 +1,51 @@
+internal import MartletEtcdProto
+
+/// Looks up fields of a message that may be malformed: what cannot be read counts as absent. As in protobuf, the last
+/// occurrence of a field counts. Allocates nothing.
+struct WireFields {
+    let bytes: [UInt8]
+    let range: Range<Int>
+
+    init(_ bytes: [UInt8], _ range: Range<Int>? = nil) { (self.bytes, self.range) = (bytes, range ?? bytes.indices) }
+
+    /// The contents of a field of type `bytes`, `string` or message.
+    subscript(field: Int) -> WireFields {
+        var (cursor, found): (WireCursor, Range<Int>) = (WireCursor(range), 0..<0)
+        while let contents = next(field, &cursor) { found = contents.range }
+        return WireFields(bytes, found)
+    }
+
+    func number(_ wanted: Int) -> UInt64 {
+        var (cursor, found): (WireCursor, UInt64) = (WireCursor(range), 0)
+        while let (field, value) = try? cursor.next(in: bytes.span) {
+            if field == wanted, case .varint(let number) = value { found = number }
+        }
+        return found
+    }
+
+    /// The next element of a repeated field.
+    func next(_ wanted: Int, _ cursor: inout WireCursor) -> WireFields? {
+        while let (field, value) = try? cursor.next(in: bytes.span) {
+            if field == wanted, case .bytes(let contents) = value { return WireFields(bytes, contents) }
+        }
+        return nil
+    }
+
+    /// The kinds of `RequestOp` and `ResponseOp`, by their field numbers.
+    enum Operation: Int {
+        case range = 1
+        case put, delete, txn
+    }
+
+    /// The choice of a `RequestOp` or a `ResponseOp`.
+    var operation: (kind: Operation, message: WireFields)? {
+        var cursor: WireCursor = WireCursor(range)
+        var found: (kind: Operation, message: WireFields)?
+        while let (field, value) = try? cursor.next(in: bytes.span) {
+            if let kind = Operation(rawValue: field), case .bytes(let contents) = value {
+                found = (kind, WireFields(bytes, contents))
+            }
+        }
+        return found
+    }
+}

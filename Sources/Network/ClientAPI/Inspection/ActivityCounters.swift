@@ -1,0 +1,139 @@
+internal import Base
+package import MartletUsage
+package import NIOCore
+
+/// Counts the calls of one event loop by client and by prefix. Counting allocates nothing and takes no lock; under load
+/// it looks at a sample of the calls. Used on that loop only.
+package final class ActivityCounters {
+    /// Nanoseconds. A report covers the current period and the one before it.
+    private static let period: UInt64 = 5_000_000_000
+    /// Nanoseconds after which the share of the sampled calls doubles.
+    private static let recovery: UInt64 = 250_000_000
+    /// Samples in that time at which the share halves.
+    private static let samplesAtOneRate: Int = 256
+    /// Bytes from which a call always counts: such calls are few, and a sample would miss them.
+    private static let largeCall: Int = 16 << 10
+    /// Levels of a key that make its prefix, as in `/registry/pods/`.
+    private static let levels: Int = 2
+
+    private struct Tables {
+        var clients: LoadTable
+        var connections: LoadTable
+        var prefixes: LoadTable
+        var total: Activity.Load = Activity.Load()
+        var isSampled: Bool = false
+
+        init(seed: UInt64) {
+            clients = LoadTable(capacity: 128, seed: seed)
+            connections = LoadTable(capacity: 128, seed: seed)
+            prefixes = LoadTable(capacity: 256, seed: seed)
+        }
+
+        mutating func removeAll() {
+            clients.removeAll()
+            connections.removeAll()
+            prefixes.removeAll()
+            (total, isSampled) = (Activity.Load(), false)
+        }
+    }
+
+    private var current: Tables
+    private var previous: Tables
+    /// The number of the current period since the clock's start, which is the same on all loops.
+    private var periodNumber: UInt64
+    private let start: UInt64
+    private var random: SeededGenerator
+    /// One call in 2^`shift` is counted.
+    private var shift: Int = 0
+    private var samples: Int = 0
+    private var lastRecovery: UInt64
+    /// The name of a client: its address, then its user.
+    private var name: [UInt8] = []
+
+    package init(start: NIODeadline, seed: UInt64) {
+        (current, previous) = (Tables(seed: seed), Tables(seed: seed))
+        self.start = start.uptimeNanoseconds
+        (periodNumber, lastRecovery) = (self.start / Self.period, self.start)
+        random = SeededGenerator(seed: seed)
+        name.reserveCapacity(LoadTable.nameBytes)
+    }
+
+    /// For how many calls this one stands; 0 if it is not to be counted. That is the inverse of its chance, so the sums
+    /// have no bias.
+    package func sample(bytes: Int, at now: NIODeadline) -> Int {
+        if bytes >= Self.largeCall { return 1 }
+        let elapsed: UInt64 = max(now.uptimeNanoseconds, lastRecovery) - lastRecovery
+        if elapsed >= Self.recovery {
+            shift = max(0, shift - Int(min(elapsed / Self.recovery, 64)))
+            (samples, lastRecovery) = (0, now.uptimeNanoseconds)
+        }
+        let factor: Int = 1 << shift
+        guard random.next() & UInt64(factor - 1) == 0 else { return 0 }
+        samples += 1
+        if samples == Self.samplesAtOneRate { (samples, shift) = (0, shift + 1) }
+        return factor
+    }
+
+    /// - Parameters:
+    ///   - factor: from ``sample(bytes:at:)``.
+    ///   - key: empty for a call without one.
+    package func count(
+        _ call: Activity.Load, times factor: Int, of origin: CallOrigin, key: Span<UInt8>, at now: NIODeadline
+    ) {
+        advance(to: now)
+        let load: Activity.Load = Activity.Load(
+            reads: call.reads * factor, writes: call.writes * factor, requestBytes: call.requestBytes * factor,
+            responseBytes: call.responseBytes * factor)
+        current.total.add(load)
+        if factor > 1 { current.isSampled = true }
+        name.removeAll(keepingCapacity: true)
+        origin.address.append(to: &name)
+        origin.user.append(to: &name, limit: LoadTable.nameBytes - ClientAddress.byteCount)
+        current.connections.add(load, to: name.span)
+        // Without the port.
+        (name[0], name[1]) = (0, 0)
+        current.clients.add(load, to: name.span)
+        if !key.isEmpty { current.prefixes.add(load, to: key.extracting(first: Self.prefixLength(of: key))) }
+    }
+
+    package func report(at now: NIODeadline) -> Activity {
+        advance(to: now)
+        var activity: Activity = Activity()
+        let since: UInt64 = max(start, (max(periodNumber, 1) - 1) * Self.period)
+        activity.milliseconds = Int((max(now.uptimeNanoseconds, since) - since) / 1_000_000)
+        func client(_ name: [UInt8]) -> Activity.Client {
+            Activity.Client(
+                address: ClientAddress(bytes: name).text,
+                user: String(decoding: name.dropFirst(ClientAddress.byteCount), as: UTF8.self))
+        }
+        for tables in [previous, current] {
+            activity.total.add(tables.total)
+            activity.isSampled = activity.isSampled || tables.isSampled
+            for (name, load) in tables.clients.rows { activity.clients[client(name), default: .init()].add(load) }
+            for (name, load) in tables.connections.rows {
+                activity.connections[client(name), default: .init()].add(load)
+            }
+            for (name, load) in tables.prefixes.rows { activity.prefixes[name, default: .init()].add(load) }
+        }
+        return activity
+    }
+
+    private func advance(to now: NIODeadline) {
+        let number: UInt64 = now.uptimeNanoseconds / Self.period
+        guard number > periodNumber else { return }
+        swap(&current, &previous)
+        current.removeAll()
+        if number > periodNumber + 1 { previous.removeAll() }
+        periodNumber = number
+    }
+
+    /// Through the separator of the last of the first levels; a key without levels stands for itself.
+    private static func prefixLength(of key: Span<UInt8>) -> Int {
+        var (length, found): (Int, Int) = (key.count, 0)
+        for index in 1..<min(key.count, LoadTable.nameBytes) where key[index] == UInt8(ascii: "/") {
+            (length, found) = (index + 1, found + 1)
+            if found == levels { break }
+        }
+        return length
+    }
+}

@@ -1,0 +1,87 @@
+internal import Base
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletMemberCore
+internal import MartletTLS
+internal import MartletUsage
+internal import NIOCore
+internal import NIOHTTP1
+
+/// The endpoints behind `martletctl du` and `top`, with the rights of their caller: docs/operating/inspect.md. Used on
+/// the service's event loop only.
+struct InspectionEndpoints {
+    /// Scans of keys at a time, on each event loop.
+    private static let scanLimit: Int = 8
+
+    let service: CallService<ServerConnection>
+    /// The counters of all event loops, added up.
+    let activity: () -> EventLoopFuture<Activity>
+
+    static func serves(_ request: HTTPRequest) -> Bool {
+        request.path == KeyUsage.path || request.path == Activity.path
+    }
+
+    /// - Parameter headers: of the response, whatever it is.
+    func respond(to request: HTTPRequest, _ headers: HTTPHeaders, _ response: any HTTPResponseWriter) {
+        var headers: HTTPHeaders = headers
+        headers.add(name: "Cache-Control", value: "no-store")
+        headers.add(name: "X-Content-Type-Options", value: "nosniff")
+        guard request.method == "GET" else {
+            headers.add(name: "Allow", value: "GET")
+            return response.respond(
+                GRPCStatus(.unimplemented, "Method Not Allowed"), as: .methodNotAllowed, isStream: false, headers)
+        }
+        let credentials: CallCredentials = credentials(of: request, response.channel)
+        service.requests.removeAll(keepingCapacity: true)
+        let origin: CallOrigin = service.origin(credentials, response.channel?.remoteAddress)
+        service.submit()
+        let end: (Result<JSON, EtcdError>) -> Void = { [service, headers] result in
+            switch result {
+            case .success(let json):
+                var headers: HTTPHeaders = headers
+                headers.add(name: "Content-Type", value: "application/json")
+                response.respond(.ok, headers, ByteBuffer(string: json.text + "\n"))
+            case .failure(let error):
+                if error.isRefusal {
+                    service.observation?.audit?.record(refusal: error, path: String(request.path), of: origin)
+                }
+                response.respond(GRPCStatus(error.code, error.message), isStream: false, headers)
+            }
+        }
+        guard request.path == Activity.path else { return scan(request, credentials, response, end) }
+        service.ask(.auth(.localAdministrator), for: credentials) { answer, _ in
+            if let error = answer.error { return end(.failure(error)) }
+            activity().assumeIsolated().whenComplete { end($0.map { $0.json() }.mapError { _ in .stopped }) }
+        }
+    }
+
+    private func scan(
+        _ request: HTTPRequest, _ credentials: CallCredentials, _ response: any HTTPResponseWriter,
+        _ end: @escaping (Result<JSON, EtcdError>) -> Void
+    ) {
+        let query: KeyUsage.Query
+        do { query = try KeyUsage.Query(parsing: request.target[request.path.endIndex...].dropFirst()) } catch {
+            return end(.failure(EtcdError(.invalidArgument, "martlet: \(error)")))
+        }
+        guard let observation = service.observation, observation.scans < Self.scanLimit else {
+            return end(.failure(.tooManyRequests))
+        }
+        observation.scans += 1
+        UsageScan.start(
+            query, for: credentials, on: service, while: { response.channel?.isActive ?? false },
+            end: { result in
+                observation.scans -= 1
+                end(result.map(\.json))
+            })
+    }
+
+    /// As for gRPC, a token takes precedence over a certificate.
+    private func credentials(of request: HTTPRequest, _ channel: (any Channel)?) -> CallCredentials {
+        if let token = CallCredentials(GatewayHeaders(request.headers).metadata, service.logins.tokens) { return token }
+        guard service.logins.takesCertificateNames, let name = channel.flatMap(TLSPeer.commonName) else {
+            return CallCredentials()
+        }
+        return CallCredentials(.certificate(commonName: name))
+    }
+}

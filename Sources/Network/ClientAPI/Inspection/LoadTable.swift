@@ -1,0 +1,65 @@
+package import MartletUsage
+
+/// The heaviest of any number of names, in a fixed memory.
+///
+/// A name has eight slots to choose from. A new one takes the lightest of them and inherits its rank, as in
+/// Space-Saving (Metwally, Agrawal and El Abbadi, 2005), so that a flood of light names displaces no heavy one. The
+/// load of a name counts from when it got its slot, and so is never too high.
+package struct LoadTable {
+    /// Longer names are cut.
+    package static let nameBytes: Int = 96
+    private static let ways: Int = 8
+
+    private struct Slot {
+        var hash: UInt64 = 0
+        var length: Int = 0
+        /// 0 for a free slot.
+        var rank: Int = 0
+        var load: Activity.Load = Activity.Load()
+    }
+
+    private var slots: [Slot]
+    private var names: [UInt8]
+    private let seed: UInt64
+
+    /// - Parameters:
+    ///   - capacity: a multiple of eight.
+    ///   - seed: clients choose the names, and must not be able to choose the slots.
+    package init(capacity: Int, seed: UInt64) {
+        precondition(capacity > 0 && capacity.isMultiple(of: Self.ways))
+        slots = Array(repeating: Slot(), count: capacity)
+        names = Array(repeating: 0, count: capacity * Self.nameBytes)
+        self.seed = seed
+    }
+
+    /// Allocates nothing. O(1).
+    package mutating func add(_ load: Activity.Load, to name: Span<UInt8>) {
+        let length: Int = min(name.count, Self.nameBytes)
+        var hash: UInt64 = seed
+        for index in 0..<length {
+            hash = (hash ^ UInt64(name[index])) &* 0x9E37_79B9_7F4A_7C15
+            hash ^= hash >> 32
+        }
+        let first: Int = Int(hash % UInt64(slots.count / Self.ways)) * Self.ways
+        var chosen: Int = first
+        for index in first..<first + Self.ways {
+            if slots[index].rank > 0, slots[index].hash == hash, slots[index].length == length {
+                slots[index].rank += load.weight
+                return slots[index].load.add(load)
+            }
+            if slots[index].rank < slots[chosen].rank { chosen = index }
+        }
+        slots[chosen] = Slot(hash: hash, length: length, rank: slots[chosen].rank + load.weight, load: load)
+        for index in 0..<length { names[chosen * Self.nameBytes + index] = name[index] }
+    }
+
+    package mutating func removeAll() {
+        for index in slots.indices { slots[index].rank = 0 }
+    }
+
+    package var rows: [(name: [UInt8], load: Activity.Load)] {
+        slots.enumerated().filter { $1.rank > 0 }.map { index, slot in
+            (Array(names[(index * Self.nameBytes)...].prefix(slot.length)), slot.load)
+        }
+    }
+}

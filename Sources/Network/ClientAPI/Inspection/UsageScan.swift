@@ -1,0 +1,85 @@
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletUsage
+internal import NIOCore
+internal import Platform
+
+/// Adds up the keys under a prefix as a streamed range yields them: at one revision, with the caller's rights, and with
+/// one part in memory. Used on its service's event loop only.
+final class UsageScan {
+    /// Between two parts, so that the loop serves its sockets.
+    private static let pause: TimeAmount = .microseconds(20)
+
+    private let service: CallService<ServerConnection>
+    private let credentials: CallCredentials
+    private let isWanted: () -> Bool
+    private let end: (Result<KeyUsage, EtcdError>) -> Void
+    private var counter: UsageCounter
+
+    /// - Parameter end: called once, also when the result is no longer wanted.
+    static func start(
+        _ query: KeyUsage.Query, for credentials: CallCredentials, on service: CallService<ServerConnection>,
+        while isWanted: @escaping () -> Bool, end: @escaping (Result<KeyUsage, EtcdError>) -> Void
+    ) {
+        var rangeEnd: [UInt8] = [0]
+        if let last = query.prefix.lastIndex(where: { $0 < 0xFF }) {
+            rangeEnd = query.prefix[..<last] + [query.prefix[last] + 1]
+        }
+        var request: [UInt8] = []
+        Wire.appendBytesField(1, query.prefix.isEmpty ? [0] : query.prefix, to: &request)
+        Wire.appendBytesField(2, rangeEnd, to: &request)
+        UsageScan(query, credentials, service, isWanted, end).read(.rangeStream(request))
+    }
+
+    private init(
+        _ query: KeyUsage.Query, _ credentials: CallCredentials, _ service: CallService<ServerConnection>,
+        _ isWanted: @escaping () -> Bool, _ end: @escaping (Result<KeyUsage, EtcdError>) -> Void
+    ) {
+        (self.service, self.credentials, self.isWanted, self.end) = (service, credentials, isWanted, end)
+        counter = UsageCounter(query)
+    }
+
+    private func read(_ body: ClientRequest.Body) {
+        guard isWanted() else { return end(.failure(.canceled)) }
+        service.ask(body, for: credentials) { response, bytes in
+            if let error = response.error { return self.end(.failure(error)) }
+            let part: WireFields = WireFields(bytes, response.range)[1]
+            self.add(bytes.span, part.range)
+            guard let next = response.next else {
+                return self.end(.success(self.counter.finish(at: Int64(clamping: part[1].number(3)))))
+            }
+            self.service.eventLoop.assumeIsolated().scheduleTask(in: Self.pause) { self.read(.rangePart(next)) }
+        }
+    }
+
+    /// - Parameter response: a `RangeResponse` that the member has encoded.
+    private func add(_ bytes: Span<UInt8>, _ response: Range<Int>) {
+        var rows: WireCursor = WireCursor(response)
+        while let (field, value) = try? rows.next(in: bytes) {
+            guard field == 2, case .bytes(let row) = value else { continue }
+            var (fields, key, valueBytes): (WireCursor, Range<Int>, Int) = (WireCursor(row), 0..<0, 0)
+            while let (field, value) = try? fields.next(in: bytes) {
+                guard case .bytes(let contents) = value else { continue }
+                if field == 1 { key = contents } else if field == 5 { valueBytes = contents.count }
+            }
+            counter.add(bytes.extracting(key), valueBytes: valueBytes)
+        }
+    }
+}
+
+extension CallService {
+    /// Submits one request on behalf of a client. Must not be called while responses are being processed.
+    func ask(_ body: ClientRequest.Body, for credentials: CallCredentials, _ receive: @escaping InnerReceiver) {
+        requests.removeAll(keepingCapacity: true)
+        // Without a deadline the member would hold it for as long as it has not caught up.
+        let deadline: Instant = Instant(nanoseconds: (NIODeadline.now() + limits.probeTimeout).uptimeNanoseconds)
+        guard let callID = pendingCalls.insert(.inner(receive)) else {
+            return receive(ResponseBatch.Response(callID: 0, range: 0..<0, error: .tooManyRequests), [])
+        }
+        requests.append(ClientRequest(callID: callID, body: body, deadline: deadline, credentials: credentials.current))
+        submit()
+    }
+}

@@ -1,0 +1,71 @@
+/// Adds up keys that arrive in their order. The keys of a part follow each other, so only the largest parts are kept:
+/// the memory depends on the query's limit, not on the keys.
+package struct UsageCounter: Sendable {
+    /// Bytes of a part's name behind the prefix. Keys that agree in so many count as one part.
+    package static let longestName: Int = 1024
+
+    private let query: KeyUsage.Query
+    private var usage: KeyUsage = KeyUsage()
+    private var current: KeyUsage.Part = KeyUsage.Part(name: [], isPrefix: false, keys: 0, bytes: 0)
+    /// A further part must be larger than this to be listed.
+    private var threshold: Int = -1
+
+    package init(_ query: KeyUsage.Query) { self.query = query }
+
+    /// - Parameter key: begins with the query's prefix, and follows the key before it. O(its length), amortized.
+    package mutating func add(_ key: Span<UInt8>, valueBytes: Int) {
+        if !current.isPrefix || !continuesPart(key) {
+            closePart()
+            let (length, isPrefix): (Int, Bool) = part(of: key)
+            current.name.removeAll(keepingCapacity: true)
+            for index in 0..<length { current.name.append(key[index]) }
+            current.isPrefix = isPrefix
+        }
+        current.keys += 1
+        current.bytes += key.count + valueBytes
+    }
+
+    package mutating func finish(at revision: Int64) -> KeyUsage {
+        closePart()
+        keepLargest()
+        usage.revision = revision
+        return usage
+    }
+
+    private func continuesPart(_ key: Span<UInt8>) -> Bool {
+        guard key.count >= current.name.count else { return false }
+        for index in min(query.prefix.count, current.name.count)..<current.name.count
+        where key[index] != current.name[index] { return false }
+        return true
+    }
+
+    /// A separator at the start of a key begins its first level, and ends none.
+    private func part(of key: Span<UInt8>) -> (length: Int, isPrefix: Bool) {
+        let longest: Int = query.prefix.count + Self.longestName
+        var (index, levels): (Int, Int) = (max(query.prefix.count, 1), 0)
+        while index < min(key.count, longest) {
+            if key[index] == query.separator { levels += 1 }
+            index += 1
+            if levels == query.depth { return (index, true) }
+        }
+        return (min(key.count, longest), key.count >= longest)
+    }
+
+    private mutating func closePart() {
+        guard current.keys > 0 else { return }
+        usage.keys += current.keys
+        usage.bytes += current.bytes
+        usage.partCount += 1
+        if current.bytes > threshold { usage.parts.append(current) }
+        if usage.parts.count >= 2 * query.limit { keepLargest() }
+        (current.keys, current.bytes) = (0, 0)
+    }
+
+    private mutating func keepLargest() {
+        // The sort is stable, and the parts have come in the order of their names.
+        usage.parts.sort { $0.bytes > $1.bytes }
+        guard usage.parts.count >= query.limit else { return }
+        usage.parts.removeLast(usage.parts.count - query.limit)
+        threshold = usage.parts.last?.bytes ?? threshold
+    }
+}

@@ -196,6 +196,12 @@ var targets: [Target] = [
             "MartletMemberCore", "MartletMemberRuntime", crypto,
         ]),
     layer(
+        "MartletAdministration", at: "Sources/Operations/Administration",
+        [
+            "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletMemberCore", "MartletClient",
+            protobuf, nioCore, nioPosix, nioSSL,
+        ]),
+    layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",
         ["Base", "MartletPlatformLinux", "MartletOperations", arguments]),
     .executableTarget(
@@ -209,6 +215,7 @@ var targets: [Target] = [
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletClient", "MartletOperations",
             "MartletCommandSupport", "MartletTLS", protobuf, algorithms, nioCore, nioPosix, logging, arguments,
+            "MartletUsage", "MartletAdministration",
         ], path: "Sources/Commands/martletctl", swiftSettings: strict),
     .executableTarget(
         name: "leader-election", dependencies: ["MartletClient", "MartletServer", logging],
@@ -378,7 +385,18 @@ var targets: [Target] = [
             "MartletServer", "MartletClientAPI", "HTTPTestSupport", "TestSupport", "embedded-members", logging,
             lifecycle,
         ]),
-    tests("ToolTests", ["Base", "MartletCommandSupport", "TestSupport", "HTTPTestSupport", arguments]),
+    tests(
+        "ToolTests",
+        [
+            "Base", "MartletCommandSupport", "TestSupport", "HTTPTestSupport", arguments,
+            "MartletEtcdProto", "MartletUsage", "MartletClient", "MartletAdministration", protobuf,
+        ]),
+    tests(
+        "InspectionTests",
+        [
+            "Base", "MartletEtcdProto", "MartletUsage", "MartletClientAPI", "MartletAuth", "MartletAdministration",
+            "MartletCommandSupport", "martlet", "TestSupport", protobuf, nioCore, logging,
+        ]),
     tests("ClientTests", ["Base", "MartletClient", "MartletEtcdProto", "Checkers", "TestSupport", protobuf]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),
     tests(

@@ -19,6 +19,9 @@ internal import MartletCommandSupport
         groupedSubcommands: [
             CommandGroup(
                 name: "Key", subcommands: [Get.self, Put.self, Del.self, Txn.self, Watch.self, Compaction.self]),
+            CommandGroup(
+                name: "Repair",
+                subcommands: [Doctor.self, Top.self, Du.self, Ls.self, History.self, UndoRevision.self]),
             CommandGroup(name: "Coordination", subcommands: [LeaseCommands.self, Lock.self, Elect.self]),
             CommandGroup(
                 name: "Cluster",

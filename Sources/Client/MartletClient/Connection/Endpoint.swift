@@ -1,4 +1,4 @@
-internal import Base
+package import Base
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
 internal import NIOCore
@@ -62,7 +62,7 @@ final class Endpoint: Sendable {
                 target: target, transportSecurity: isSecure ? .customSecure : .plaintext, config: settings))
     }
 
-    private static func url(_ name: String) throws(ClientError) -> ServerURL {
+    fileprivate static func url(_ name: String) throws(ClientError) -> ServerURL {
         var text: String = name
         if !name.contains("://") {
             // `unix:path` is gRPC's spelling.
@@ -88,6 +88,9 @@ final class Endpoint: Sendable {
         }
     }
 }
+
+/// Reads an endpoint in any of the spellings that a client takes.
+package func endpointURL(_ name: String) throws(ClientError) -> ServerURL { try Endpoint.url(name) }
 
 /// The text that says most: gRPC wraps errors in several of its own.
 func innermostCause(of error: any Error) -> String {

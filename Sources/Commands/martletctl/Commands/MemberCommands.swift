@@ -8,7 +8,7 @@ internal import SwiftProtobuf
 struct MemberCommands: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "member", abstract: "The members of the cluster.",
-        subcommands: [List.self, Add.self, Promote.self, Update.self, Remove.self])
+        subcommands: [List.self, Add.self, Promote.self, Update.self, Remove.self, Replace.self])
 
     struct List: ClientCommand {
         static let configuration: CommandConfiguration = .init(

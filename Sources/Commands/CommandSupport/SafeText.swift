@@ -1,0 +1,48 @@
+internal import Base
+
+/// Other people's bytes, for a terminal and for a shell.
+package enum SafeText {
+    /// As they are if all can be seen, and none is a space or a quote; otherwise in Go's quotes.
+    package static func word(_ bytes: some Collection<UInt8>) -> String {
+        if !bytes.isEmpty, bytes.allSatisfy({ (0x23..<0x7F).contains($0) && $0 != UInt8(ascii: "\\") }) {
+            return String(decoding: bytes, as: UTF8.self)
+        }
+        let quoted: String = GoString.quote(bytes)
+        let isPlain: Bool = !bytes.isEmpty && !bytes.contains(32) && quoted.utf8.count == bytes.count + 2
+        return isPlain ? String(decoding: bytes, as: UTF8.self) : quoted
+    }
+
+    /// Text for one line: only what cannot be seen is escaped.
+    package static func line(_ text: String) -> String {
+        text.unicodeScalars.map { scalar in
+            scalar == "\"" || scalar == "\\"
+                ? String(scalar)
+                : String(decoding: GoString.quote(String(scalar).utf8).utf8.dropFirst().dropLast(), as: UTF8.self)
+        }.joined()
+    }
+
+    /// One word of a command line that is printed to be copied.
+    package static func shellWord(_ text: String) -> String {
+        let plain: Set<UInt8> = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=,@".utf8)
+        if !text.isEmpty, text.utf8.allSatisfy(plain.contains) { return text }
+        if text.utf8.allSatisfy({ (0x20..<0x7F).contains($0) }) {
+            return "'" + text.replacing("'", with: #"'\''"#) + "'"
+        }
+        return "$'"
+            + text.utf8.map { plain.contains($0) ? String(Unicode.Scalar($0)) : #"\x"# + Hexadecimal.text([$0]) }
+            .joined()
+            + "'"
+    }
+}
+
+extension Table {
+    /// Columns without a frame. The last one stands at the left, since it may be long; the others at the right.
+    package var columns: String {
+        let all: [[String]] = [header.map { $0.uppercased() }] + rows
+        let widths: [Int] = header.indices.map { column in all.map { $0[column].count }.max() ?? 0 }
+        return all.map { row in
+            zip(row.dropLast(), widths).map { String(repeating: " ", count: $1 - $0.count) + $0 + "  " }.joined()
+                + (row.last ?? "") + "\n"
+        }.joined()
+    }
+}

@@ -1,0 +1,97 @@
+internal import ArgumentParser
+internal import Base
+internal import MartletAdministration
+internal import MartletClient
+internal import MartletCommandSupport
+internal import MartletUsage
+
+extension MemberCommands {
+    struct Replace: ClientCommand {
+        static let configuration: CommandConfiguration = .init(
+            "member replace ID", "Removes a member, adds a learner, and promotes it when it has caught up.",
+            """
+              martletctl member replace 8e9e05c52164694d --peer-urls http://10.0.0.4:2380
+
+            It shows its plan and asks. Then it prints the flags of the new member, and waits for you to start it. \
+            With -w json it prints a line after the addition, and one after the promotion.
+            """)
+        /// For the removal and the addition.
+        private static let patience: Duration = .seconds(30)
+
+        @OptionGroup(visibility: .hidden) var globals: Globals
+        @Argument(help: .private) var operands: [String] = []
+        @Option(help: "The new member's name; by default the old one's.") var name: String?
+        @Option(help: "Where the others reach the new member; by default as the old one.") var peerUrls: String?
+        @Option(help: "The time for the new member to start and catch up.") var wait: Timeout = Timeout(seconds: 3600)
+        @Flag(help: "Does not ask.") var yes: Bool = false
+
+        func run(_ session: Session) async throws {
+            try session.requireFormat(.simple, .json)
+            let id: UInt64 = try hexadecimal(
+                operands.only("member replace takes one member ID; `member list` shows them"), of: "member")
+            let plan: MemberReplacement = try MemberReplacement(
+                of: id, name: name, peerURLs: peerUrls.map { CommaList(argument: $0).values },
+                among: try await session.client.members())
+            let isJSON: Bool = session.printer.format == .json
+            if !isJSON || !yes { (isJSON ? Terminal.note : Terminal.print)(describe(plan)) }
+            if !yes { try await StandardInput.requireConsent("Replace the member?") }
+            // The given endpoints may be those of the member that leaves.
+            var settings: EtcdClient.Configuration = try session.settings
+            let leaving: [String] = plan.old?.clientURLs ?? []
+            settings.endpoints.removeAll { endpoint in
+                leaving.contains { $0 == endpoint || $0.hasSuffix("//" + endpoint) }
+            }
+            settings.endpoints += plan.others.flatMap(\.clientURLs)
+            let client: EtcdClient = try session.start(settings)
+            do {
+                let added: Member = try await plan.exchange(at: client, until: .now + Self.patience)
+                if added.isLearner { announce(added, plan, asJSON: isJSON) }
+                try await plan.promote(added.id, at: client, until: .now + min(wait.duration, .seconds(1 << 30)))
+                let newID: String = String(added.id, radix: 16)
+                Terminal.print(
+                    isJSON
+                        ? JSON.fields(["step": .string("promoted"), "id": .string(newID)]).text
+                        : "Member \(newID) has caught up, and votes.")
+            } catch let error as ClientError {
+                let again: [String] = [
+                    "martletctl", "member", "replace", String(id, radix: 16), "--name", plan.name, "--peer-urls",
+                    plan.peerURLs.joined(separator: ","),
+                ]
+                throw CommandFailure(
+                    .failed, "\(error)\nTo continue: \(again.map(SafeText.shellWord).joined(separator: " "))")
+            }
+        }
+
+        private func describe(_ plan: MemberReplacement) -> String {
+            func text(_ name: String, _ urls: [String]) -> String {
+                "\(SafeText.word(name.utf8)) at \(SafeText.word(urls.joined(separator: ",").utf8))"
+            }
+            let (id, new): (String, String) = (String(plan.oldID, radix: 16), text(plan.name, plan.peerURLs))
+            guard let old = plan.old else { return "Member \(id) is gone. Promote \(new) when it has caught up." }
+            return """
+                1. Remove member \(id), \(text(old.name, old.peerURLs)), for good.
+                2. Add \(new) as a learner.
+                3. Promote it when it has caught up. Until then the cluster has \(counted(plan.others.count, "voter")).
+                """
+        }
+
+        private func announce(_ added: Member, _ plan: MemberReplacement, asJSON: Bool) {
+            let flags: [String] = [
+                "--name", plan.name, "--initial-cluster-state", "existing", "--initial-cluster", plan.initialCluster,
+                "--initial-advertise-peer-urls", plan.peerURLs.joined(separator: ","),
+            ]
+            let id: String = String(added.id, radix: 16)
+            Terminal.print(
+                asJSON
+                    ? JSON.fields([
+                        "step": .string("added"), "id": .string(id), "flags": .array(flags.map { .string($0) }),
+                    ])
+                    .text
+                    : """
+                    Member \(id) is added. Start it with an empty data directory, its other flags, and:
+                      \(flags.map(SafeText.shellWord).joined(separator: " "))
+                    Waiting for it to catch up.
+                    """)
+        }
+    }
+}

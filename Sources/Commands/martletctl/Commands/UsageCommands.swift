@@ -1,0 +1,96 @@
+internal import ArgumentParser
+internal import Base
+internal import FoundationEssentials
+internal import MartletAdministration
+internal import MartletClient
+internal import MartletCommandSupport
+internal import MartletUsage
+
+struct Ls: ClientCommand {
+    static let configuration: CommandConfiguration = .init(
+        "ls [PREFIX]", "Lists one level of keys. The prefixes of further levels end with the separator.",
+        "  martletctl ls /registry/")
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+    @Argument(help: .private) var operands: [Bytes] = []
+    @Option(help: "The byte between two levels.") var separator: Bytes = Bytes(argument: "/")
+
+    func run(_ session: Session) async throws {
+        try operands.require(0...1, "ls takes one prefix at most")
+        try session.requireFormat(.simple, .json)
+        var level: KeyLevel = KeyLevel(
+            under: operands.first?.data ?? Data(), separator: try separatorByte(separator), at: try session.client)
+        var all: [JSON] = []
+        while let entries = try await level.next() {
+            if session.printer.format == .json {
+                all += entries.map { .fields(["name": .base64($0.name), "is_prefix": .bool($0.isPrefix)]) }
+            } else {
+                let names: [String] = entries.map { globals.hex ? Hexadecimal.text($0.name) : SafeText.word($0.name) }
+                Terminal.write(names.flatMap { ($0 + "\n").utf8 })
+            }
+        }
+        guard session.printer.format == .json else { return }
+        Terminal.print(JSON.fields(["revision": .integer(level.revision), "entries": .array(all)]).text)
+    }
+}
+
+struct Du: ClientCommand {
+    static let configuration: CommandConfiguration = .init(
+        "du [PREFIX]", "Prints the bytes and the number of the keys under the largest prefixes.",
+        """
+          martletctl du /registry/ --depth 2
+
+        It counts keys and their current values, not their history. Martlet adds them up itself; etcd sends them all.
+        """)
+    /// For a member to read all values, unless `--command-timeout` is given.
+    private static let patience: Duration = .seconds(120)
+
+    @OptionGroup(visibility: .hidden) var globals: Globals
+    @Argument(help: .private) var operands: [Bytes] = []
+    @Option(help: "The levels below the prefix, up to 64.") var depth: Int64 = 1
+    @Option(help: "The most lines, up to 1000.") var limit: Int64 = 20
+    @Option(help: "The byte between two levels.") var separator: Bytes = Bytes(argument: "/")
+
+    func run(_ session: Session) async throws {
+        try operands.require(0...1, "du takes one prefix at most")
+        try session.requireFormat(.simple, .table, .json)
+        var query: KeyUsage.Query = KeyUsage.Query()
+        (query.prefix, query.separator) = (operands.first?.bytes ?? [], try separatorByte(separator))
+        (query.depth, query.limit) = (Int(depth), Int(limit))
+        guard KeyUsage.Query.depths.contains(query.depth), KeyUsage.Query.limits.contains(query.limit) else {
+            throw CommandFailure(.arguments, "--depth must be from 1 to 64, and --limit from 1 to 1000")
+        }
+        let usage: KeyUsage = try await usage(query, session)
+        func row(_ bytes: Int, _ keys: Int, _ name: String) -> [String] { [Table.size(Int64(bytes)), "\(keys)", name] }
+        var rows: [[String]] = usage.parts.map {
+            row($0.bytes, $0.keys, globals.hex ? Hexadecimal.text($0.name) : SafeText.word($0.name))
+        }
+        if usage.partCount > usage.parts.count {
+            rows.append(
+                row(
+                    usage.parts.reduce(usage.bytes) { $0 - $1.bytes }, usage.parts.reduce(usage.keys) { $0 - $1.keys },
+                    "(\(usage.partCount - usage.parts.count) more)"))
+        }
+        rows.append(row(usage.bytes, usage.keys, "(all at revision \(usage.revision))"))
+        let table: Table = Table(["Size", "Keys", "Prefix"], rows)
+        try session.printer.show(nil, json: usage.json, table: table) { $0.bytes += table.columns.utf8 }
+    }
+
+    /// Where no member adds up, for whatever reason, the keys are read; that also gives the usual errors.
+    private func usage(_ query: KeyUsage.Query, _ session: Session) async throws -> KeyUsage {
+        let inspector: Inspector = try session.inspector()
+        let timeout: Duration = session.hasCommandTimeout ? globals.commandTimeout.duration : Self.patience
+        let endpoints: [(endpoint: String, client: EtcdClient)] = try session.client.eachEndpoint
+        for (endpoint, client) in endpoints {
+            // A member that is down or paused must not get all that time.
+            do { _ = try await client.status() } catch let error as ClientError where error.isPassing {
+                if endpoints.count == 1 { throw error }
+                continue
+            } catch {
+                // It answers, though it refuses this user its status.
+            }
+            if let usage = try? await inspector.usage(query, at: endpoint, within: timeout) { return usage }
+        }
+        return try await KeyUsage(reading: query, at: try session.client)
+    }
+}

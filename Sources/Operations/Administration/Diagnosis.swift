@@ -1,0 +1,195 @@
+internal import Base
+internal import MartletEtcdProto
+internal import MartletMemberCore
+internal import MartletMembership
+
+/// Something that an operator should know, and what to do about it.
+package struct Finding: Sendable, Equatable {
+    package enum Severity: String, Sendable, CaseIterable {
+        /// Clients are affected.
+        case error
+        /// They will be.
+        case warning
+        case note
+    }
+
+    package var severity: Severity
+    /// A fixed word for scripts.
+    package var check: String
+    /// The member, URL or file; empty for the cluster.
+    package var subject: String
+    package var text: String
+    package var remedy: String
+}
+
+// The rules of `martletctl doctor`: docs/operating/inspect.md lists them with these numbers.
+extension Examination {
+    private static let laggingEntries: UInt64 = 5000
+    private static let nearQuota: Double = 0.8
+    private static let longHistory: Double = 10_000
+    private static let day: Int = 86_400
+    private static let certificateDays: Int = 30
+
+    /// The most severe first.
+    /// - Parameter now: seconds since 1970.
+    package func findings(at now: Int) -> [Finding] {
+        let found: [Finding] =
+            quorum + subjects.flatMap { state(of: $0) + space(of: $0) + disk(of: $0) } + compaction(at: now) + releases
+            + certificates.compactMap { expiry(of: $0, at: now) }
+        return Finding.Severity.allCases.flatMap { severity in found.filter { $0.severity == severity } }
+    }
+
+    private var quorum: [Finding] {
+        let voters: Int = subjects.count { !$0.isLearner }
+        if !subjects.contains(where: { $0.status?.leader ?? 0 != 0 }) {
+            return [
+                Finding(
+                    severity: .error, check: "quorum", subject: "", text: "no member that answers knows a leader",
+                    remedy: "Start the members that are down, and check the network between their peer URLs. If a "
+                        + "majority is lost for good, recover from a survivor or a backup.")
+            ]
+        }
+        guard knowsMembers, voters.isMultiple(of: 2) else { return [] }
+        return [
+            Finding(
+                severity: .note, check: "voters", subject: "",
+                text: "\(voters) voters survive no more failures than \(voters - 1)", remedy: "Add a member.")
+        ]
+    }
+
+    private func state(of subject: Subject) -> [Finding] {
+        var found: [Finding] = []
+        func add(_ severity: Finding.Severity, _ check: String, _ text: String, _ remedy: String) {
+            found.append(Finding(severity: severity, check: check, subject: subject.name, text: text, remedy: remedy))
+        }
+        let id: String = String(subject.id, radix: 16)
+        guard let status = subject.status else {
+            if !subject.hasStarted {
+                add(
+                    .warning, "unstarted", "was added, but has not started",
+                    "Start it, or `martletctl member remove \(id)`.")
+            } else {
+                let replace: String = knowsMembers ? " If its data are lost: `martletctl member replace \(id)`." : ""
+                add(
+                    .error, "unreachable", "does not answer: \(subject.failure)", "Start it, or read its log." + replace
+                )
+            }
+            return found
+        }
+        if subject.isLearner {
+            add(.note, "learner", "is a learner, and does not vote", "`martletctl member promote \(id)`.")
+        }
+        if status.leader == 0, subjects.contains(where: { $0.status?.leader ?? 0 != 0 }) {
+            add(.error, "leader", "knows no leader, though others do", "Check the network to its peers.")
+        }
+        if subject.metrics?["martlet_server_quarantined"] == 1
+            || status.errors.contains(where: { $0.contains("CORRUPT") })
+        {
+            add(
+                .error, "corruption", "reports that the members' data differ",
+                "`martletctl alarm list` and `endpoint hashkv --cluster` show which one differs; replace it.")
+        }
+        let behind: UInt64 = committedIndex - min(committedIndex, status.raftAppliedIndex)
+        if behind > Self.laggingEntries {
+            add(
+                .warning, "lag", "is \(behind) entries behind",
+                "Wait if it has just started. Otherwise check its disk, processor and network.")
+        }
+        return found
+    }
+
+    private func space(of subject: Subject) -> [Finding] {
+        guard let status = subject.status else { return [] }
+        // Martlet's quota limits the bytes in use, etcd's the file.
+        let isMartlet: Bool = subject.metrics?["martlet_server_quarantined"] != nil
+        let used: Double = Double(isMartlet ? status.dbSizeInUse : status.dbSize)
+        let quota: Double = subject.metrics?["etcd_server_quota_backend_bytes"] ?? Double(status.dbSizeQuota)
+        let hasAlarm: Bool = status.errors.contains { $0.contains("NOSPACE") }
+        guard hasAlarm || (quota >= 1 && used >= quota * Self.nearQuota) else { return [] }
+        return [
+            Finding(
+                severity: hasAlarm ? .error : .warning, check: "quota", subject: subject.name,
+                text: hasAlarm
+                    ? "refuses puts: the NOSPACE alarm is raised"
+                    : "uses \(Int(min(used / quota, 1e6) * 100)) % of its quota",
+                remedy: "`martletctl du` shows the largest prefixes. Delete keys, then run `compaction REVISION`"
+                    + "\(isMartlet ? "" : ", `defrag` and `alarm disarm`"); or raise --quota-backend-bytes.")
+        ]
+    }
+
+    private func disk(of subject: Subject) -> [Finding] {
+        guard subject.status != nil else { return [] }
+        guard let metrics = subject.metrics else {
+            return [
+                Finding(
+                    severity: .note, check: "metrics", subject: subject.name,
+                    text: "serves no /metrics at its client URL, so its disk and history are not checked",
+                    remedy: "Use the alerts of deploy/prometheus.")
+            ]
+        }
+        guard let syncs = metrics.observations(of: "etcd_disk_wal_fsync_duration_seconds", above: "0.016"),
+            syncs.all >= 100, syncs.above > syncs.all / 100
+        else { return [] }
+        return [
+            Finding(
+                severity: .warning, check: "disk", subject: subject.name,
+                text: "\(Int(syncs.above)) of \(Int(syncs.all)) syncs of its log since its start took over 16 ms",
+                remedy: "Give --wal-dir or the data directory an SSD that no other program keeps busy.")
+        ]
+    }
+
+    /// Keys that were written once are no history, and a recent compaction shows that somebody takes care.
+    private func compaction(at now: Int) -> [Finding] {
+        let known: [MetricSamples] = subjects.compactMap(\.metrics)
+        func highest(_ name: String) -> Double? { known.compactMap { $0["etcd_debugging_mvcc_" + name] }.max() }
+        guard let revision = highest("current_revision"), let compacted = highest("compact_revision"),
+            case let kept = revision - max(compacted, 0),
+            kept >= max(Self.longHistory, 2 * (highest("keys_total") ?? 0))
+        else { return [] }
+        // The time of the last compaction is lost at a start.
+        let start: Double = known.compactMap { $0["process_start_time_seconds"] }.min() ?? 0
+        let last: Double = max(highest("db_compaction_last") ?? 0, start)
+        guard compacted <= 0 || Double(now) - last > Double(Self.day) else { return [] }
+        return [
+            Finding(
+                severity: .warning, check: "compaction", subject: "",
+                text: "\(Int(kept)) revisions are kept, and there has been no compaction"
+                    + (compacted <= 0 ? "" : " for a day"),
+                remedy: "Start all members with --auto-compaction-retention, such as 24h: `undo` reaches as far back.")
+        ]
+    }
+
+    /// Martlet applies entries as the release does that it names.
+    private var releases: [Finding] {
+        let known: [(name: String, version: SemanticVersion)] = subjects.compactMap { subject in
+            (subject.status.flatMap { try? SemanticVersion(parsing: $0.version) }).map { (subject.name, $0) }
+        }
+        return known.compactMap { name, version in
+            let own: [TxnDifference] = TxnDifference.allCases.filter { $0.concerns(version) }
+            let mixed: [TxnDifference] = own.filter { difference in known.contains { !difference.concerns($0.version) }
+            }
+            guard !own.isEmpty else { return nil }
+            return Finding(
+                severity: mixed.isEmpty ? .note : .warning, check: "release", subject: name,
+                text: "etcd \(version) "
+                    + (mixed.isEmpty ? "is unsafe to mix with Martlet or a newer etcd" : "can diverge from the others")
+                    + ": " + (mixed.isEmpty ? own : mixed).map(\.rawValue).joined(separator: "; "),
+                remedy: "Upgrade it, or keep the time short in which the cluster is mixed.")
+        }
+    }
+
+    private func expiry(of certificate: Certificate, at now: Int) -> Finding? {
+        guard let expiry = certificate.expiry else {
+            return Finding(
+                severity: .note, check: "certificate", subject: certificate.place,
+                text: "its certificate could not be read from here",
+                remedy: "Check it on its machine: `openssl x509 -noout -enddate -in FILE`.")
+        }
+        guard expiry - now < Self.certificateDays * Self.day else { return nil }
+        return Finding(
+            severity: expiry < now ? .error : .warning, check: "certificate", subject: certificate.place,
+            text: "a certificate \(expiry < now ? "has expired" : "expires") at "
+                + RFC3339.text(milliseconds: Int64(expiry) * 1000),
+            remedy: "Issue a new one. Members read a replaced certificate and key without a restart.")
+    }
+}

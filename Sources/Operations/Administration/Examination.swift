@@ -1,0 +1,126 @@
+package import MartletClient
+package import MartletEtcdProto
+internal import SwiftProtobuf
+
+/// What the members of a cluster say about themselves. Collecting it changes nothing.
+package struct Examination: Sendable {
+    package struct Subject: Sendable {
+        /// The member's name, or what else is known of it.
+        package var name: String
+        package var id: UInt64 = 0
+        package var isLearner: Bool = false
+        package var hasStarted: Bool = true
+        /// Nil if it does not answer.
+        package var status: Etcdserverpb_StatusResponse?
+        /// Why not.
+        package var failure: String = ""
+        package var metrics: MetricSamples?
+
+        package init(name: String) { self.name = name }
+    }
+
+    package struct Certificate: Sendable {
+        package var place: String
+        /// Seconds since 1970; nil if it could not be read.
+        package var expiry: Int?
+
+        package init(place: String, expiry: Int?) { (self.place, self.expiry) = (place, expiry) }
+    }
+
+    package var subjects: [Subject] = []
+    /// False if no endpoint has listed the members; the subjects are the endpoints then.
+    package var knowsMembers: Bool = true
+    /// An index that was committed before the subjects were asked for their status, so that writes meanwhile do not
+    /// look like a lag.
+    package var committedIndex: UInt64 = 0
+    package var certificates: [Certificate] = []
+
+    package init() {}
+
+    /// - Parameters:
+    ///   - settings: as for ``MemberHTTP``.
+    ///   - connect: makes a running client of one endpoint.
+    package init(
+        _ client: EtcdClient, _ settings: EtcdClient.Configuration,
+        connect: @escaping @Sendable (_ endpoint: String) throws -> EtcdClient
+    ) async throws {
+        var members: [Etcdserverpb_Member] = []
+        do {
+            let list: Etcdserverpb_MemberListResponse = try await client.call(
+                "Cluster/MemberList", Etcdserverpb_MemberListRequest(), as: .local)
+            members = list.members
+        } catch let error as ClientError where error.isPassing {
+            knowsMembers = false
+        }
+        // The given endpoints count, too: the URLs that members advertise may not be reachable from here.
+        var endpoints: [String] = settings.endpoints
+        for url in members.flatMap(\.clientUrls) where !endpoints.contains(url) { endpoints.append(url) }
+        let first: [Contact] = await Self.each(endpoints) { await Contact($0, connect) }
+        committedIndex = first.compactMap { $0.status?.raftIndex }.max() ?? 0
+        var wanted: [(Subject, Contact?)] = members.map { member in
+            var subject: Subject = Subject(name: member.name.isEmpty ? String(member.id, radix: 16) : member.name)
+            (subject.id, subject.isLearner, subject.hasStarted) = (member.id, member.isLearner, !member.name.isEmpty)
+            let own: [Contact] = first.filter { member.clientUrls.contains($0.endpoint) }
+            subject.failure = own.first { $0.status == nil }?.failure ?? "its client URLs lead to another member"
+            return (subject, first.first { $0.status?.header.memberID == member.id })
+        }
+        if !knowsMembers { wanted = first.map { (Subject(name: $0.endpoint), $0) } }
+        subjects = await Self.each(wanted) { await Self.complete($0, by: $1, settings) }
+        let urls: [String] = members.isEmpty ? endpoints : members.flatMap { $0.clientUrls + $0.peerUrls }
+        certificates = await Self.each(urls) { url -> Certificate? in
+            guard let http = try? MemberHTTP(url, settings), http.isSecure else { return nil }
+            return Certificate(place: url, expiry: try? await http.certificateExpiry())
+        }.compactMap(\.self)
+        for case let path? in [settings.tls?.certificateFile, settings.tls?.trustedAuthoritiesFile] {
+            certificates.append(Certificate(place: path, expiry: try? MemberHTTP.expiry(ofFile: path)))
+        }
+    }
+
+    private static func complete(_ subject: Subject, by contact: Contact?, _ settings: EtcdClient.Configuration) async
+        -> Subject
+    {
+        guard var contact else { return subject }
+        var subject: Subject = subject
+        if contact.status != nil { await contact.ask() }
+        (subject.status, subject.failure) = (contact.status, contact.failure)
+        if contact.status != nil, let page = try? await MemberHTTP(contact.endpoint, settings).get("/metrics"),
+            page.status == 200
+        {
+            subject.metrics = MetricSamples(String(decoding: page.body, as: UTF8.self))
+        }
+        return subject
+    }
+
+    /// All at once, so that members that are down cost one timeout together.
+    private static func each<Input: Sendable, Output: Sendable>(
+        _ inputs: [Input], _ body: @escaping @Sendable (Input) async -> Output
+    ) async -> [Output] {
+        var outputs: [Output] = []
+        for task in inputs.map({ input in Task { await body(input) } }) { outputs.append(await task.value) }
+        return outputs
+    }
+
+    private struct Contact: Sendable {
+        let endpoint: String
+        var client: EtcdClient?
+        var status: Etcdserverpb_StatusResponse?
+        var failure: String = ""
+
+        init(_ endpoint: String, _ connect: (String) throws -> EtcdClient) async {
+            self.endpoint = endpoint
+            do { client = try connect(endpoint) } catch { failure = "\(error)" }
+            await ask()
+        }
+
+        mutating func ask() async {
+            guard let client else { return }
+            do {
+                let answer: Etcdserverpb_StatusResponse = try await client.call(
+                    "Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
+                status = answer
+            } catch {
+                (status, failure) = (nil, "\(error)")
+            }
+        }
+    }
+}

@@ -1,0 +1,105 @@
+internal import Base
+internal import FoundationEssentials
+package import MartletClient
+internal import MartletEtcdProto
+package import MartletUsage
+internal import SwiftProtobuf
+
+/// Calls the endpoints that Martlet has beside etcd's API, as the user of a client.
+package actor Inspector {
+    /// The member is an etcd, or serves no JSON on this port.
+    package struct NotServed: Error {}
+
+    private let settings: EtcdClient.Configuration
+    private let client: EtcdClient
+    private var token: String?
+
+    /// - Parameters:
+    ///   - settings: as for ``MemberHTTP``.
+    ///   - client: without credentials; it logs in with those of the settings.
+    package init(_ settings: EtcdClient.Configuration, loggingInAt client: EtcdClient) {
+        (self.settings, self.client) = (settings, client)
+    }
+
+    package func activity(at endpoint: String) async throws -> Activity {
+        guard let activity = Activity(try await get(Activity.path, at: endpoint, within: nil)) else {
+            throw NotServed()
+        }
+        return activity
+    }
+
+    package func usage(_ query: KeyUsage.Query, at endpoint: String, within timeout: Duration) async throws -> KeyUsage
+    {
+        guard let usage = KeyUsage(try await get("\(KeyUsage.path)?\(query.text)", at: endpoint, within: timeout))
+        else {
+            throw NotServed()
+        }
+        return usage
+    }
+
+    private func get(_ target: String, at endpoint: String, within timeout: Duration?) async throws -> JSON {
+        let http: MemberHTTP = try MemberHTTP(endpoint, settings)
+        let isFresh: Bool = token == nil
+        if isFresh { token = try await logIn() }
+        let response: MemberHTTP.Response = try await http.get(target, token: token, within: timeout)
+        guard response.status != 404, let json = try? JSON.parse(response.body) else { throw NotServed() }
+        if response.status == 200 { return json }
+        let message: String = json["message"]?.string ?? "HTTP status \(response.status)"
+        let lacksUser: Bool = response.status == 401 || message.contains("user name is empty")
+        if !isFresh, lacksUser || message.contains("auth store is old") {
+            token = nil
+            return try await get(target, at: endpoint, within: timeout)
+        }
+        throw ClientError(lacksUser ? .unauthenticated : response.status == 403 ? .permissionDenied : .refused, message)
+    }
+
+    private func logIn() async throws -> String? {
+        switch settings.credentials {
+        case nil: return nil
+        case .token(let token): return token
+        case .password(let user, let password):
+            let request: Etcdserverpb_AuthenticateRequest = .with { ($0.name, $0.password) = (user, password) }
+            do {
+                let response: Etcdserverpb_AuthenticateResponse = try await client.call(
+                    "Auth/Authenticate", request, as: .local)
+                return response.token
+            } catch let error as ClientError where error.message.contains("authentication is not enabled") {
+                return nil
+            }
+        }
+    }
+}
+
+extension KeyUsage {
+    /// Bytes that a page should have.
+    private static let pageBytes: Int = 8 << 20
+    private static let largestPage: Int = 20_000
+
+    /// The same result through etcd's API, which sends all values to this client.
+    package init(reading query: Query, at client: EtcdClient) async throws {
+        var keys: (key: Data, end: Data) = KeyRange.prefix(ByteString(bytes: query.prefix)).bounds()
+        var (counter, revision, limit): (UsageCounter, Int64, Int) = (UsageCounter(query), 0, 32)
+        while true {
+            let page: Etcdserverpb_RangeResponse
+            do { page = try await client.range(keys, at: revision) { $0.limit = Int64(limit) } } catch let error
+                as ClientError where limit > 1 && (error.code == .timedOut || error.message.contains("larger than max"))
+            {
+                // Large values follow small ones, unless the cluster is gone.
+                _ = try await client.range(keys, at: revision) { $0.limit = 1 }
+                limit = max(limit / 16, 1)
+                continue
+            }
+            if revision == 0 { revision = page.header.revision }
+            var bytes: Int = 1
+            for row in page.kvs {
+                let key: [UInt8] = Array(row.key)
+                counter.add(key.span, valueBytes: row.value.count)
+                bytes += key.count + row.value.count
+            }
+            guard page.more, let last = page.kvs.last else { break }
+            keys.key = last.key + [0]
+            limit = max(1, min(limit * 4, Self.largestPage, Self.pageBytes * page.kvs.count / bytes))
+        }
+        self = counter.finish(at: revision)
+    }
+}

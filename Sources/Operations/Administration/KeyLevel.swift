@@ -1,0 +1,54 @@
+package import FoundationEssentials
+package import MartletClient
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+/// The keys directly under a prefix, and the prefixes of the levels below, at one revision. It steps over the keys
+/// of those levels, so its cost depends on what it lists.
+package struct KeyLevel: Sendable {
+    package struct Entry: Sendable, Equatable {
+        package var name: Data
+        package var isPrefix: Bool
+    }
+
+    private static let pageSizes: ClosedRange<Int64> = 16...4096
+
+    private let prefix: Data
+    private let separator: UInt8
+    private let client: EtcdClient
+    /// Nil at the end.
+    private var rest: (key: Data, end: Data)?
+    private var pageSize: Int64 = 256
+    package private(set) var revision: Int64 = 0
+
+    package init(under prefix: Data, separator: UInt8, at client: EtcdClient) {
+        (self.prefix, self.separator, self.client) = (prefix, separator, client)
+        rest = KeyRange.prefix(ByteString(bytes: prefix)).bounds()
+    }
+
+    /// The next entries in their order; nil at the end.
+    package mutating func next() async throws -> [Entry]? {
+        guard let keys = rest else { return nil }
+        let page: Etcdserverpb_RangeResponse = try await client.range(keys, at: revision) {
+            ($0.keysOnly, $0.limit) = (true, pageSize)
+        }
+        if revision == 0 { revision = page.header.revision }
+        var entries: [Entry] = []
+        for row in page.kvs {
+            // A separator at the start of a key begins its first level, and ends none.
+            let end: Int? = row.key.dropFirst(max(prefix.count, 1)).firstIndex(of: separator)
+            let entry: Entry = Entry(name: end.map { Data(row.key[...$0]) } ?? row.key, isPrefix: end != nil)
+            if entry != entries.last { entries.append(entry) }
+        }
+        // Large pages pay where most of their keys are listed.
+        pageSize = Int64(entries.count) * 64 >= pageSize ? pageSize * 2 : pageSize / 2
+        pageSize = min(max(pageSize, Self.pageSizes.lowerBound), Self.pageSizes.upperBound)
+        rest = nil
+        if page.more, let last = entries.last {
+            let next: Data =
+                last.isPrefix ? KeyRange.prefix(ByteString(bytes: last.name)).bounds().end : last.name + [0]
+            if next != Data([0]) { rest = (next, keys.end) }
+        }
+        return entries
+    }
+}

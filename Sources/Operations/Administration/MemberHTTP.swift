@@ -1,0 +1,148 @@
+internal import Base
+package import MartletClient
+internal import NIOCore
+internal import NIOPosix
+internal import NIOSSL
+
+/// Plain HTTP to one member, with the TLS settings of a client.
+package struct MemberHTTP: Sendable {
+    package struct Response: Sendable {
+        package var status: Int
+        package var body: [UInt8]
+    }
+
+    /// Bytes.
+    private static let largestResponse: Int = 64 << 20
+
+    private let url: ServerURL
+    private let settings: EtcdClient.Configuration
+    package let isSecure: Bool
+
+    /// - Parameter settings: their `makeHandshake` must not offer HTTP/2.
+    package init(_ endpoint: String, _ settings: EtcdClient.Configuration) throws {
+        url = try endpointURL(endpoint)
+        self.settings = settings
+        isSecure = url.isSecure || (settings.tls != nil && !endpoint.lowercased().hasPrefix("http://"))
+    }
+
+    package func get(_ target: String, token: String? = nil, within timeout: Duration? = nil) async throws -> Response {
+        guard token?.utf8.allSatisfy({ (0x21..<0x7F).contains($0) }) ?? true else {
+            throw AdministrationError("the token has characters that no token has")
+        }
+        // The response of HTTP/1.0 has no chunks, and ends with the connection.
+        let head: String =
+            "GET \(target) HTTP/1.0\r\nHost: \(url.isUnixSocket ? "localhost" : url.address)\r\n"
+            + (token.map { "Authorization: \($0)\r\n" } ?? "") + "\r\n"
+        let received: Received = try await exchange(head, settings.tls ?? .init(), within: timeout ?? settings.timeout)
+        if let response = Self.response(received.bytes), !received.isCut { return response }
+        throw received.error ?? AdministrationError("no response in HTTP")
+    }
+
+    /// When the certificate that the port shows expires, in seconds since 1970, whether it is trusted or not.
+    package func certificateExpiry() async throws -> Int {
+        var tls: EtcdClient.TLS = settings.tls ?? .init()
+        tls.unsafeSkipsVerification = true
+        let received: Received = try await exchange("GET /version HTTP/1.0\r\n\r\n", tls, within: settings.timeout)
+        if let expiry = received.expiry { return expiry }
+        throw received.error ?? AdministrationError("no certificate")
+    }
+
+    /// When the first of the certificates in a PEM file expires.
+    package static func expiry(ofFile path: String) throws -> Int? {
+        try NIOSSLCertificate.fromPEMFile(path).map(\.notValidAfter).min()
+    }
+
+    private static func response(_ bytes: [UInt8]) -> Response? {
+        guard bytes.starts(with: "HTTP/1.".utf8), let gap = bytes.firstRange(of: Array("\r\n\r\n".utf8)),
+            let status = Int(String(decoding: bytes.dropFirst(9).prefix(3), as: UTF8.self))
+        else { return nil }
+        return Response(status: status, body: Array(bytes[gap.upperBound...]))
+    }
+
+    private func exchange(_ request: String, _ tls: EtcdClient.TLS, within timeout: Duration) async throws -> Received {
+        let handshake: Handshake? = isSecure ? try settings.makeHandshake?(tls) : nil
+        guard handshake != nil || !isSecure else { throw AdministrationError("no settings for TLS") }
+        let socketName: Substring? = url.host.split(separator: "/").last?.prefix { $0 != ":" }
+        let host: String = tls.serverName ?? (url.isUnixSocket ? String(socketName ?? "") : url.host)
+        let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
+        let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TimeAmount(settings.timeout))
+        let prepare: @Sendable (any Channel) -> EventLoopFuture<EventLoopFuture<Received>> = { channel in
+            channel.eventLoop.makeCompletedFuture {
+                try handshake?(channel, host)
+                let reader: Reader = Reader(request, timeout: TimeAmount(timeout), on: channel.eventLoop)
+                try channel.pipeline.syncOperations.addHandler(reader)
+                return reader.result.futureResult
+            }
+        }
+        return try await
+            (url.isUnixSocket
+            ? bootstrap.connect(unixDomainSocketPath: url.host, channelInitializer: prepare)
+            : bootstrap.connect(host: url.host, port: url.port, channelInitializer: prepare)).get()
+    }
+
+    private struct Received: Sendable {
+        var bytes: [UInt8] = []
+        var expiry: Int?
+        var error: (any Error)?
+        /// This side has ended the connection.
+        var isCut: Bool = false
+    }
+
+    /// Sends the request, and collects all that arrives until the connection ends.
+    private final class Reader: ChannelInboundHandler {
+        typealias InboundIn = ByteBuffer
+        typealias OutboundOut = ByteBuffer
+
+        let result: EventLoopPromise<Received>
+        private let request: String
+        private let timeout: TimeAmount
+        private var timer: Scheduled<Void>?
+        private var received: Received = Received()
+
+        init(_ request: String, timeout: TimeAmount, on eventLoop: any EventLoop) {
+            (self.request, self.timeout, result) = (request, timeout, eventLoop.makePromise())
+        }
+
+        func handlerAdded(context: ChannelHandlerContext) {
+            timer = context.eventLoop.assumeIsolated().scheduleTask(in: timeout) {
+                self.cut("context deadline exceeded", context)
+            }
+        }
+
+        func channelActive(context: ChannelHandlerContext) {
+            noteCertificate(context)
+            context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: request)), promise: nil)
+        }
+
+        func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) { noteCertificate(context) }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+            noteCertificate(context)
+            received.bytes += unwrapInboundIn(data).readableBytesView
+            if received.bytes.count > MemberHTTP.largestResponse { cut("the response is too large", context) }
+        }
+
+        func errorCaught(context: ChannelHandlerContext, error: any Error) {
+            noteCertificate(context)
+            received.error = received.error ?? error
+            context.close(promise: nil)
+        }
+
+        func handlerRemoved(context: ChannelHandlerContext) {
+            timer?.cancel()
+            result.succeed(received)
+        }
+
+        private func cut(_ reason: String, _ context: ChannelHandlerContext) {
+            (received.error, received.isCut) = (AdministrationError(reason), true)
+            // TLS may wait for the peer before it closes.
+            result.succeed(received)
+            context.close(promise: nil)
+        }
+
+        private func noteCertificate(_ context: ChannelHandlerContext) {
+            guard received.expiry == nil else { return }
+            received.expiry = (try? context.pipeline.syncOperations.nioSSL_peerCertificate())?.notValidAfter
+        }
+    }
+}

@@ -1,0 +1,109 @@
+internal import Base
+package import MartletClient
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+/// Replaces a member by a new one that votes only once it has the data. Each step follows from the cluster's members,
+/// so a call whose outcome is unknown does no harm, and an interrupted replacement continues.
+package struct MemberReplacement: Sendable {
+    package let oldID: UInt64
+    /// Nil if an earlier run has removed it.
+    package let old: Member?
+    package let name: String
+    package let peerURLs: [String]
+    /// The members that stay.
+    package let others: [Member]
+
+    private static let pause: Duration = .milliseconds(250)
+
+    /// Checks all that can be known before the old member is removed.
+    /// - Parameters:
+    ///   - name: nil for the old member's.
+    ///   - peerURLs: the same.
+    package init(of id: UInt64, name: String?, peerURLs: [String]?, among members: [Member]) throws {
+        let old: Member? = members.first { $0.id == id }
+        let absent: String = "the cluster has no member \(String(id, radix: 16)); `member list` shows its members"
+        guard let given = peerURLs ?? old?.peerURLs, !given.isEmpty else {
+            throw AdministrationError(absent + ". To continue a replacement, give --name and --peer-urls")
+        }
+        let urls: [String] = try Set(given.map { try ServerURL($0).description }).sorted()
+        let successor: Member? = old == nil ? members.first { $0.peerURLs.sorted() == urls } : nil
+        guard old != nil || successor != nil else {
+            throw AdministrationError(
+                absent + ". If a replacement has removed it, run `member add NAME --learner --peer-urls URLS`, and "
+                    + "then this command again")
+        }
+        let name: String = name ?? old?.name ?? successor?.name ?? ""
+        guard !name.isEmpty, !name.contains(where: { $0 == "=" || $0 == "," }) else {
+            throw AdministrationError("the new member needs a --name, without = and commas")
+        }
+        (oldID, self.old, self.name, self.peerURLs) = (id, old, name, urls)
+        others = members.filter { $0.id != id && $0.id != successor?.id }
+        for member in others {
+            let which: String = "member \(String(member.id, radix: 16))"
+            if member.name == name { throw AdministrationError("\(which) has that name") }
+            if member.peerURLs.contains(where: urls.contains) {
+                throw AdministrationError("\(which) has that peer URL")
+            }
+            // The new member could not be added, or would not know that one's name.
+            if old != nil, member.isLearner || member.name.isEmpty {
+                throw AdministrationError("\(which) has not joined as a voter; start and promote it, or remove it")
+            }
+        }
+        guard old == nil || !others.isEmpty else {
+            throw AdministrationError("it is the only member: add the new one, promote it, and then remove this one")
+        }
+    }
+
+    /// The value of the new member's `--initial-cluster`.
+    package var initialCluster: String {
+        (others.map { ($0.name, $0.peerURLs) } + [(name, peerURLs)]).flatMap { name, urls in
+            urls.map { "\(name)=\($0)" }
+        }
+        .joined(separator: ",")
+    }
+
+    /// Removes the old member, and adds the new one as a learner.
+    package func exchange(at client: EtcdClient, until deadline: ContinuousClock.Instant) async throws -> Member {
+        try await repeating(until: deadline) {
+            let members: [Member] = try await client.members()
+            if members.contains(where: { $0.id == oldID }) {
+                try await client.removeMember(oldID)
+                return nil
+            }
+            if let added = members.first(where: { $0.peerURLs.sorted() == peerURLs }) { return added }
+            return try await client.addMember(peerURLs: peerURLs, asLearner: true)
+        }
+    }
+
+    /// Waits until the learner has started and caught up, and makes it a voter.
+    package func promote(_ id: UInt64, at client: EtcdClient, until deadline: ContinuousClock.Instant) async throws {
+        _ = try await repeating(until: deadline) { () -> Member? in
+            guard let member = try await client.members().first(where: { $0.id == id }) else {
+                throw AdministrationError("the new member has been removed meanwhile")
+            }
+            if !member.isLearner { return member }
+            if member.name.isEmpty { throw ClientError(.unavailable, "the new member has not started") }
+            try await client.promoteMember(id)
+            return member
+        }
+    }
+
+    /// Members refuse a change for some seconds after they have connected, and a promotion until it is safe.
+    private func repeating(until deadline: ContinuousClock.Instant, _ step: () async throws -> Member?) async throws
+        -> Member
+    {
+        let passing: [String] = [
+            "in sync with leader", "can only promote a learner", "member not found", "Peer URLs already exists",
+            "server stopped", "permanently removed",
+        ]
+        while true {
+            do { if let result = try await step() { return result } } catch let error as ClientError
+                where error.isPassing || error.isOutcomeUnknown || passing.contains(where: error.message.contains)
+            {
+                guard ContinuousClock.now < deadline else { throw error }
+            }
+            try await Task.sleep(for: Self.pause)
+        }
+    }
+}

@@ -1,0 +1,25 @@
+/// The samples of a page in Prometheus' text format. Lines that it cannot read are ignored.
+package struct MetricSamples: Sendable {
+    /// By name with labels, as written.
+    private var values: [String: Double] = [:]
+
+    package init(_ text: String) {
+        for line in text.split(separator: "\n") where !line.hasPrefix("#") {
+            guard let gap = line.lastIndex(of: " "), let value = Double(line[gap...].dropFirst()),
+                abs(value) < 1e18
+            else { continue }
+            values[String(line[..<gap])] = value
+        }
+    }
+
+    /// Finite, and within the range of `Int64`.
+    package subscript(name: String) -> Double? { values[name] }
+
+    /// How many observations of a histogram there are, and how many of them exceed the bound of one of its buckets.
+    package func observations(of name: String, above bound: String) -> (all: Double, above: Double)? {
+        guard let all = values[name + "_count"], let within = values[name + #"_bucket{le="\#(bound)"}"#] else {
+            return nil
+        }
+        return (all, all - within)
+    }
+}

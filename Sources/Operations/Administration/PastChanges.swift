@@ -1,0 +1,62 @@
+package import FoundationEssentials
+package import MartletClient
+package import MartletEtcdProto
+internal import SwiftProtobuf
+internal import Synchronization
+
+/// Reads changes that are in the history already. A watch is the only call that shows deletions, and it has no end.
+struct PastChanges {
+    /// etcd up to 3.5.7 answers a request for progress ahead of a watch's old events, which it looks for every 100 ms.
+    /// So the end is a row of such answers without an event between them.
+    private static let quietAnswers: Int = 5
+    private static let progressInterval: Duration = .milliseconds(100)
+
+    private struct End: Error {}
+
+    /// The history begins at this revision.
+    struct Compacted: Error {
+        var revision: Int64
+    }
+
+    var keys: (key: Data, end: Data)
+    /// The last one must exist.
+    var revisions: ClosedRange<Int64>
+    var onlyDeletions: Bool = false
+
+    /// Folds the events, in their order, into a result.
+    func reduce<Result: Sendable>(
+        into initial: Result, at client: EtcdClient, _ add: @escaping @Sendable (inout Result, Mvccpb_Event) -> Void
+    ) async throws -> Result {
+        var create: Etcdserverpb_WatchCreateRequest = .with { ($0.key, $0.rangeEnd) = keys }
+        (create.startRevision, create.filters) = (revisions.lowerBound, onlyDeletions ? [.noput] : [])
+        let last: Int64 = revisions.upperBound
+        let state: Mutex<(result: Result, quiet: Int)> = Mutex((initial, 0))
+        do {
+            try await client.watch(create, progress: { try await Task.sleep(for: Self.progressInterval) }) { response in
+                if response.compactRevision != 0 { throw Compacted(revision: response.compactRevision) }
+                let hasEnded: Bool = state.withLock { state in
+                    for event in response.events where event.kv.modRevision <= last { add(&state.result, event) }
+                    state.quiet = response.events.isEmpty && response.header.revision >= last ? state.quiet + 1 : 0
+                    // A response has whole revisions.
+                    return response.events.last?.kv.modRevision ?? 0 >= last || state.quiet >= Self.quietAnswers
+                }
+                if hasEnded { throw End() }
+            }
+        } catch is End {
+            return state.withLock { $0.result }
+        }
+    }
+}
+
+extension EtcdClient {
+    /// A linearizable read. Revision 0 is the newest.
+    package func range(
+        _ keys: (key: Data, end: Data), at revision: Int64 = 0,
+        _ adjust: (inout Etcdserverpb_RangeRequest) -> Void = { _ in }
+    ) async throws -> Etcdserverpb_RangeResponse {
+        var request: Etcdserverpb_RangeRequest = .with { ($0.key, $0.rangeEnd) = keys }
+        request.revision = revision
+        adjust(&request)
+        return try await call("KV/Range", request, as: .repeatable)
+    }
+}

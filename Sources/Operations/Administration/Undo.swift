@@ -1,0 +1,191 @@
+package import FoundationEssentials
+package import MartletClient
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+/// Puts back what one revision has changed, by new changes. It never overwrites a later change, so it can be run again
+/// after an interruption. The plan holds the old values, and so outlasts a compaction.
+package struct Undo: Sendable {
+    /// What happens to a key.
+    package enum Action: String, Sendable, CaseIterable {
+        /// It gets its earlier value and lease.
+        case restore
+        /// The revision has created it.
+        case delete
+        /// It is as it was before the revision.
+        case unchanged
+        case changedSince = "changed_since"
+        case leaseGone = "lease_gone"
+        /// The value fits into a put, but not into a transaction.
+        case tooLarge = "too_large"
+
+        package var isChange: Bool { self == .restore || self == .delete }
+        /// Whether the key is not put back.
+        package var isLeft: Bool { !isChange && self != .unchanged }
+    }
+
+    package struct Step: Sendable {
+        package var key: Data
+        package var action: Action = .unchanged
+        /// The key's revision after the change that is undone; 0 after a deletion.
+        fileprivate var expected: Int64
+        fileprivate var value: Data = Data()
+        fileprivate var lease: Int64 = 0
+    }
+
+    /// Bytes of the keys and values in one transaction, unless it has only one.
+    private static let transactionBytes: Int = 1 << 20
+
+    /// In the order of the keys.
+    package private(set) var steps: [Step] = []
+    /// Of the transactions that ``apply()`` has committed.
+    package private(set) var revisions: [Int64] = []
+    private let client: EtcdClient
+    /// Keys in one transaction: the default of `--max-txn-ops`, or less once the cluster has refused as many.
+    private var batch: Int = 128
+
+    /// Makes the plan, and changes nothing.
+    /// - Parameter dropsLeases: whether a key whose lease is gone is restored without one.
+    package init(of revision: Int64, in keys: KeyRange, dropsLeases: Bool, at client: EtcdClient) async throws {
+        self.client = client
+        let current: Int64 = try await client.range(keys.bounds()) { $0.countOnly = true }.header.revision
+        guard revision >= 2, revision <= current else {
+            throw AdministrationError("revision \(revision) has no changes: the cluster is at revision \(current)")
+        }
+        let gone: AdministrationError = AdministrationError(
+            "what revision \(revision) has replaced is compacted; only a backup has it")
+        do {
+            steps = try await PastChanges(keys: keys.bounds(), revisions: revision...revision)
+                .reduce(into: [], at: client) { steps, event in
+                    steps.append(Step(key: event.kv.key, expected: event.type == .delete ? 0 : revision))
+                }
+            // A compaction at the revision itself may have taken its deletions.
+            _ = try await client.range(keys.bounds(), at: revision - 1) { $0.countOnly = true }
+            keepLastOfEachKey()
+            try await plan(revision, current, dropsLeases: dropsLeases)
+        } catch is PastChanges.Compacted {
+            throw gone
+        } catch let error as ClientError where error.code == .compacted {
+            throw gone
+        }
+    }
+
+    /// Nested transactions can change a key twice.
+    private mutating func keepLastOfEachKey() {
+        var seen: Set<Data> = []
+        steps = steps.reversed().filter { seen.insert($0.key).inserted }.reversed()
+        steps.sort { $0.key.lexicographicallyPrecedes($1.key) }
+    }
+
+    private mutating func plan(_ revision: Int64, _ current: Int64, dropsLeases: Bool) async throws {
+        let deletedAgain: Set<Data> = try await deletions(after: revision, through: current)
+        var (start, isAlive): (Int, [Int64: Bool]) = (0, [0: true])
+        while start < steps.count {
+            let indices: Range<Int> = (start..<steps.count).prefix(batch)
+            guard let before = try await read(indices, at: revision - 1), let now = try await read(indices, at: current)
+            else { continue }
+            for (index, (before, now)) in zip(indices, zip(before, now)) {
+                let lease: Int64 = before?.lease ?? 0
+                if isAlive[lease] == nil { isAlive[lease] = try await exists(lease: lease) }
+                let isLost: Bool = isAlive[lease] == false
+                (steps[index].value, steps[index].lease) = (before?.value ?? Data(), isLost ? 0 : lease)
+                steps[index].action =
+                    if before?.value == now?.value, steps[index].lease == now?.lease ?? 0 {
+                        .unchanged
+                    } else if now?.modRevision ?? 0 != steps[index].expected || deletedAgain.contains(steps[index].key)
+                    {
+                        .changedSince
+                    } else if isLost, !dropsLeases {
+                        .leaseGone
+                    } else {
+                        before == nil ? .delete : .restore
+                    }
+            }
+            start = indices.upperBound
+        }
+    }
+
+    /// No compare can tell that a deleted key was made and deleted again.
+    private func deletions(after revision: Int64, through current: Int64) async throws -> Set<Data> {
+        let deleted: [Data] = steps.filter { $0.expected == 0 }.map(\.key)
+        guard let first = deleted.first, let last = deleted.last, revision < current else { return [] }
+        let wanted: Set<Data> = Set(deleted)
+        return try await PastChanges(keys: (first, last + [0]), revisions: revision + 1...current, onlyDeletions: true)
+            .reduce(into: [], at: client) { found, event in
+                if wanted.contains(event.kv.key) { found.insert(event.kv.key) }
+            }
+    }
+
+    /// - Returns: nil if they were too many; `batch` is smaller then.
+    private mutating func read(_ indices: Range<Int>, at revision: Int64) async throws -> [Mvccpb_KeyValue?]? {
+        var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
+        request.success = steps[indices].map { step in
+            .with { ($0.requestRange.key, $0.requestRange.revision) = (step.key, revision) }
+        }
+        do {
+            let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request, as: .repeatable)
+            guard response.responses.count == indices.count else {
+                throw AdministrationError("a transaction of \(indices.count) reads got another number of results")
+            }
+            return response.responses.map(\.responseRange.kvs.first)
+        } catch let error as ClientError where error.isAboutSize && indices.count > 1 {
+            batch = indices.count / 2
+            return nil
+        }
+    }
+
+    private func exists(lease: Int64) async throws -> Bool {
+        let response: Etcdserverpb_LeaseTimeToLiveResponse = try await client.call(
+            "Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease }, as: .repeatable)
+        return response.ttl >= 0
+    }
+}
+
+extension Undo {
+    /// Carries out the plan, in one transaction if it fits. A step that turns out to be impossible gets that as its
+    /// action.
+    package mutating func apply() async throws {
+        var rest: ArraySlice<Int> = steps.indices.filter { steps[$0].action.isChange }[...]
+        while !rest.isEmpty {
+            var bytes: Int = 0
+            let fitting: Int = rest.prefix(batch).prefix { index in
+                bytes += 2 * steps[index].key.count + steps[index].value.count
+                return bytes <= Self.transactionBytes
+            }.count
+            try await commit(rest.prefix(max(fitting, 1)))
+            rest = rest.dropFirst(max(fitting, 1))
+        }
+    }
+
+    /// Halves a transaction that fails, until the keys that are the cause stand alone.
+    private mutating func commit(_ indices: ArraySlice<Int>) async throws {
+        var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
+        for step in indices.map({ steps[$0] }) {
+            request.compare.append(.with { ($0.key, $0.target, $0.modRevision) = (step.key, .mod, step.expected) })
+            request.success.append(
+                step.action == .delete
+                    ? .with { $0.requestDeleteRange.key = step.key }
+                    : .with {
+                        $0.requestPut = .with { ($0.key, $0.value, $0.lease) = (step.key, step.value, step.lease) }
+                    })
+        }
+        var obstacle: Action = .changedSince
+        do {
+            let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request, as: .change)
+            if response.succeeded { return revisions.append(response.header.revision) }
+        } catch let error as ClientError where error.code == .leaseNotFound {
+            obstacle = .leaseGone
+        } catch let error as ClientError where error.isAboutSize && !error.isOutcomeUnknown {
+            obstacle = .tooLarge
+        }
+        guard indices.count > 1 else { return indices.forEach { steps[$0].action = obstacle } }
+        try await commit(indices.prefix(indices.count / 2))
+        try await commit(indices.dropFirst(indices.count / 2))
+    }
+}
+
+extension ClientError {
+    fileprivate var isAboutSize: Bool {
+        ["too many operations", "request is too large", "larger than max"].contains { message.contains($0) }
+    }
+}

@@ -1,0 +1,99 @@
+import Base
+import Foundation
+import MartletAdministration
+import MartletCommandSupport
+import MartletEtcdProto
+import SwiftProtobuf
+import TestSupport
+import Testing
+
+@Suite struct DiagnosisTests {
+    private let now = 1_000_000_000
+
+    /// The findings for three sound members, after a change of the first.
+    private func checks(
+        _ metrics: [String: Double] = [:], _ change: (inout Etcdserverpb_StatusResponse) -> Void = { _ in }
+    ) -> [String] {
+        var examination = Examination()
+        examination.committedIndex = 10_000
+        examination.subjects = (1...3).map { number in
+            var subject = Examination.Subject(name: "m\(number)")
+            var status = Etcdserverpb_StatusResponse.with {
+                ($0.leader, $0.version, $0.raftAppliedIndex, $0.dbSizeQuota) = (1, "3.7.1", 10_000, 1000)
+            }
+            if number == 1 { change(&status) }
+            subject.status = status
+            subject.metrics = MetricSamples(number > 1 ? "" : metrics.map { "\($0) \($1)\n" }.joined())
+            return subject
+        }
+        return examination.findings(at: now).map { "\($0.severity) \($0.check)" }
+    }
+
+    @Test func eachRuleHasTwoSides() {
+        #expect(checks() == [])
+        #expect(checks { $0.raftAppliedIndex = 5000 } == [] && checks { $0.raftAppliedIndex = 4999 } == ["warning lag"])
+        #expect(checks { $0.dbSize = 799 } == [] && checks { $0.dbSize = 800 } == ["warning quota"])
+        let martlet = ["martlet_server_quarantined": 0.0]
+        #expect(checks(martlet) { $0.dbSize = 900 } == [] && checks(martlet) { $0.dbSizeInUse = 900 } != [])
+        #expect(checks { $0.errors = ["memberID:1 alarm:NOSPACE "] } == ["error quota"])
+        #expect(checks(["martlet_server_quarantined": 1]) == ["error corruption"])
+        #expect(checks { $0.leader = 0 } == ["error leader"])
+        #expect(checks { $0.version = "3.6.14" } == ["warning release"] && checks { $0.version = "3.7.2" } == [])
+        func syncs(_ all: Double, fast: Double) -> [String] {
+            let name = "etcd_disk_wal_fsync_duration_seconds"
+            return checks([name + "_count": all, name + #"_bucket{le="0.016"}"#: fast])
+        }
+        #expect(syncs(1000, fast: 990) == [] && syncs(99, fast: 0) == [] && syncs(1000, fast: 989) == ["warning disk"])
+    }
+
+    @Test func aLongHistoryNeedsACompaction() {
+        func history(_ revision: Double, compacted: Double = -1, keys: Double = 10, hoursAgo: Double = 0) -> Bool {
+            let values = [
+                "current_revision": revision, "compact_revision": compacted, "keys_total": keys,
+                "db_compaction_last": Double(now) - hoursAgo * 3600,
+            ]
+            let named = Dictionary(uniqueKeysWithValues: values.map { ("etcd_debugging_mvcc_" + $0, $1) })
+            return checks(named) == ["warning compaction"]
+        }
+        #expect(!history(9999) && history(10_000) && !history(100_000, keys: 90_000))
+        #expect(!history(1e6, compacted: 5, hoursAgo: 23) && history(1e6, compacted: 5, hoursAgo: 25))
+    }
+
+    @Test func certificatesWarnAMonthAhead() {
+        var examination = Examination()
+        examination.certificates = [31, 29, -1].map { .init(place: "\($0)", expiry: now + $0 * 86_400) }
+        let found = examination.findings(at: now).filter { $0.check == "certificate" }
+        #expect(found.map { "\($0.severity) \($0.subject)" } == ["error -1", "warning 29"])
+    }
+
+    @Test func anyPageOfMetricsIsHarmless() {
+        var random = SeededGenerator(seed: 1)
+        let names = [
+            "etcd_server_quota_backend_bytes", "etcd_disk_wal_fsync_duration_seconds_count",
+            #"etcd_disk_wal_fsync_duration_seconds_bucket{le="0.016"}"#, "etcd_debugging_mvcc_current_revision",
+            "etcd_debugging_mvcc_compact_revision",
+        ]
+        let values: [Double] = [.nan, .infinity, -.infinity, 1e300, -9e17, 9e17, 1e-300, 0, 1]
+        var kinds: Set<String> = []
+        for _ in 0..<500 {
+            let page = Dictionary(uniqueKeysWithValues: names.map { ($0, values[random.next(below: values.count)]) })
+            kinds.formUnion(checks(page) { $0.dbSize = .max })
+        }
+        #expect(kinds == ["warning quota", "warning disk", "warning compaction"])
+    }
+
+    @Test func printedWordsReachAShellUnchanged() async throws {
+        var random = SeededGenerator(seed: 1)
+        let pieces = ["a", " ", "'", "\"", "$(id)", "`", "\\", "\n", "\u{1B}", "é", "*", ";", "~", "!", "\u{301}"]
+        let words = (0..<200).map { _ in
+            (0..<random.next(below: 5)).map { _ in pieces[random.next(below: 15)] }.joined()
+        }
+        let line = words.map(SafeText.shellWord).joined(separator: " ")
+        #expect(line.utf8.allSatisfy { (0x20..<0x7F).contains($0) })
+        let result = try await Subprocess.run("/bin/bash", ["-c", #"printf '%s\0' "# + line])
+        #expect(result.output == words.flatMap { $0.utf8 + [0] })
+        for word in words {
+            #expect(!(SafeText.word(word.utf8) + SafeText.line(word)).utf8.contains { $0 < 0x20 })
+        }
+    }
+}

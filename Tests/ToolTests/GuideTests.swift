@@ -1,0 +1,144 @@
+import Foundation
+import MartletClient
+import TestSupport
+import Testing
+
+/// Runs the commands of "When things go wrong" on a cluster of three, and looks for the output that the page shows.
+/// ``Emergency/cause(_:)`` brings about the trouble of each section.
+@Suite struct GuideTests {
+    private struct Command {
+        var section: String
+        var line: String
+        var output: [String] = []
+    }
+
+    private func commands() throws -> [Command] {
+        let page = try String(contentsOfFile: PackageFiles.root + "/docs/operating/emergencies.md", encoding: .utf8)
+        var (commands, section, isInBlock) = ([Command](), "", false)
+        for line in page.split(separator: "\n").map(String.init) {
+            if line.hasPrefix("```") {
+                isInBlock.toggle()
+            } else if isInBlock, line.hasPrefix("$ ") {
+                commands.append(Command(section: section, line: String(line.dropFirst(2))))
+            } else if isInBlock {
+                commands[commands.count - 1].output.append(line)
+            } else if line.hasPrefix("## ") {
+                section = String(line.dropFirst(3))
+            }
+        }
+        return commands
+    }
+
+    /// IDs, addresses, sizes, numbers and alignment differ from run to run; `…` stands for anything.
+    private func shows(_ line: String, in output: String) -> Bool {
+        func masked(_ text: some StringProtocol) -> String {
+            String(text).replacing(/\b[0-9a-f]{12,16}\b/, with: "0").replacing(/[0-9][0-9.]*( [kM]?B)?/, with: "0")
+                .split(separator: " ").joined(separator: " ")
+        }
+        let pattern = masked(line).components(separatedBy: "…").map(NSRegularExpression.escapedPattern)
+        return output.split(separator: "\n").contains {
+            masked($0).range(of: "^\(pattern.joined(separator: ".*"))$", options: .regularExpression) != nil
+        }
+    }
+
+    @Test func theComparisonCanFail() {
+        #expect(shows("a 12 kB … c", in: "x\n a 3 B b c") && !shows("a 1", in: "a 1 b") && !shows("a … c", in: "a b"))
+    }
+
+    @Test func everyCommandDoesWhatThePageShows() async throws {
+        guard let martlet = Programs.martlet(for: "the guide") else { return }
+        let commands = try commands()
+        try #require(commands.count > 10)
+        try await withDirectory { directory in
+            let emergency = try Emergency(martlet, directory)
+            try await RunningMember.connected(to: emergency.servers.map(\.endpoint)) { client in
+                for (index, command) in commands.enumerated() {
+                    if index == 0 || commands[index - 1].section != command.section {
+                        try await emergency.cause(command.section, client)
+                    }
+                    let (status, output) = try await emergency.run(command.line)
+                    // The guide calls the doctor only when something is wrong.
+                    #expect(status == (command.line.hasSuffix("doctor") ? 1 : 0), "\(command.line)\n\(output)")
+                    for line in command.output { #expect(shows(line, in: output), "\(line)\n\(output)") }
+                }
+            }
+            for server in emergency.servers { await server.crash() }
+        }
+    }
+}
+
+private final class Emergency {
+    private(set) var servers: [TestServer]
+    private let directory: String
+    /// The page's examples, and what they are here.
+    private var examples: [String: String]
+
+    init(_ martlet: ServerProgram, _ directory: String) throws {
+        self.directory = directory
+        examples = ["/var/log/martlet/audit.log": "-h \(directory)/audit-*"]
+        var options = (1...3).map { number in
+            var options = TestServer.Options(dataDirectory: "\(directory)/m\(number)")
+            options.name = "m\(number)"
+            // Without syncs the doctor finds no slow disk on a busy machine.
+            options.arguments = [
+                "--audit-log-path=\(directory)/audit-\(number)", "--quota-backend-bytes=4194304", "--unsafe-no-fsync",
+            ]
+            return options
+        }
+        let founders = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
+        for index in options.indices { options[index].initialCluster = founders }
+        servers = try options.map { try TestServer(martlet, $0) }
+    }
+
+    /// Also checks that the section before has helped.
+    func cause(_ section: String, _ client: EtcdClient) async throws {
+        switch section {
+        case "Something is wrong":
+            try await eventually { try await client.members().allSatisfy { !$0.name.isEmpty } }
+            let lost = try #require(try await client.members().first { $0.name == "m3" })
+            examples["8e9e05c52164694d"] = String(lost.id, radix: 16)
+            await servers[2].stop()
+        case "A member is lost": try FileManager.default.removeItem(atPath: servers[2].options.dataDirectory)
+        case "Keys were deleted or overwritten":
+            #expect(try await run("martletctl doctor") == (0, "Examined 3 members: no problems.\n"))
+            for (key, value): (ByteString, ByteString) in [("limit", "10"), ("mode", "quiet"), ("limit", "20")] {
+                try await client.put("/app/" + key, value)
+            }
+            try await client.delete(.prefix("/app/"))
+        case "Who did it": #expect(try await client.get("/app/mode")?.value == "quiet")
+        case "The store is full":
+            let value = ByteString(String(repeating: "x", count: 100_000))
+            let error = await #expect(throws: ClientError.self) {
+                for number in 0..<1000 { try await client.put("/logs/debug/\(number)", value) }
+            }
+            #expect(error?.code == .noSpace)
+            try await eventually { try await run("martletctl doctor").output.contains("NOSPACE") }
+        case "The cluster is slow":
+            try await eventually { (try? await client.put("/jobs/queue/0", "")) != nil }
+            for number in 0..<30 { try await client.put("/jobs/queue/\(number)", "") }
+        case "There is no quorum":
+            for server in servers.dropFirst() { await server.crash() }
+            try await eventually { try await client.eachEndpoint[0].client.status().leader == nil }
+        default: Issue.record("no trouble is known for the section \(section)")
+        }
+    }
+
+    /// Answers questions with yes, and starts a new member with the flags that are printed for it.
+    func run(_ line: String) async throws -> (status: Int32, output: String) {
+        let script = examples.reduce(line) { $0.replacing($1.key, with: $1.value) }
+        let child = try ChildProcess(
+            "/bin/bash", ["-c", "PATH=\"$0:$PATH\"; { \(script)\n} <<<yes", tool("")],
+            environment: ["ETCDCTL_ENDPOINTS": servers.map(\.endpoint).joined(separator: ",")],
+            outputPath: directory + "/output", errorPath: directory + "/output")
+        defer { child.signal(.kill) }
+        func output() throws -> String { String(decoding: try contents(directory + "/output"), as: UTF8.self) }
+        if line.contains("member replace") {
+            try await eventually { try output().contains("Waiting") || !child.isRunning }
+            var options = servers[2].options
+            let flags = try #require(try output().split(separator: "\n").first { $0.hasPrefix("  --name") })
+            options.arguments += flags.split(separator: " ").map(String.init)
+            servers[2] = try await TestServer.start(servers[2].program, options)
+        }
+        return (try #require(await child.waitForEnd(timeout: .seconds(60))).status, try output())
+    }
+}

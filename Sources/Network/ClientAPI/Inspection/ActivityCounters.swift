@@ -86,6 +86,10 @@ package final class ActivityCounters {
             responseBytes: call.responseBytes * factor)
         current.total.add(load)
         if factor > 1 { current.isSampled = true }
+        // A span cannot borrow the property of a class.
+        var name: [UInt8] = []
+        swap(&name, &self.name)
+        defer { swap(&name, &self.name) }
         name.removeAll(keepingCapacity: true)
         origin.address.append(to: &name)
         origin.user.append(to: &name, limit: LoadTable.nameBytes - ClientAddress.byteCount)

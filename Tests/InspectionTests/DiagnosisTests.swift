@@ -46,6 +46,15 @@ import Testing
         #expect(syncs(1000, fast: 990) == [] && syncs(99, fast: 0) == [] && syncs(1000, fast: 989) == ["warning disk"])
     }
 
+    /// As with authentication and without a quorum.
+    @Test func aMemberWithoutAStatusIsJudgedByItsMetrics() {
+        var examination = Examination()
+        examination.subjects = ["up", "down", "down"].map { .init(name: $0) }
+        #expect(examination.findings(at: now).allSatisfy { $0.check == "unreachable" })
+        examination.subjects[0].metrics = MetricSamples("etcd_server_has_leader 0")
+        #expect(examination.findings(at: now).map(\.check) == ["quorum", "unreachable", "unreachable", "status"])
+    }
+
     @Test func aLongHistoryNeedsACompaction() {
         func history(_ revision: Double, compacted: Double = -1, keys: Double = 10, hoursAgo: Double = 0) -> Bool {
             let values = [

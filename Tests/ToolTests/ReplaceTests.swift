@@ -23,6 +23,7 @@ import Testing
                     (replace + "--yes --peer-urls " + options[2].peerURL, "has that peer URL"),
                     (replace + "--yes --peer-urls nonsense", "URL"),
                     ("member replace 1 --yes --name x --peer-urls " + options[3].peerURL, "has no member 1"),
+                    ("member replace 1 --yes --name m0 --peer-urls " + options[0].peerURL, "votes already"),
                 ] { #expect(try await leaving.ctl(line).errorText.contains(reason)) }
                 #expect(try await client.members().contains(old))
 

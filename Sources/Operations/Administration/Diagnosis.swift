@@ -41,7 +41,8 @@ extension Examination {
 
     private var quorum: [Finding] {
         let voters: Int = subjects.count { !$0.isLearner }
-        if !subjects.contains(where: { $0.status?.leader ?? 0 != 0 }) {
+        guard subjects.contains(where: { $0.knowsLeader != nil }) else { return [] }
+        if !subjects.contains(where: { $0.knowsLeader == true }) {
             return [
                 Finding(
                     severity: .error, check: "quorum", subject: "", text: "no member that answers knows a leader",
@@ -68,18 +69,23 @@ extension Examination {
                 add(
                     .warning, "unstarted", "was added, but has not started",
                     "Start it, or `martletctl member remove \(id)`.")
-            } else {
-                let replace: String = knowsMembers ? " If its data are lost: `martletctl member replace \(id)`." : ""
+            } else if subject.knowsLeader != nil {
                 add(
-                    .error, "unreachable", "does not answer: \(subject.failure)", "Start it, or read its log." + replace
-                )
+                    .warning, "status", "runs, but gives no status: \(subject.failure)",
+                    "Use the user root. A log-in needs a quorum, and a member that has caught up.")
+            } else {
+                add(
+                    .error, "unreachable", "does not answer: \(subject.failure)",
+                    knowsMembers
+                        ? "Start it, or read its log. If its data are lost: `martletctl member replace \(id)`."
+                        : "Start it, or check --endpoints, its scheme and --cacert.")
             }
             return found
         }
         if subject.isLearner {
             add(.note, "learner", "is a learner, and does not vote", "`martletctl member promote \(id)`.")
         }
-        if status.leader == 0, subjects.contains(where: { $0.status?.leader ?? 0 != 0 }) {
+        if status.leader == 0, subjects.contains(where: { $0.knowsLeader == true }) {
             add(.error, "leader", "knows no leader, though others do", "Check the network to its peers.")
         }
         if subject.metrics?["martlet_server_quarantined"] == 1

@@ -17,6 +17,9 @@ package struct Examination: Sendable {
         package var metrics: MetricSamples?
 
         package init(name: String) { self.name = name }
+
+        /// Nil if it does not answer at all.
+        var knowsLeader: Bool? { status.map { $0.leader != 0 } ?? metrics?["etcd_server_has_leader"].map { $0 == 1 } }
     }
 
     package struct Certificate: Sendable {
@@ -60,9 +63,9 @@ package struct Examination: Sendable {
         var wanted: [(Subject, Contact?)] = members.map { member in
             var subject: Subject = Subject(name: member.name.isEmpty ? String(member.id, radix: 16) : member.name)
             (subject.id, subject.isLearner, subject.hasStarted) = (member.id, member.isLearner, !member.name.isEmpty)
-            let own: [Contact] = first.filter { member.clientUrls.contains($0.endpoint) }
-            subject.failure = own.first { $0.status == nil }?.failure ?? "its client URLs lead to another member"
-            return (subject, first.first { $0.status?.header.memberID == member.id })
+            subject.failure = "its client URLs lead to another member"
+            let answering: Contact? = first.first { $0.status?.header.memberID == member.id }
+            return (subject, answering ?? first.first { $0.status == nil && member.clientUrls.contains($0.endpoint) })
         }
         if !knowsMembers { wanted = first.map { (Subject(name: $0.endpoint), $0) } }
         subjects = await Self.each(wanted) { await Self.complete($0, by: $1, settings) }
@@ -83,9 +86,8 @@ package struct Examination: Sendable {
         var subject: Subject = subject
         if contact.status != nil { await contact.ask() }
         (subject.status, subject.failure) = (contact.status, contact.failure)
-        if contact.status != nil, let page = try? await MemberHTTP(contact.endpoint, settings).get("/metrics"),
-            page.status == 200
-        {
+        // Also without a status: that needs a log-in, and a log-in needs a quorum.
+        if let page = try? await MemberHTTP(contact.endpoint, settings).get("/metrics"), page.status == 200 {
             subject.metrics = MetricSamples(String(decoding: page.body, as: UTF8.self))
         }
         return subject

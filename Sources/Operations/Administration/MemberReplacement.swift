@@ -33,6 +33,11 @@ package struct MemberReplacement: Sendable {
                 absent + ". If a replacement has removed it, run `member add NAME --learner --peer-urls URLS`, and "
                     + "then this command again")
         }
+        // Success here could hide a mistyped ID.
+        if let successor, !successor.isLearner {
+            throw AdministrationError(
+                absent + ". Member \(String(successor.id, radix: 16)) has these peer URLs, and votes already")
+        }
         let name: String = name ?? old?.name ?? successor?.name ?? ""
         guard !name.isEmpty, !name.contains(where: { $0 == "=" || $0 == "," }) else {
             throw AdministrationError("the new member needs a --name, without = and commas")

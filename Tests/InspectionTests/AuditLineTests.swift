@@ -41,6 +41,7 @@ import Testing
         }.serializedBytes()
         let taken: [UInt8] = try Etcdserverpb_TxnResponse.with {
             ($0.succeeded, $0.header.revision) = (true, 9)
+            ($0.header.clusterID, $0.header.memberID) = (.max, 0x18)
             $0.responses = [.with { $0.responsePut = .init() }, .with { $0.responseTxn.succeeded = false }]
         }.serializedBytes()
         let line = try #require(try lines(.txn, request, taken).first)
@@ -70,6 +71,22 @@ import Testing
             }
             #expect(read == key)
         }
+    }
+
+    @Test func linesOfOneMomentHaveTheirOwnCallers() throws {
+        let written = Mutex<[[UInt8]]>([])
+        let recorder = AuditRecorder { line in written.withLock { $0.append(line) } }
+        var random = SeededGenerator(seed: 1)
+        let callers = (0..<100).map { _ in (["", "ann", "bob"][random.next(below: 3)], 1 + random.next(below: 2)) }
+        for (user, port) in callers {
+            let address = ClientAddress(try SocketAddress(ipAddress: "10.0.0.200", port: port))
+            recorder.record(
+                .defragment, of: CallOrigin(address: address, user: .name(user)), request: [], error: nil,
+                at: .uptimeNanoseconds(1 << 40))
+        }
+        let read = try written.withLock { $0 }.map { try JSON.parse($0) }
+        #expect(read.map { $0["user"]?.string } == callers.map(\.0))
+        #expect(read.map { $0["address"]?.string } == callers.map { "10.0.0.200:\($0.1)" })
     }
 
     @Test func anyBytesGiveValidLinesForEveryMethod() throws {

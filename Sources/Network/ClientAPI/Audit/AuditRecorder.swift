@@ -21,8 +21,11 @@ package final class AuditRecorder {
     private let output: Output
     private var line: [UInt8] = []
     private var user: [UInt8] = []
-    /// The start of a line, and when it was made.
-    private var clock: (text: [UInt8], read: NIODeadline) = ([], .distantPast)
+    /// The first bytes of `line`, up to the method, and what they say. Calls come in batches of one connection.
+    private var head: (count: Int, time: NIODeadline, address: ClientAddress?, user: [UInt8]) = (
+        0, .distantPast, nil, []
+    )
+    private var time: [UInt8] = []
     /// What the line has so far.
     private var (keys, omitted, hasChange, isCut): (Int, Int, Bool, Bool) = (0, 0, false, false)
 
@@ -49,7 +52,7 @@ package final class AuditRecorder {
         appendKeys(method, request, error == nil ? response : nil, withReads: isRefusal)
         if method == .txn, !hasChange, !isRefusal { return }
         appendSubject(method, request, response)
-        let revision: UInt64 = response[1].number(3)
+        let revision: UInt64 = response.headerRevision
         if revision > 0 { append(#","revision":"#, revision) }
         end(error)
     }
@@ -64,20 +67,23 @@ package final class AuditRecorder {
     }
 
     private func begin(_ origin: CallOrigin, _ now: NIODeadline) {
-        if now >= clock.read + .milliseconds(1) {
-            clock.read = now
-            clock.text.removeAll(keepingCapacity: true)
-            clock.text.append(literal: #"{"time":""#)
-            let microseconds: Int64 = Int64(Date().timeIntervalSince1970 * 1e6)
-            RFC3339.append(microseconds: microseconds, fractionDigits: 3, to: &clock.text)
+        (keys, omitted, hasChange, isCut) = (0, 0, false, user.count > Self.longestText)
+        if now >= head.time + .milliseconds(1) {
+            head.time = now
+            time.removeAll(keepingCapacity: true)
+            RFC3339.append(microseconds: Int64(Date().timeIntervalSince1970 * 1e6), fractionDigits: 3, to: &time)
+        } else if head.address == origin.address, head.user == user {
+            return line.removeLast(line.count - head.count)
         }
-        (keys, omitted, hasChange, isCut) = (0, 0, false, false)
         line.removeAll(keepingCapacity: true)
-        line += clock.text
+        line.append(literal: #"{"time":""#)
+        line += time
         append(#"","user":"#, WireFields(user))
         line.append(literal: #","address":""#)
         origin.address.appendText(to: &line)
         line.append(literal: #"","method":""#)
+        (head.count, head.address) = (line.count, origin.address)
+        swap(&head.user, &user)
     }
 
     private func end(_ error: EtcdError?) {

@@ -23,6 +23,20 @@ struct WireFields {
         return found
     }
 
+    /// The revision of a response. Its header comes first, is short, and has only numbers: the two long IDs are stepped
+    /// over, since decoding them took an eighth of the time of a line.
+    var headerRevision: UInt64 {
+        guard range.count >= 2, bytes[range.lowerBound] == 0x0A else { return 0 }
+        var index: Int = range.lowerBound + 2
+        let end: Int = min(index + Int(bytes[index - 1]), range.upperBound)
+        while index < end, bytes[index] != 0x18 {
+            repeat { index += 1 } while index < end && bytes[index] >= 0x80
+            index += 1
+        }
+        var cursor: WireCursor = WireCursor(min(index + 1, end)..<end)
+        return (try? cursor.varint(in: bytes.span)) ?? 0
+    }
+
     /// The next element of a repeated field.
     func next(_ wanted: Int, _ cursor: inout WireCursor) -> WireFields? {
         while let (field, value) = try? cursor.next(in: bytes.span) {

@@ -76,7 +76,7 @@ struct Du: ClientCommand {
         try session.printer.show(nil, json: usage.json, table: table) { $0.bytes += table.columns.utf8 }
     }
 
-    /// Where no member adds up, for whatever reason, the keys are read; that also gives the usual errors.
+    /// Where no member adds up, the keys are read; that also gives the usual errors.
     private func usage(_ query: KeyUsage.Query, _ session: Session) async throws -> KeyUsage {
         let inspector: Inspector = try session.inspector()
         let timeout: Duration = session.hasCommandTimeout ? globals.commandTimeout.duration : Self.patience
@@ -89,7 +89,10 @@ struct Du: ClientCommand {
             } catch {
                 // It answers, though it refuses this user its status.
             }
-            if let usage = try? await inspector.usage(query, at: endpoint, within: timeout) { return usage }
+            do { return try await inspector.usage(query, at: endpoint, within: timeout) } catch {
+                // Reading the keys would load a busy member still more.
+                if (error as? ClientError)?.message.contains("too many requests") == true { throw error }
+            }
         }
         return try await KeyUsage(reading: query, at: try session.client)
     }

@@ -14,8 +14,7 @@ final class CallObservation {
 
     let activity: ActivityCounters = ActivityCounters(start: .now(), seed: .random(in: 0 ... .max))
     let audit: AuditRecorder?
-    /// Reads for `martletctl du` that are in progress.
-    var scans: Int = 0
+    let scans: ScanTurns = ScanTurns()
     fileprivate var holders: [String: TokenHolder] = [:]
     /// Most calls have the token of the one before.
     fileprivate var last: (token: String, holder: TokenHolder)?

@@ -1,5 +1,6 @@
 internal import MartletConnections
 internal import MartletTLS
+internal import MartletUsage
 internal import NIOCore
 internal import NIOHTTP1
 
@@ -125,6 +126,11 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
         {
             // A client that has only closed its sending side looks like one that has gone. It still gets the responses
             // of calls that do not wait.
+            context.close(promise: nil)
+        } else if event as? ChannelEvent == .inputClosed, case .endpoint(let request) = exchange,
+            request.path == KeyUsage.path
+        {
+            // Likewise, since a scan may take seconds.
             context.close(promise: nil)
         }
         context.fireUserInboundEventTriggered(event)

@@ -12,7 +12,8 @@ final class HTTP2Exchange: HTTPResponseWriter {
     private let services: HTTP2Services
     private var exchange = HTTPRoutes.Exchange.none
     private(set) var isWritable = true
-    var channel: (any Channel)? { connection.channel }
+    private var isCancelled = false
+    var channel: (any Channel)? { isCancelled ? nil : connection.channel }
     /// The response has ended.
     private(set) var isOver = false
 
@@ -43,6 +44,7 @@ final class HTTP2Exchange: HTTPResponseWriter {
     }
 
     func cancel() {
+        isCancelled = true
         if case .call(let call) = exchange { call.cancel() }
         exchange = .none
     }

@@ -8,7 +8,7 @@ internal import NIOHTTP1
 protocol HTTPResponseWriter: AnyObject {
     /// Whether more can be written; if not, the caller must wait.
     var isWritable: Bool { get }
-    /// The client's connection; nil once it is closed.
+    /// The client's connection; nil once the client has gone.
     var channel: (any Channel)? { get }
 
     /// Sends a whole response.

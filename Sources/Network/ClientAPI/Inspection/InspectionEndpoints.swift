@@ -64,14 +64,14 @@ struct InspectionEndpoints {
         do { query = try KeyUsage.Query(parsing: request.target[request.path.endIndex...].dropFirst()) } catch {
             return end(.failure(EtcdError(.invalidArgument, "martlet: \(error)")))
         }
-        guard let observation = service.observation, observation.scans < Self.scanLimit else {
+        guard let observation = service.observation, observation.scans.count < Self.scanLimit else {
             return end(.failure(.tooManyRequests))
         }
-        observation.scans += 1
+        observation.scans.count += 1
         UsageScan.start(
             query, for: credentials, on: service, while: { response.channel?.isActive ?? false },
             end: { result in
-                observation.scans -= 1
+                observation.scans.count -= 1
                 end(result.map(\.json))
             })
     }

@@ -10,9 +10,6 @@ internal import Platform
 /// Adds up the keys under a prefix as a streamed range yields them: at one revision, with the caller's rights, and with
 /// one part in memory. Used on its service's event loop only.
 final class UsageScan {
-    /// Between two parts, so that the loop serves its sockets.
-    private static let pause: TimeAmount = .microseconds(20)
-
     private let service: CallService<ServerConnection>
     private let credentials: CallCredentials
     private let isWanted: () -> Bool
@@ -51,7 +48,7 @@ final class UsageScan {
             guard let next = response.next else {
                 return self.end(.success(self.counter.finish(at: Int64(clamping: part[1].number(3)))))
             }
-            self.service.eventLoop.assumeIsolated().scheduleTask(in: Self.pause) { self.read(.rangePart(next)) }
+            self.service.observation?.scans.take(on: self.service.eventLoop) { self.read(.rangePart(next)) }
         }
     }
 

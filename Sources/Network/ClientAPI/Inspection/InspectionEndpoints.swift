@@ -65,7 +65,7 @@ struct InspectionEndpoints {
             return end(.failure(EtcdError(.invalidArgument, "martlet: \(error)")))
         }
         guard let observation = service.observation, observation.scans.count < Self.scanLimit else {
-            return end(.failure(.tooManyRequests))
+            return end(.failure(EtcdError(.resourceExhausted, EtcdError.tooManyRequests.message)))
         }
         observation.scans.count += 1
         UsageScan.start(

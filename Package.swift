@@ -193,7 +193,13 @@ var targets: [Target] = [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "RaftCore", "MartletRaftProto",
             "MartletWAL",
             "MartletSnapshotStore", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletMembership",
-            "MartletMemberCore", "MartletMemberRuntime", crypto,
+            "MartletMemberCore", "MartletMemberRuntime", "MartletApply", "CMartletZlib", crypto,
+        ]),
+    layer(
+        "MartletBackup", at: "Sources/Operations/Backup",
+        [
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletClient", "MartletOperations",
+            protobuf, nioCore, nioPosix, nioHTTP1,
         ]),
     layer(
         "MartletAdministration", at: "Sources/Operations/Administration",
@@ -214,6 +220,7 @@ var targets: [Target] = [
         name: "martletctl",
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletClient", "MartletOperations",
+            "MartletBackup",
             "MartletCommandSupport", "MartletTLS", protobuf, algorithms, nioCore, nioPosix, logging, arguments,
             "MartletUsage", "MartletAdministration",
         ], path: "Sources/Commands/martletctl", swiftSettings: strict),
@@ -397,6 +404,7 @@ var targets: [Target] = [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletClientAPI", "MartletAuth", "MartletAdministration",
             "MartletCommandSupport", "martlet", "TestSupport", protobuf, nioCore, logging,
         ]),
+    tests("BackupTests", ["Base", "MartletOperations", "MartletClient", "HTTPTestSupport", "TestSupport"]),
     tests("ClientTests", ["Base", "MartletClient", "MartletEtcdProto", "Checkers", "TestSupport", protobuf]),
     tests("SimulationTests", ["Base", "Platform", "Simulation"]),
     tests(

@@ -25,6 +25,8 @@ enum CodeRules {
         "Sources/Network/Connections/CloseOnExec.swift",
         // The bytes of a key, for `Hasher`.
         "Sources/Operations/Operations/DatabaseFile+Inspection.swift",
+        // zlib's stream.
+        "Sources/Operations/Operations/Backup/GzipStream.swift",
         // The bytes of gRPC's messages.
         "Sources/Client/MartletClient/Connection/Attempt.swift",
         // The C library's stream and `posix_spawn`.

@@ -96,7 +96,7 @@ enum LayerRules {
         "martletctl": sockets.union([
             "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "CommandSupport", "TLS",
             "SwiftProtobuf", "AsyncAlgorithms", "ArgumentParser", "Logging", "Dispatch", "FoundationEssentials",
-            "Glibc", "Synchronization", "Usage", "Administration",
+            "Glibc", "Synchronization", "Usage", "Administration", "Backup",
         ]),
         "Administration": [
             "Base", "EtcdProto", "Usage", "Membership", "MemberCore", "MartletClient", "SwiftProtobuf", "NIOCore",
@@ -104,8 +104,13 @@ enum LayerRules {
         ],
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
-            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Crypto", "Synchronization",
+            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Apply", "CZlib", "Crypto",
+            "Synchronization",
         ],
+        "Backup": sockets.union([
+            "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "SwiftProtobuf",
+            "Dispatch", "FoundationEssentials", "Synchronization",
+        ]),
         "CommandSupport": ["Base", "Platform", "PlatformLinux", "Operations", "ArgumentParser", "Glibc"],
         "martletutl": [
             "Base", "Platform", "PlatformLinux", "MVCC", "Membership", "MemberRuntime", "Operations", "CommandSupport",

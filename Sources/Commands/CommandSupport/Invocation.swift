@@ -39,6 +39,12 @@ package struct Invocation {
         command = root
         kinds = Self.kinds(of: syntax.globals)
         var flags: ArraySlice<[UInt8]> = try findCommand(in: words[...])[...]
+        if let usual = command.configuration.defaultSubcommand, !wantsHelp,
+            !flags.contains(Array("--help".utf8)), !flags.contains(Array("-h".utf8))
+        {
+            command = usual
+            path.append(usual._commandName)
+        }
         kinds.merge(Self.kinds(of: command)) { $1 }
         while let word = flags.popFirst() {
             if word == Array("--".utf8) {

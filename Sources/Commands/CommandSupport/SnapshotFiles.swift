@@ -1,6 +1,6 @@
-internal import ArgumentParser
+package import ArgumentParser
 internal import Base
-internal import MartletOperations
+package import MartletOperations
 
 /// `snapshot restore`, which both tools have.
 package struct RestoreOptions: ParsableArguments {
@@ -29,22 +29,19 @@ package struct RestoreOptions: ParsableArguments {
     @Option(help: "This member's peer URLs.")
     var initialAdvertisePeerUrls: String = "http://localhost:2380"
     @Flag(help: "Accepts a file without a checksum, such as a copy of member/snap/db.")
-    var skipHashCheck: Bool = false
+    package var skipHashCheck: Bool = false
     @Option(help: "Adds so much to the revision, so that clients' caches are not ahead of it.")
     var bumpRevision: UInt64 = 0
     @Flag(help: "Makes all earlier revisions count as compacted; goes with --bump-revision.")
     var markCompacted: Bool = false
     @Option(help: "Without effect.")
     var initialMemoryMapSize: UInt64 = 0
-    @Argument(help: "The snapshot.", completion: .file())
-    var file: [String] = []
+    @Argument(help: "What to restore from.", completion: .file())
+    package var file: [String] = []
 
     package init() {}
 
-    package func run() throws {
-        guard file.count == 1 else {
-            throw CommandFailure(.arguments, "snapshot restore requires exactly one argument")
-        }
+    package func settings() throws -> Restore {
         guard markCompacted == (bumpRevision > 0) else {
             throw CommandFailure(.arguments, "--mark-compacted required if --bump-revision > 0, and only then")
         }
@@ -56,6 +53,14 @@ package struct RestoreOptions: ParsableArguments {
         restore.peerURLs = initialAdvertisePeerUrls
         restore.checksHash = !skipHashCheck
         restore.revisionBump = bumpRevision
+        return restore
+    }
+
+    package func run() throws {
+        guard file.count == 1 else {
+            throw CommandFailure(.arguments, "snapshot restore requires exactly one argument")
+        }
+        let restore: Restore = try settings()
         let (member, cluster, revision): (String, String, Int64?) = try Terminal.withProgress("restoring") {
             try restore.run(from: file[0], progress: $0)
         }

@@ -43,6 +43,7 @@ package struct Timeout: ExpressibleByArgument, Sendable {
     package let duration: Duration
 
     package init(seconds: Int) { duration = .seconds(seconds) }
+    package init(milliseconds: Int) { duration = .milliseconds(milliseconds) }
 
     package init?(argument: String) {
         guard let duration = GoDuration.parse(argument) else { return nil }

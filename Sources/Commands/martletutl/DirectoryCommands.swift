@@ -45,8 +45,9 @@ struct Migrate: ParsableCommand {
     }
 }
 
-struct Backup: ParsableCommand {
+struct CopyMember: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
+        commandName: "copy",
         abstract: "Copies a stopped member into the directory of a new cluster of one, as etcdutl 3.5 does.",
         discussion: """
             The copy has new IDs, every request of the log, and the peer URL http://localhost:2380. Prefer `snapshot \

@@ -9,7 +9,7 @@ internal import MartletCommandSupport
         abstract: "Works on snapshots and data directories of Martlet and etcd, with the commands of etcdutl.",
         subcommands: [
             Snapshot.self, Check.self, HashKV.self, Defrag.self, Migrate.self, Backup.self, PrintVersion.self,
-            Completion.self,
+            Completion.self, Recover.self,
         ])
 
     static func main() {

@@ -21,7 +21,7 @@ package struct SnapshotStatus: Equatable {
 
 extension DatabaseFile {
     /// Stands for a key in a set, in 16 bytes whatever its length.
-    private struct Digest: Hashable {
+    struct Digest: Hashable {
         private let halves: SIMD2<Int>
 
         init(_ key: RawSpan) {

@@ -32,14 +32,24 @@ package struct Restore {
 
     package init(dataDirectory: String) { self.dataDirectory = dataDirectory }
 
+    /// The IDs in hexadecimal, and the revision after a bump.
+    package typealias Founded = (member: String, cluster: String, revision: Int64?)
+
     /// After an error, or the end of the process, there is no data directory. The snapshot is only read.
-    /// - Returns: the IDs in hexadecimal, and the revision after a bump.
-    @discardableResult package func run(
-        from path: String, progress: Progress = { _, _ in }
-    ) throws -> (member: String, cluster: String, revision: Int64?) {
+    @discardableResult package func run(from path: String, progress: Progress = { _, _ in }) throws -> Founded {
         let cluster: RaftCluster = try newCluster()
         let snapshot: SnapshotReader = try SnapshotReader(path)
         try check(snapshot)
+        return try build(from: path) { database in
+            try copy(snapshot, to: database, progress: progress)
+            return cluster
+        }
+    }
+
+    /// - Parameters:
+    ///   - path: what errors call the source.
+    ///   - fill: writes and syncs the backend file at the path that it is given.
+    func build(from path: String, fill: (String) throws -> RaftCluster) throws -> Founded {
         let target: String = disk.absolutePath(dataDirectory)
         let logTarget: String = disk.absolutePath(walDirectory ?? "\(target)/member/wal")
         guard !(target + "/").hasPrefix(logTarget + "/") else {
@@ -51,7 +61,7 @@ package struct Restore {
             if !logTarget.hasPrefix(target + "/") { log = try StagedDirectory(for: logTarget, flag: "wal-dir") }
             let snapshots: String = "\(data.path)/member/snap"
             try disk.createDirectories(snapshots)
-            try copy(snapshot, to: "\(snapshots)/db", progress: progress)
+            let cluster: RaftCluster = try fill("\(snapshots)/db")
             let revision: Int64?
             do { revision = try adopt("\(snapshots)/db", by: cluster) } catch {
                 throw OperationError("\(error)".replacing("\(snapshots)/db", with: path))
@@ -67,10 +77,11 @@ package struct Restore {
         }
     }
 
-    private func newCluster() throws -> RaftCluster {
+    /// - Parameter origin: added to the token.
+    func newCluster(origin: String = "") throws -> RaftCluster {
         var settings: MemberConfiguration = MemberConfiguration()
         settings.name = name
-        settings.initialClusterToken = clusterToken
+        settings.initialClusterToken = clusterToken + origin
         let advertised: [ServerURL] = try ServerURL.list(peerURLs)
         let listed: [InitialCluster.Pair] = try InitialCluster.parse(initialCluster)
         settings.peerURLs = advertised.map(\.description)
@@ -104,7 +115,7 @@ package struct Restore {
         }
     }
 
-    private func copy(_ snapshot: SnapshotReader, to path: String, progress: Progress) throws {
+    func copy(_ snapshot: SnapshotReader, to path: String, progress: Progress) throws {
         let file: any DiskFile = try disk.open(path, .truncate)
         try snapshot.read(verifying: checksHash, progress: progress) { try file.write($0.span.bytes, at: $1) }
         try file.sync()

@@ -68,7 +68,7 @@ extension LinuxDisk {
     }
 
     /// Does not follow links: `remove` takes them like files.
-    fileprivate func removeTree(_ path: String) throws(DiskError) {
+    func removeTree(_ path: String) throws(DiskError) {
         do { try remove(path) } catch {
             guard error.reason == .directoryNotEmpty else { throw error }
             for name in try list(path) { try removeTree("\(path)/\(name)") }

@@ -9,6 +9,11 @@ internal import RaftCore
 struct StoredLog {
     private(set) var entries: [Entry] = []
     private(set) var commit: LogIndex = .zero
+    private(set) var owner: WALMetadata?
+    /// The snapshot with the highest index.
+    private(set) var snapshot: WALSnapshot = WALSnapshot()
+    /// Of the last entry, whether it is kept or not.
+    private(set) var end: (term: Term, index: LogIndex) = (.zero, .zero)
 
     /// - Parameter index: the entries behind it are kept; nil for those behind the last snapshot.
     init(_ directory: String, after index: LogIndex?) throws {
@@ -26,10 +31,13 @@ struct StoredLog {
                     // It replaces those of a former leader.
                     while let last = entries.last, last.index >= entry.index { entries.removeLast() }
                     if entry.index > index ?? .zero { entries.append(entry) }
+                    end = (entry.term, entry.index)
+                case .metadata: owner = try WALMetadata(decoding: Array(reader.buffer[record.data]))
                 case .state: commit = try HardState(decoding: reader.buffer, in: record.data).commit
-                case .snapshot where index == nil:
-                    let covered: LogIndex = try WALSnapshot(decoding: reader.buffer, in: record.data).index
-                    entries.removeAll { $0.index <= covered }
+                case .snapshot:
+                    let found: WALSnapshot = try WALSnapshot(decoding: reader.buffer, in: record.data)
+                    if found.index > snapshot.index { snapshot = found }
+                    if index == nil { entries.removeAll { $0.index <= found.index } }
                 default: break
                 }
             }

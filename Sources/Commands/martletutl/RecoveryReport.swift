@@ -1,0 +1,92 @@
+internal import Base
+internal import MartletCommandSupport
+internal import MartletOperations
+
+/// What `recover` says before and after its work.
+struct RecoveryReport {
+    let survivors: [Survivor]
+    let chosen: Survivor
+    let walDirectory: String?
+
+    var plan: String {
+        let table: Table = Table(
+            ["directory", "member", "ID", "term", "index", "state"],
+            survivors.map {
+                let state: String = $0.isQuarantined ? "quarantined" : $0 === chosen ? "furthest" : ""
+                return [$0.directory, Self.word($0.name), $0.memberID, "\($0.term)", "\($0.index)", state]
+            })
+        let seen: Set<String> = Set(survivors.map(\.memberID))
+        let absent: [String] = chosen.others.filter { !seen.contains($0.id) }.map { "\(Self.word($0.name)) (\($0.id))" }
+        var lines: [String] = [table.framed]
+        if !absent.isEmpty {
+            lines.append("Not seen: \(absent.joined(separator: ", ")).")
+            lines.append("Writes that only these members hold are gone after a recovery, even acknowledged ones.")
+            lines.append(
+                "If one of them has survived with a higher term, or the same and a higher index, recover there.")
+        }
+        if Set(survivors.filter(\.isVoter).map(\.memberID)).count > chosen.voters / 2 {
+            lines.append("These survivors are a quorum: if they can be started, do that instead, and nothing is lost.")
+        }
+        lines.append("Plan: make \(chosen.directory) a new cluster of one, with a new ID, and keep its old files.")
+        return lines.joined(separator: "\n")
+    }
+
+    static func bumpOffer(_ bump: UInt64) -> String {
+        """
+        Clients that cache keys, such as Kubernetes, may have seen revisions that are lost. A bump makes them read again,
+        and ends the history of the keys. Add \(bump) to the revision?
+        """
+    }
+
+    func nextSteps(after outcome: Recovery.Outcome, of recovery: Recovery) -> String {
+        let log: String = walDirectory.map { " --wal-dir \(Self.word($0))" } ?? ""
+        let urls: String = Self.word(recovery.peerURLs.joined(separator: ","))
+        var lines: [String] = [
+            "\nRecovered revision \(outcome.revision)" + (outcome.founded.revision.map { ", bumped to \($0)" } ?? "")
+                + ": member \(outcome.founded.member) of cluster \(outcome.founded.cluster).",
+            "The old files are in \(outcome.copies.joined(separator: " and ")); remove them when all is well.",
+            "\nStart this member with its usual flags, without --force-new-cluster:",
+            "  martlet --name \(Self.word(recovery.name)) --data-dir \(Self.word(chosen.directory))\(log) "
+                + "--initial-advertise-peer-urls \(urls) ...",
+        ]
+        guard !chosen.others.isEmpty else { return lines.joined(separator: "\n") }
+        lines.append(
+            "\nKeep the old members stopped. Add others one at a time. Start each with an empty data directory")
+        lines.append("and the settings that `member add` prints, then promote it:")
+        for other in chosen.others {
+            lines.append(
+                "  martletctl member add \(Self.word(other.name.isEmpty ? other.id : other.name)) --learner "
+                    + "--peer-urls \(Self.word(other.peerURLs.joined(separator: ",")))")
+            lines.append("  martletctl member promote ID")
+        }
+        return lines.joined(separator: "\n")
+    }
+
+    func json(_ outcome: Recovery.Outcome?) -> JSON {
+        let rows: [JSON] = survivors.map {
+            .object([
+                .init("directory", .string($0.directory)), .init("name", .string($0.name)),
+                .init("memberID", .string($0.memberID)), .init("term", .number("\($0.term)")),
+                .init("index", .number("\($0.index)")), .init("quarantined", .bool($0.isQuarantined)),
+            ])
+        }
+        var members: [JSON.Member] = [.init("survivors", .array(rows)), .init("furthest", .string(chosen.directory))]
+        if let outcome {
+            members += [
+                .init("revision", .number("\(outcome.revision)")),
+                .init("startRevision", .number("\(outcome.founded.revision ?? outcome.revision)")),
+                .init("memberID", .string(outcome.founded.member)),
+                .init("clusterID", .string(outcome.founded.cluster)),
+                .init("copies", .array(outcome.copies.map(JSON.string))),
+            ]
+        }
+        return .object(members)
+    }
+
+    /// As a shell reads it; control characters do not reach the terminal.
+    private static func word(_ text: String) -> String {
+        if !text.isEmpty, text.allSatisfy({ $0.isLetter || $0.isNumber || "/:.,_-=@".contains($0) }) { return text }
+        let escaped: String = String(GoString.quote(text.utf8).dropFirst().dropLast())
+        return "$'" + escaped.replacing("'", with: "\\'") + "'"
+    }
+}

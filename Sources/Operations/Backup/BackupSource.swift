@@ -1,0 +1,103 @@
+internal import FoundationEssentials
+internal import MartletClient
+internal import MartletEtcdProto
+internal import MartletOperations
+internal import SwiftProtobuf
+
+/// Where a cluster stands.
+struct ClusterHead: Sendable {
+    let clusterID: UInt64
+    let revision: Int64
+    /// At least every index that was committed before the question.
+    let raftIndex: UInt64
+}
+
+/// The one member that a backup reads from until something fails. All calls are those of etcd's public API.
+struct BackupSource: Sendable {
+    private static let concurrentLookups: Int = 32
+
+    let endpoint: String
+    private let client: EtcdClient
+
+    /// The member that first answers as part of a quorum.
+    static func first(of client: EtcdClient) async throws -> BackupSource {
+        try await withThrowingTaskGroup(of: BackupSource.self) { group in
+            for (endpoint, client) in client.eachEndpoint {
+                group.addTask {
+                    let source: BackupSource = BackupSource(endpoint: endpoint, client: client)
+                    _ = try await source.head()
+                    return source
+                }
+            }
+            defer { group.cancelAll() }
+            var failure: (any Error)?
+            while let result = await group.nextResult() {
+                // The first error says most: the others are timeouts.
+                do { return try result.get() } catch { failure = failure ?? error }
+            }
+            throw failure ?? CancellationError()
+        }
+    }
+
+    func head() async throws -> ClusterHead {
+        // After a linearizable read the member's own state is as new as the cluster's was.
+        let read: Etcdserverpb_RangeResponse = try await client.call(
+            "KV/Range", Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (Data([0]), true) }, as: .repeatable)
+        let status: Etcdserverpb_StatusResponse = try await client.call(
+            "Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
+        return ClusterHead(
+            clusterID: read.header.clusterID, revision: read.header.revision, raftIndex: status.raftIndex)
+    }
+
+    /// Nil from etcd 3.4, which lacks the call.
+    func users() async throws -> UsersVersion? {
+        do {
+            let status: Etcdserverpb_AuthStatusResponse = try await client.call(
+                "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .repeatable)
+            return UsersVersion(revision: status.authRevision, isEnabled: status.enabled)
+        } catch let error as ClientError where error.message.contains("unknown method") {
+            return nil
+        }
+    }
+
+    /// Watches all keys on one stream. The client's own watch would go on at another member, and so perhaps in another
+    /// history.
+    func watch(
+        from revision: Int64, inFragments: Bool,
+        receive: @escaping @Sendable (Etcdserverpb_WatchResponse) async throws -> Void
+    ) async throws {
+        let request: Etcdserverpb_WatchRequest = .with {
+            ($0.createRequest.key, $0.createRequest.rangeEnd) = (Data([0]), Data([0]))
+            ($0.createRequest.startRevision, $0.createRequest.fragment) = (revision, inFragments)
+        }
+        try await client.call("Watch/Watch", request, as: .repeatable, receive: receive)
+    }
+
+    func snapshot(receive: @escaping @Sendable ([UInt8]) throws -> Void) async throws {
+        try await client.call("Maintenance/Snapshot", Etcdserverpb_SnapshotRequest(), as: .local) {
+            (part: Etcdserverpb_SnapshotResponse) in try receive(Array(part.blob))
+        }
+    }
+
+    /// The granted seconds of leases, 0 for one that has ended. Those without an answer within `limit` are left out.
+    func timesToLive(of leases: [Int64], within limit: Duration) async -> [Int64: Int64] {
+        let deadline: ContinuousClock.Instant = .now + limit
+        return await withTaskGroup(of: (lease: Int64, seconds: Int64)?.self) { group in
+            var found: [Int64: Int64] = [:]
+            for (number, lease) in leases.enumerated() {
+                if number >= Self.concurrentLookups, case let answer?? = await group.next() {
+                    found[answer.lease] = answer.seconds
+                }
+                guard case let left = deadline - .now, left > .zero else { break }
+                group.addTask {
+                    let response: Etcdserverpb_LeaseTimeToLiveResponse? = try? await client.withTimeout(left).call(
+                        "Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease },
+                        as: .repeatable)
+                    return response.map { (lease, $0.grantedTtl) }
+                }
+            }
+            for await case let answer? in group { found[answer.lease] = answer.seconds }
+            return found
+        }
+    }
+}

@@ -1,0 +1,49 @@
+internal import NIOCore
+internal import NIOHTTP1
+internal import NIOPosix
+
+extension BackupStatus {
+    private static let connectionLifetime: TimeAmount = .seconds(10)
+
+    /// Serves `/metrics` until the process ends, one request on each connection.
+    package func listen(host: String, port: Int) async throws {
+        _ = try await ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup)
+            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .childChannelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    channel.eventLoop.scheduleTask(in: Self.connectionLifetime) { channel.close(promise: nil) }
+                    try channel.pipeline.syncOperations.configureHTTPServerPipeline()
+                    try channel.pipeline.syncOperations.addHandler(MetricsHandler(self))
+                }
+            }
+            .bind(host: host, port: port).get()
+    }
+}
+
+private final class MetricsHandler: ChannelInboundHandler {
+    typealias InboundIn = HTTPServerRequestPart
+    typealias OutboundOut = HTTPServerResponsePart
+
+    private let status: BackupStatus
+
+    init(_ status: BackupStatus) { self.status = status }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard case .head(let request) = unwrapInboundIn(data) else { return }
+        let isFound: Bool = request.uri.prefix { $0 != "?" } == "/metrics"
+        let body: ByteBuffer = ByteBuffer(string: isFound ? status.metrics : "see /metrics\n")
+        let headers: HTTPHeaders = [
+            "Content-Type": "text/plain; version=0.0.4", "Content-Length": "\(body.readableBytes)",
+            "Connection": "close",
+        ]
+        let head: HTTPResponseHead = HTTPResponseHead(
+            version: .http1_1, status: isFound ? .ok : .notFound, headers: headers)
+        context.write(wrapOutboundOut(.head(head)), promise: nil)
+        if request.method != .HEAD { context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil) }
+        context.writeAndFlush(wrapOutboundOut(.end(nil))).whenComplete { [channel = context.channel] _ in
+            channel.close(promise: nil)
+        }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
+}

@@ -1,0 +1,132 @@
+internal import Base
+package import MartletClient
+internal import MartletEtcdProto
+internal import MartletOperations
+internal import MartletPlatformLinux
+internal import Platform
+
+/// Keeps snapshots of a cluster, and every change between them, in a directory. See docs/operating/backup.md.
+package struct ContinuousBackup: Sendable {
+    package struct Settings: Sendable {
+        package var snapshotInterval: Duration
+        /// How far back every state can be restored.
+        package var retention: Duration
+        /// How long a change waits for others to share its file.
+        package var flushInterval: Duration
+
+        package init(snapshotInterval: Duration, retention: Duration, flushInterval: Duration) {
+            (self.snapshotInterval, self.retention, self.flushInterval) = (snapshotInterval, retention, flushInterval)
+        }
+    }
+
+    /// The watch needs a revision before this one.
+    private struct Compacted: Error { let revision: Int64 }
+    /// A response of the watch exceeds `responseBytes`, probably.
+    private struct Oversized: Error {}
+
+    /// For the client's limit. A watch with larger responses is made again with fragments. They are not used from the
+    /// start, because etcd needs quadratic time to cut a response with many events.
+    package static let responseBytes: Int = 16 << 20
+    private static let probeInterval: Duration = .seconds(1)
+    private static let retryPauses: ClosedRange<Duration> = .milliseconds(50)...(.seconds(2))
+
+    private let settings: Settings
+    private let recorder: ChangeRecorder
+    private let snapshots: SnapshotSchedule
+    private let status: BackupStatus
+
+    /// - Throws: if the directory cannot be used, or another backup runs in it.
+    package init(in directory: String, _ settings: Settings, status: BackupStatus) throws {
+        let writer: BackupWriter = try BackupWriter(directory)
+        (self.settings, self.status) = (settings, status)
+        recorder = try ChangeRecorder(writer, status)
+        snapshots = SnapshotSchedule(settings: settings, writer: writer, recorder: recorder, status: status)
+    }
+
+    /// Returns when its task is cancelled, and all that it has received is durable.
+    /// - Throws: if the user lacks the rights. It tries again after any other failure.
+    package func run(_ client: EtcdClient) async throws {
+        var pause: Duration = Self.retryPauses.lowerBound
+        while !Task.isCancelled {
+            let start: ContinuousClock.Instant = .now
+            do { try await follow(BackupSource.first(of: client)) } catch let cause as HistoryBreak {
+                await recorder.endHistory(cause)
+            } catch {
+                if Self.isFatal(error) { throw error }
+                if !Task.isCancelled { status.failed("\(error); trying again") }
+            }
+            if .now - start > Self.retryPauses.upperBound { pause = Self.retryPauses.lowerBound }
+            try? await Task.sleep(for: pause)
+            pause = min(pause * 2, Self.retryPauses.upperBound)
+        }
+    }
+
+    static func isFatal(_ error: any Error) -> Bool {
+        [.unauthenticated, .permissionDenied].contains((error as? ClientError)?.code)
+    }
+
+    private func follow(_ source: BackupSource) async throws {
+        var (compacted, inFragments): (Int64, Bool) = (0, false)
+        while true {
+            do { return try await record(from: source, compacted: compacted, inFragments: inFragments) } catch {
+                do { try await recorder.flush(asking: nil) } catch let failure {
+                    status.failed("cannot write the last changes: \(failure)")
+                }
+                if let found = error as? Compacted, found.revision > compacted {
+                    compacted = found.revision
+                } else if error is Oversized {
+                    inFragments = true
+                } else {
+                    throw error
+                }
+            }
+        }
+    }
+
+    /// A snapshot is published only while the watch lives, so the two come from the same process and history.
+    private func record(from source: BackupSource, compacted: Int64, inFragments: Bool) async throws {
+        let head: ClusterHead = try await source.head()
+        let first: Int64 = try await recorder.begin(at: head, compacted: compacted)
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await watch(source, from: first, inFragments: inFragments) }
+            group.addTask { try await snapshots.run(with: source, from: head.revision) }
+            group.addTask { try await probe(source, clusterID: head.clusterID) }
+            group.addTask {
+                while true {
+                    let next: ContinuousClock.Instant = .now + settings.flushInterval
+                    try await recorder.flush(asking: source)
+                    try await Task.sleep(until: next)
+                }
+            }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
+    }
+
+    private func watch(_ source: BackupSource, from revision: Int64, inFragments: Bool) async throws {
+        do {
+            try await source.watch(from: revision, inFragments: inFragments) { response in
+                if response.compactRevision != 0 { throw Compacted(revision: response.compactRevision) }
+                guard !response.canceled else {
+                    throw OperationError("\(source.endpoint) has ended the watch: \(response.cancelReason)")
+                }
+                if response.created { status.log("watching \(source.endpoint) from revision \(revision)") }
+                try await recorder.take(response, from: source)
+            }
+        } catch let error as ClientError where error.code == .refused && !inFragments {
+            throw Oversized()
+        }
+        throw OperationError("\(source.endpoint) has ended the watch")
+    }
+
+    /// A watch is silent both in a quiet cluster and at a member that is cut off.
+    private func probe(_ source: BackupSource, clusterID: UInt64) async throws {
+        while true {
+            let time: Int64 = LinuxClock().unixMilliseconds()
+            let head: ClusterHead = try await source.head()
+            guard head.clusterID == clusterID else { throw OperationError("\(source.endpoint) is another cluster now") }
+            await recorder.observe(head, at: time)
+            try await Task.sleep(for: Self.probeInterval)
+        }
+    }
+}

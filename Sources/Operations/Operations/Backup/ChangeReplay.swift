@@ -1,0 +1,70 @@
+internal import Base
+internal import MartletBackend
+internal import MartletBolt
+internal import MartletPlatformLinux
+internal import Platform
+
+/// Adds recorded changes to a backend file, as the rows that the cluster had for them. It needs no index of the keys.
+struct ChangeReplay {
+    private static let commitBytes: Int = 4 << 20
+
+    /// The last one that has been added.
+    private(set) var revision: Int64
+    private let database: Database
+    private var rows: SortedRun = SortedRun()
+    /// The keys whose last change has attached them to a lease, with its seconds, or 0 if those are unknown.
+    private var leased: [DatabaseFile.Digest: (lease: Int64, seconds: Int64)] = [:]
+
+    init(onto path: String) throws {
+        var options: Database.Options = Database.Options()
+        options.mapCapacity = DatabaseFile.mapCapacity(for: try LinuxDisk().open(path, .read).size())
+        // Nobody uses the file before `finish` has synced it.
+        (options.noSync, options.vacuumBytes) = (true, 0)
+        database = try Database.open(path, on: LinuxDisk(), options: options)
+        revision = try database.revision()
+    }
+
+    /// The caller passes whole revisions.
+    mutating func add(_ change: StoredChanges.Change, of file: StoredChanges) throws {
+        precondition(change.revision.main == revision + (change.revision.sub == 0 ? 1 : 0), "a gap behind \(revision)")
+        revision = change.revision.main
+        rows.append(
+            key: RowKey(change.revision, isTombstone: change.isDeletion).encoded, value: Array(file.bytes[change.row]))
+        if change.lease != 0 || !leased.isEmpty {
+            let key: DatabaseFile.Digest = DatabaseFile.Digest(file.bytes.span.bytes.extracting(change.key))
+            leased[key] = change.lease == 0 ? nil : (change.lease, file.timesToLive[change.lease] ?? 0)
+        }
+        if rows.bytes.count >= Self.commitBytes { try commit { _ in } }
+    }
+
+    /// Grants the leases of the changed keys, and syncs the file.
+    /// - Returns: how many leases have got `fallbackSeconds`, because theirs are unknown.
+    mutating func finish(fallbackSeconds: Int64) throws -> Int {
+        let leases: [Int64: Int64] = Dictionary(
+            leased.values.lazy.map { ($0.lease, $0.seconds) }, uniquingKeysWith: max)
+        var unknown: Int = 0
+        try commit { transaction in
+            let bucket: WritableBucket = try transaction.createBucketIfMissing(BackendBucket.lease.nameBytes)
+            for (lease, seconds) in leases.sorted(by: { $0.key < $1.key }) {
+                var key: [UInt8] = []
+                key.append(bigEndian: UInt64(bitPattern: lease))
+                if seconds == 0, try bucket.get(key) != nil { continue }
+                if seconds == 0 { unknown += 1 }
+                try bucket.put(key, ChangeBatch.leaseRow(lease, seconds: seconds == 0 ? fallbackSeconds : seconds))
+            }
+        }
+        try LinuxDisk().open(database.path, .readWrite).sync()
+        return unknown
+    }
+
+    func close() { try? database.close() }
+
+    private mutating func commit(with more: (WriteTransaction) throws -> Void) throws {
+        let transaction: WriteTransaction = try database.beginWrite()
+        defer { transaction.rollback() }
+        if !rows.isEmpty { try transaction.putSorted(rows, in: BackendBucket.key.nameBytes) }
+        try more(transaction)
+        try transaction.commit()
+        rows.removeAll(keepingCapacity: true)
+    }
+}

@@ -1,0 +1,85 @@
+package import Base
+internal import MartletBackend
+internal import MartletEtcdProto
+
+/// The content of a file of changes, checked as a whole before any of it is used. Format: docs/formats/backup.md.
+package struct StoredChanges {
+    package struct Change {
+        package let revision: Revision
+        package let time: Int64
+        package let isDeletion: Bool
+        package let lease: Int64
+        /// Positions in `bytes`.
+        package let row: Range<Int>
+        package let key: Range<Int>
+    }
+
+    /// The longest lease that a server grants, in seconds.
+    package static let longestLease: Int64 = 9_000_000_000
+
+    package let bytes: [UInt8]
+    package private(set) var changes: [Change] = []
+    /// Granted seconds by lease.
+    package private(set) var timesToLive: [Int64: Int64] = [:]
+
+    init(_ file: BackupFile) throws {
+        var bytes: [UInt8] = []
+        try file.read { bytes += $0 }
+        try self.init(bytes, revisions: file.header.firstRevision...file.header.position.revision, path: file.path)
+    }
+
+    package init(_ bytes: [UInt8], revisions: ClosedRange<Int64>, path: String) throws(BackupDamage) {
+        self.bytes = bytes
+        var next: Int64 = revisions.lowerBound
+        do throws(WireError) {
+            var cursor: WireCursor = WireCursor(bytes.indices)
+            while let (field, value) = try cursor.next(in: bytes.span) {
+                if field == ChangeBatch.Field.lease {
+                    let lease: WireMessage = try WireMessage(bytes, in: try value.bytes(field))
+                    let seconds: Int64 = try lease.signed(2)
+                    guard (1...Self.longestLease).contains(seconds) else { throw .outOfRange(field: 2) }
+                    timesToLive[try lease.signed(1)] = seconds
+                } else if field == ChangeBatch.Field.revision {
+                    try Self.read(next, in: try value.bytes(field), of: bytes.span, into: &changes)
+                    next += 1
+                }
+            }
+        } catch {
+            throw BackupDamage(path: path, reason: "revision \(next) is malformed: \(error)")
+        }
+        guard next == revisions.upperBound + 1 else {
+            throw BackupDamage(path: path, reason: "it ends with revision \(next - 1)")
+        }
+    }
+
+    private static func read(
+        _ revision: Int64, in range: Range<Int>, of bytes: Span<UInt8>, into changes: inout [Change]
+    ) throws(WireError) {
+        typealias Field = RevisionChanges.Field
+        var cursor: WireCursor = WireCursor(range)
+        var (named, time, count): (Int64, Int64, Int64) = (0, 0, 0)
+        while let (field, value) = try cursor.next(in: bytes) {
+            switch field {
+            case Field.revision: named = try value.signed(field)
+            case Field.time: time = try value.signed(field)
+            case Field.put, Field.delete:
+                let row: Range<Int> = try value.bytes(field)
+                let stored: StoredKeyValue = try StoredKeyValue(decoding: bytes.extracting(row))
+                // What a server demands of a row at its start.
+                let isPut: Bool =
+                    stored.modRevision == revision && (1...revision).contains(stored.createRevision)
+                    && (1..<RowKey.mainLimit).contains(stored.version)
+                guard !stored.key.isEmpty, field == Field.delete || isPut, (0..<BackupHeader.timeLimit).contains(time)
+                else { throw .outOfRange(field: field) }
+                changes.append(
+                    Change(
+                        revision: Revision(main: revision, sub: count), time: time, isDeletion: field == Field.delete,
+                        lease: stored.lease, row: row,
+                        key: row.lowerBound + stored.key.lowerBound..<row.lowerBound + stored.key.upperBound))
+                count += 1
+            default: break
+            }
+        }
+        guard named == revision, count > 0 else { throw .outOfRange(field: Field.revision) }
+    }
+}

@@ -1,0 +1,114 @@
+internal import Base
+internal import MartletApply
+internal import MartletBackend
+internal import MartletBolt
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletMembership
+internal import MartletPlatformLinux
+internal import Platform
+internal import RaftCore
+
+/// Turns a survivor's directory into that of a new cluster of one. The new cluster has another ID, so it refuses the
+/// old members, and the survivor's files are kept as they were.
+package struct Recovery {
+    package struct Outcome {
+        package let founded: Restore.Founded
+        /// The survivor's last one, before a bump.
+        package let revision: Int64
+        /// Where the survivor's files are now.
+        package let copies: [String]
+    }
+
+    static let copyMark: String = ".before-"
+    private static let stagingMark: String = ".recovering"
+
+    package var name: String
+    package var peerURLs: [String]
+    package var revisionBump: UInt64 = 0
+    private let survivor: Survivor
+    private let disk: LinuxDisk = LinuxDisk()
+
+    package init(_ survivor: Survivor) {
+        self.survivor = survivor
+        (name, peerURLs) = (survivor.name, survivor.peerURLs)
+    }
+
+    /// After an error the directory is as it was, or a server refuses it.
+    package func run(progress: Progress = { _, _ in }) throws -> Outcome {
+        let member: String = "\(survivor.directory)/member"
+        var restore: Restore = Restore(dataDirectory: member + Self.stagingMark)
+        restore.walDirectory = survivor.walDirectory.map { $0 + Self.stagingMark }
+        (restore.name, restore.peerURLs) = (name, peerURLs.joined(separator: ","))
+        restore.initialCluster = peerURLs.map { "\(name)=\($0)" }.joined(separator: ",")
+        restore.clusterToken = "\(UInt64.random(in: 0 ... .max))"
+        (restore.checksHash, restore.revisionBump) = (false, revisionBump)
+        let cluster: RaftCluster = try restore.newCluster()
+        let staged: [String] = [restore.dataDirectory, restore.walDirectory].compactMap(\.self)
+        for path in staged where try disk.exists(path) { try disk.removeTree(path) }
+        var revision: Int64 = 0
+        let founded: Restore.Founded = try restore.build(from: survivor.database.path) { database in
+            try restore.copy(SnapshotReader(survivor.database.path), to: database, progress: progress)
+            revision = try applyEntries(to: database)
+            return cluster
+        }
+        for path in staged { try copyAccess(to: path) }
+
+        // Between the renames there is no member, and the mark keeps a server from founding an empty one.
+        let mark: String = "\(survivor.directory)/\(MemberConfiguration.unfinishedRestore)"
+        try move(restore.dataDirectory, to: mark)
+        let suffix: String =
+            Self.copyMark + RFC3339.text(milliseconds: LinuxClock().unixMilliseconds()).filter { !"-:.".contains($0) }
+        var places: [(old: String, new: String)] = [(member, "\(mark)/member")]
+        if let log = survivor.walDirectory { places.insert((log, log + Self.stagingMark), at: 0) }
+        for (old, new) in places {
+            try move(old, to: old + suffix)
+            try move(new, to: old)
+        }
+        try disk.removeTree(mark)
+        try disk.syncDirectory(survivor.directory)
+        return Outcome(founded: founded, revision: revision, copies: places.reversed().map { $0.old + suffix })
+    }
+
+    /// They are applied here, not by the new member: behind a bump they would get other revisions, and transactions
+    /// that compare these would fail. Entries behind the log's commit index count, because that is written late.
+    /// - Returns: the revision behind them.
+    private func applyEntries(to path: String) throws -> Int64 {
+        let file: BackendFile = try DatabaseFile(path, patience: .zero).openBackend(writing: true)
+        defer { try? file.close() }
+        try file.createBuckets()
+        let backend: BufferedBackend = try BufferedBackend(try file.read())
+        let applier: Applier = try Applier(
+            KeyValueStore(backend), cluster: survivor.cluster, limits: ApplyLimits(quotaBytes: 0),
+            hashPassword: { LinuxPasswords().bcrypt($0, salt: $1, cost: 10) })
+        func commit() throws { if let batch = backend.freeze() { backend.committed(try batch.write(to: file)) } }
+        let header: ResponseHeader = ResponseHeader(
+            clusterID: survivor.cluster.id, memberID: survivor.cluster.localID, term: .zero)
+        for entry in survivor.entries {
+            if entry.type == .normal {
+                var (budget, response): (ReadBudget, [UInt8]) = (ReadBudget(units: .max), [])
+                _ = try applier.apply(entry, header: header, &budget, isAwaited: { _ in false }, into: &response)
+            } else {
+                var replay: MembershipReplay = MembershipReplay(from: applier.cluster)
+                replay.apply(entry)
+                applier.cluster = replay.cluster
+            }
+            if backend.needsCommit { try commit() }
+        }
+        try commit()
+        return applier.store.currentRevision
+    }
+
+    /// Root may be the one who does this for the server's user.
+    private func copyAccess(to path: String) throws {
+        let names: [String]? = try? disk.list(path)
+        try disk.copyAccess(from: names == nil ? survivor.database.path : "\(survivor.directory)/member", to: path)
+        for name in names ?? [] { try copyAccess(to: "\(path)/\(name)") }
+    }
+
+    private func move(_ source: String, to destination: String) throws {
+        try disk.rename(source, to: destination)
+        try disk.syncDirectory(parent(of: destination))
+    }
+}

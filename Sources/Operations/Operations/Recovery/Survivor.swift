@@ -1,0 +1,91 @@
+internal import Base
+internal import MartletApply
+internal import MartletBackend
+internal import MartletMemberCore
+internal import MartletMemberRuntime
+internal import MartletMembership
+internal import MartletPlatformLinux
+internal import MartletWAL
+internal import Platform
+internal import RaftCore
+
+/// The data directory of a stopped member whose cluster has lost its quorum. No server can start in it while this
+/// exists.
+package final class Survivor {
+    package let directory: String
+    package let memberID: String
+    package let clusterID: String
+    /// Empty if the membership does not say.
+    package let name: String
+    package let peerURLs: [String]
+    /// Of the last entry of its log.
+    package let term: UInt64
+    package let index: UInt64
+    package let isQuarantined: Bool
+    package let isVoter: Bool
+    /// The number of voters of its cluster.
+    package let voters: Int
+    /// All members but itself.
+    package let others: [(id: String, name: String, peerURLs: [String])]
+
+    /// Nil if the log is in the data directory.
+    let walDirectory: String?
+    let database: DatabaseFile
+    /// As the backend has it.
+    let cluster: RaftCluster
+    /// The entries that the backend lacks, committed or not.
+    let entries: [Entry]
+    private let file: BackendFile
+
+    package init(_ directory: String, walDirectory: String?, patience: Duration) throws {
+        let disk: LinuxDisk = LinuxDisk()
+        let mark: String = "\(directory)/\(MemberConfiguration.unfinishedRestore)"
+        guard try !disk.exists(mark) else {
+            throw OperationError(
+                "a restore or a recovery has not finished in \(directory): move each directory whose name ends in "
+                    + "\(Recovery.copyMark)TIME back to its place, remove \(mark), and try again")
+        }
+        let usual: String = disk.absolutePath("\(directory)/member/wal")
+        let logDirectory: String = walDirectory.map(disk.absolutePath) ?? usual
+        self.directory = directory
+        self.walDirectory = logDirectory == usual ? nil : logDirectory
+        database = DatabaseFile(inDirectory: directory, patience: patience)
+        file = try database.openBackend()
+        let backend: BufferedBackend = try BufferedBackend(try file.read())
+        let log: StoredLog = try StoredLog(logDirectory, after: backend.consistentIndex)
+        guard let owner = log.owner else { throw OperationError("\(logDirectory) has no log") }
+        // Entries of an older term behind a leader's snapshot have been replaced by it.
+        entries = log.entries.filter { $0.index <= log.snapshot.index || $0.term >= log.snapshot.term }
+        let covered: (Term, LogIndex) = (log.snapshot.term, log.snapshot.index)
+        let end: (term: Term, index: LogIndex) = log.end < covered ? covered : log.end
+        let reachesSnapshot: Bool =
+            log.snapshot.index <= backend.consistentIndex
+            || entries.contains { $0.index == log.snapshot.index && $0.term == log.snapshot.term }
+        guard reachesSnapshot, entries.count == max(end.index, backend.consistentIndex) - backend.consistentIndex else {
+            throw OperationError("the log does not continue \(database.path); start and stop the server, and try again")
+        }
+        cluster = try RaftCluster(id: owner.clusterID, localID: owner.memberID, recoveringFrom: backend)
+        var replay: MembershipReplay = MembershipReplay(from: cluster)
+        for entry in entries { replay.apply(entry) }
+        let own: ClusterMember? = replay.cluster.local ?? cluster.local
+        (memberID, clusterID) = ("\(owner.memberID)", "\(owner.clusterID)")
+        (name, peerURLs, isVoter) = (own?.name ?? "", own?.peerURLs ?? [], replay.cluster.local?.isLearner == false)
+        (term, index) = (end.term.rawValue, max(end.index, backend.consistentIndex).rawValue)
+        isQuarantined = try backend.get(MartletKey.quarantine, in: .martlet) != nil
+        voters = replay.cluster.members.count { !$0.isLearner }
+        others = replay.cluster.members.filter { $0.id != owner.memberID }.map { ("\($0.id)", $0.name, $0.peerURLs) }
+    }
+
+    deinit { try? file.close() }
+
+    /// The one that raft would elect: its log has every committed entry that any of them has.
+    package static func furthest(of survivors: [Survivor]) throws -> Survivor {
+        guard Set(survivors.map(\.clusterID)).count == 1 else {
+            let clusters: [String] = survivors.map { "\($0.directory) of \($0.clusterID)" }
+            throw OperationError("these are members of different clusters: \(clusters.joined(separator: ", "))")
+        }
+        guard let best = survivors.filter({ !$0.isQuarantined }).max(by: { ($0.term, $0.index) < ($1.term, $1.index) })
+        else { throw OperationError("the data of a member in quarantine are wrong: use another survivor, or a backup") }
+        return best
+    }
+}

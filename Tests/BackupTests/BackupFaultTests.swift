@@ -1,0 +1,114 @@
+import Base
+import Foundation
+import MartletClient
+import Synchronization
+import TestSupport
+import Testing
+
+/// Random writes while members and the backup are killed. A restore must give what a range at its revision gave.
+@Suite(.serialized) struct BackupFaultTests {
+    private final class Samples: Sendable {
+        let pages = Mutex<[Int64: [KeyValue]]>([:])
+    }
+
+    private static func write(_ client: EtcdClient, seed: UInt64) async {
+        var random = SeededGenerator(seed: seed)
+        var leases: [MartletClient.LeaseID] = []
+        func key() -> ByteString {
+            ByteString(bytes: [0x6B, UInt8(random.next() % 6), UInt8(random.next() % 8) &* 36])
+        }
+        func value() -> ByteString {
+            ByteString(bytes: (0..<random.next() % 90).map { _ in UInt8(random.next() % 256) })
+        }
+        while (try? await Task.sleep(for: .milliseconds(8))) != nil {
+            // Calls fail while members are down, and a transaction may name a key twice.
+            switch random.next() % 20 {
+            case 0: if let lease = try? await client.grantLease(timeToLive: .seconds(900)) { leases.append(lease.id) }
+            case 1 where leases.count > 2: try? await client.revoke(leases.removeFirst())
+            case 2: _ = try? await client.delete(.prefix(ByteString(bytes: [0x6B, UInt8(random.next() % 6)])))
+            case 3...8:
+                _ = try? await client.commit(
+                    Transaction().when(.exists(key()))
+                        .then(.put(key(), value(), lease: leases.last), .delete(.key(key())), .put(key(), value()))
+                        .otherwise(.put(key(), value()), .put(key(), value(), lease: leases.first)))
+            case 9...12: _ = try? await client.put(key(), value(), lease: leases.randomElement(using: &random))
+            default: _ = try? await client.put(key(), value())
+            }
+        }
+    }
+
+    private static func sampleAndCompact(_ client: EtcdClient, into samples: Samples) async {
+        var seen: [Int64] = []
+        while (try? await Task.sleep(for: .milliseconds(40))) != nil {
+            guard let page = try? await client.everything() else { continue }
+            samples.pages.withLock { $0[page.revision] = page.entries }
+            seen.append(page.revision)
+            if seen.count % 20 == 0, seen.count > 40 { try? await client.compact(before: seen[seen.count - 40]) }
+        }
+    }
+
+    @Test(arguments: ["martlet", "etcd 3.5", "etcd 3.7"]) func restoresEqualRanges(source: String) async throws {
+        let lookUp = ["martlet": Programs.martlet, "etcd 3.5": Programs.etcd35, "etcd 3.7": Programs.etcd37][source]
+        guard let program = lookUp?("backup under faults") else { return }
+        let seed = isSoak ? UInt64.random(in: 0..<1 << 32) : 34
+        var random = SeededGenerator(seed: seed)
+        try await withDirectory { directory in
+            var servers = try await TestServer.cluster(of: 3, program, in: directory)
+            let (endpoints, path, samples) = (servers.map(\.endpoint), directory + "/backup", Samples())
+            var backup = try RunningBackup(path, of: endpoints, ["--snapshot-interval=2s"])
+            try await backup.reach(1)
+            let last = try await withClient(endpoints) { client in
+                let hasty = client.withTimeout(.milliseconds(500))
+                let load = [
+                    Task { await Self.write(hasty, seed: seed + 1) }, Task { await Self.write(hasty, seed: seed + 2) },
+                    Task { await Self.sampleAndCompact(hasty, into: samples) },
+                ]
+                defer { for task in load { task.cancel() } }
+                for round in 0..<(isSoak ? 12 : 2) {
+                    try await Task.sleep(for: .milliseconds(300 + random.next() % 700))
+                    await backup.kill()
+                    try await Task.sleep(for: .milliseconds(random.next() % 300))
+                    backup = try RunningBackup(path, of: endpoints, ["--snapshot-interval=2s"])
+                    try await eventually(backup.log) { backup.log.contains("watching") }
+                    var victim = try #require(endpoints.firstIndex { backup.log.contains("watching \($0)") })
+                    for (number, member) in client.eachEndpoint.enumerated() where round % 2 == 1 {
+                        if let status = try? await member.client.status(), status.leader == status.id {
+                            victim = number
+                        }
+                    }
+                    await servers[victim].crash()
+                    try await Task.sleep(for: .milliseconds(random.next() % 500))
+                    servers[victim] = try await TestServer.start(program, servers[victim].options)
+                }
+                try await eventually { samples.pages.withLock { $0.count } > 70 }
+                for task in load { task.cancel() }
+                for task in load { await task.value }
+                return try await client.put("end", "")
+            }
+            try await eventually(backup.log) { try await RunningBackup.list(path).last?.lastRevision ?? 0 >= last }
+            await backup.kill()
+            for server in servers { await server.crash() }
+
+            try await utl(["backup", "list", path, "--verify"]).succeeded()
+            let (stretches, pages) = (try await RunningBackup.list(path), samples.pages.withLock { $0 })
+            // On a busy machine a compaction may overtake a backup that is starting.
+            let covered = pages.keys.sorted().compactMap { revision in
+                stretches.last { ($0.firstRevision...$0.lastRevision).contains(revision) }.map {
+                    (revision, $0.history)
+                }
+            }
+            let chosen = covered.shuffled(using: &random).prefix(isSoak ? 50 : 8)
+            try #require(covered.count * 2 > pages.count, "seed \(seed): \(stretches)")
+            print("\(source), seed \(seed): \(last) revisions, \(stretches.count) histories, \(chosen.count) restores")
+            for (revision, history) in chosen {
+                try await withRestored(path, ["--revision=\(revision)", "--history", history], on: program) { server in
+                    try await withClient([server.endpoint]) { client in
+                        let page = try await client.everything()
+                        #expect(page.revision == revision && page.entries == pages[revision], "seed \(seed)")
+                        for lease in Set(page.entries.compactMap(\.lease)) { try await client.renew(lease) }
+                    }
+                }
+            }
+        }
+    }
+}

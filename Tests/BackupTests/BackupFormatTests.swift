@@ -1,0 +1,145 @@
+import Base
+import Foundation
+import MartletOperations
+import TestSupport
+import Testing
+
+@Suite struct BackupFormatTests {
+    private static func batch(_ random: inout SeededGenerator) -> (batch: ChangeBatch, keys: [[UInt8]]) {
+        var position = BackupPosition()
+        position.clusterID = random.next()
+        position.revision = .random(in: 1...1 << 50, using: &random)
+        position.raftIndex = random.next()
+        var (batch, keys) = (ChangeBatch(after: position), [[UInt8]]())
+        func bytes(_ count: ClosedRange<Int>) -> [UInt8] {
+            (0..<Int.random(in: count, using: &random)).map { _ in .random(in: 0...255, using: &random) }
+        }
+        for _ in 0..<Int.random(in: 1...40, using: &random) {
+            var changes = RevisionChanges(batch.position.revision + 1)
+            for _ in 0..<Int.random(in: 1...3, using: &random) {
+                let key = bytes(1...9)
+                keys.append(key)
+                if key[0] < 64 {
+                    changes.delete(key)
+                } else {
+                    changes.put(key, bytes(0...200), created: 2, version: 3, lease: Int64(key[0] % 3) - 1)
+                }
+            }
+            batch.append(changes, at: .random(in: 0...1 << 41, using: &random))
+        }
+        return (batch, keys)
+    }
+
+    private static func read(_ path: String) throws -> (header: BackupHeader, content: [UInt8]) {
+        let file = try BackupFile(path)
+        var content: [UInt8] = []
+        try file.read { content += $0 }
+        return (file.header, content)
+    }
+
+    @Test(arguments: 0..<20 as Range<UInt64>) func changesAreReadAsWrittenOrRefused(seed: UInt64) async throws {
+        var random = SeededGenerator(seed: seed)
+        let (batch, keys) = Self.batch(&random)
+        try await withDirectory { directory in
+            try BackupWriter(directory).write(batch, timesToLive: [-1: 7], history: 5)
+            let path = try #require(files("changes-", in: directory).first)
+            let (header, content) = try Self.read(path)
+            #expect(header.position == batch.position && header.firstRevision == batch.firstRevision)
+            let revisions = batch.firstRevision...batch.position.revision
+            let stored = try StoredChanges(content, revisions: revisions, path: path)
+            #expect(stored.changes.map { Array(content[$0.key]) } == keys)
+            #expect(stored.changes.map(\.isDeletion) == keys.map { $0[0] < 64 })
+            #expect(stored.changes.map(\.time) == stored.changes.map(\.time).sorted())
+            #expect(stored.timesToLive == (batch.leases.contains(-1) ? [-1: 7] : [:]))
+
+            let whole = try contents(path)
+            for round in 0..<30 {
+                var changed = whole
+                let place = Int.random(in: 0..<(round % 2 == 0 ? whole.count : header.encoded.count), using: &random)
+                switch round % 5 {
+                case 0: changed = whole.prefix(place)
+                case 1: changed.append(0)
+                default: changed[place] ^= 1 << UInt8.random(in: 0..<8, using: &random)
+                }
+                try changed.write(to: URL(fileURLWithPath: path))
+                do {
+                    // Deflate has bits that mean nothing.
+                    let (other, bytes) = try Self.read(path)
+                    #expect(round % 5 > 1 && other == header && bytes == content)
+                } catch let damage as BackupDamage {
+                    #expect(damage.path == path)
+                }
+                // Behind the checksums nothing may trap, and no revision may be skipped.
+                var odd = content
+                odd[Int.random(in: odd.indices, using: &random)] = .random(in: 0...255, using: &random)
+                if let found = try? StoredChanges(odd, revisions: revisions, path: path) {
+                    #expect(Set(found.changes.map(\.revision.main)) == Set(revisions))
+                }
+            }
+        }
+    }
+
+    @Test(arguments: [0, 1, 4096, 1 << 20, 3 << 20 + 1]) func gzipReadsTheContent(size: Int) async throws {
+        var random = SeededGenerator(seed: UInt64(size))
+        let block = (0..<70_001).map { _ in UInt8.random(in: 0...255, using: &random) }
+        let content = Array(Array(repeatElement(block, count: size / block.count + 1).joined()).prefix(size))
+        try await withDirectory { directory in
+            let header = BackupHeader(.snapshot, history: 1, from: 1, to: BackupPosition(), contentBytes: Int64(size))
+            try BackupFile.write(header, to: directory + "/a.gz") { append in
+                for range in [0..<size / 3, 0..<0, size / 3..<size] { try append(Array(content[range])) }
+            }
+            #expect(try Self.read(directory + "/a.gz").content == content)
+            #expect(try await Subprocess.run("/bin/gzip", ["-dc", directory + "/a.gz"]).output == content)
+        }
+    }
+
+    @Test func namesAreReadAsWrittenAndNoOthers() {
+        var random = SeededGenerator(seed: 34)
+        for _ in 0..<300 {
+            let (revision, time) = (
+                Int64.random(in: 1...1 << Int64.random(in: 1...60, using: &random), using: &random),
+                Int64.random(in: 0...1 << 47, using: &random)
+            )
+            for name: BackupName in [
+                .history(start: time), .snapshot(revision: revision, time: time), .changes(revision...revision + 9),
+            ] {
+                #expect(BackupName("\(name)") == name && BackupName("\(name).partial") == nil)
+                var odd = Array("\(name)")
+                odd[Int.random(in: odd.indices, using: &random)] = "09-.+Té".randomElement(using: &random) ?? "0"
+                #expect(BackupName(String(odd)).map { "\($0)" == String(odd) } ?? true)
+            }
+        }
+    }
+
+    /// Every later release must read this file.
+    @Test func theExampleOfTheFormatPage() async throws {
+        var position = BackupPosition()
+        (position.clusterID, position.raftIndex) = (0xC1, 9)
+        var batch = ChangeBatch(after: position)
+        var (put, delete) = (RevisionChanges(2), RevisionChanges(3))
+        put.put([0x61], [0x31], created: 2, version: 1, lease: 7)
+        delete.delete([0x61])
+        batch.append(put, at: 1000)
+        batch.append(delete, at: 1001)
+        let page = try String(contentsOfFile: PackageFiles.root + "/docs/formats/backup.md", encoding: .utf8)
+        let blocks = page.components(separatedBy: "```hex\n").dropFirst().map { block in
+            let lines = block.components(separatedBy: "```")[0].components(separatedBy: "\n")
+            return Hex.bytes(lines.map { $0.components(separatedBy: "#")[0] }.joined())
+        }
+        try await withDirectory { directory in
+            try BackupWriter(directory).write(batch, timesToLive: [7: 60], history: 500)
+            let path = directory + "/history-19700101T000000500Z/changes-000000000002-000000000003.gz"
+            let (written, bytes) = (try Self.read(path), try contents(path))
+            try #require(blocks.count == 2, "\(Hex.text(bytes)) \(Hex.text(written.content))")
+            try Data(blocks[0]).write(to: URL(fileURLWithPath: path))
+            #expect(try Self.read(path) == written && written.content == blocks[1])
+            #expect(blocks[0].starts(with: written.header.encoded))
+
+            var newer = Array(written.header.encoded.dropLast(4))
+            newer[16] = 2
+            newer.append(bigEndian: CRC32C.checksum(newer))
+            let refusal = #expect(throws: BackupDamage.self) { try BackupHeader(decoding: newer, path: path) }
+            #expect(refusal?.reason.contains("version 2") == true)
+        }
+    }
+}

@@ -1,0 +1,122 @@
+import Base
+import Foundation
+import MartletClient
+import MartletOperations
+import TestSupport
+import Testing
+
+/// `martletutl backup restore` with its targets, and with damaged files.
+@Suite struct BackupRestoreTests {
+    /// A snapshot at revision 1, and a file for each of the revisions 2 to 5. Key `b` has a lease of 500 s. Key `c` has
+    /// one that had ended when the backup saw it.
+    /// - Parameter body: gets the backup, and a time behind each revision.
+    private func withBackup(_ body: (String, TestServer, [Int64: String]) async throws -> Void) async throws {
+        guard let martlet = Programs.martlet(for: "backup") else { return }
+        try await withDirectory { directory in
+            let server = try await TestServer.start(martlet, .init(dataDirectory: directory + "/data"))
+            var backup = try RunningBackup(directory + "/backup", of: [server.endpoint])
+            var times: [Int64: String] = [:]
+            func note(_ revision: Int64) async throws {
+                try await backup.reach(revision)
+                times[revision] = RFC3339.text(milliseconds: Int64(Date().timeIntervalSince1970 * 1000))
+                try await Task.sleep(for: .milliseconds(2))
+            }
+            try await note(1)
+            try await withClient([server.endpoint]) { client in
+                try await note(client.put("a", "1"))
+                try await note(client.put("b", "2", lease: client.grantLease(timeToLive: .seconds(500)).id))
+                try await note(client.put("a", "3"))
+                await backup.kill()
+                let lease = try await client.grantLease(timeToLive: .seconds(400)).id
+                try await client.put("c", "4", lease: lease)
+                try await client.revoke(lease)
+                backup = try RunningBackup(backup.directory, of: [server.endpoint])
+                try await note(6)
+            }
+            await backup.kill()
+            try await body(backup.directory, server, times)
+            await server.crash()
+        }
+    }
+
+    private func restore(_ path: String, _ flags: String...) async throws -> Subprocess.Result {
+        defer { try? FileManager.default.removeItem(atPath: path + ".new") }
+        let result = try await utl(["backup", "restore", path, "--data-dir", path + ".new"] + flags)
+        #expect(FileManager.default.fileExists(atPath: path + ".new") == (result.status == 0) && !result.signalled)
+        #expect(!FileManager.default.fileExists(atPath: path + ".new.restoring"))
+        return result
+    }
+
+    @Test func targetsLeasesAndFlags() async throws {
+        try await withBackup { path, server, times in
+            for (revision, time) in times {
+                #expect(try await restore(path, "--time", time).succeeded().hasPrefix("restored revision \(revision) "))
+            }
+            try await withRestored(path, ["--revision=5", "--lease-ttl=77s"], on: server.program) { restored in
+                let leases = try await restored.everything().entries.compactMap(\.lease)
+                for (lease, seconds) in zip(leases, [500, 77]) {
+                    #expect(try await restored.ctl("lease timetolive \(lease)").contains("TTL(\(seconds)s)"))
+                }
+                #expect(try await restored.ctl("get a --rev=2") == "a\n1\n" && leases.count == 2)
+            }
+            try await withRestored(path, ["--bump-revision=1000", "--mark-compacted"], on: server.program) { restored in
+                let (page, original) = (try await restored.everything(), try await server.everything())
+                #expect(page.revision == 1006 && page.entries == original.entries)
+                #expect(try await restored.ctl("lease list").hasPrefix("found 1 leases"))
+            }
+            var clusters: [Substring?] = []
+            for revision in [3, 3, 4] {
+                clusters.append(
+                    try await restore(path, "--revision=\(revision)").succeeded().split(separator: " ").last)
+            }
+            #expect(clusters[0] == clusters[1] && clusters[0] != clusters[2])
+            for (flag, error) in [
+                ("--revision=7", "revisions 1 to 6"), ("--revision=0", "above 0"), ("--history=x", "there is no x"),
+                ("--time=2001-01-01T00:00:00Z", "revisions 1 to 6"), ("--time=2001-02-30T00:00:00Z", "such as"),
+                ("--time=9001-01-01T00:00:00Z", "future"), ("--time=noon", "such as"),
+                ("--lease-ttl=0s", "--lease-ttl"),
+                ("--initial-cluster=default=http://localhost:2380,b=http://localhost:2381", "same --revision"),
+            ] { #expect(try await restore(path, flag).errorText.contains(error), "\(flag)") }
+        }
+    }
+
+    @Test func damagedAndMissingFilesAreNamed() async throws {
+        try await withBackup { path, server, times in
+            let changes = try files("changes-", in: path)
+            let (victim, whole) = (changes[2], try contents(changes[2]))
+            var flipped = whole
+            flipped[whole.count - 6] ^= 1
+            for bytes in [flipped, whole.dropLast(), Data(), try contents(changes[1]), nil] {
+                try bytes?.write(to: URL(fileURLWithPath: victim)) ?? FileManager.default.removeItem(atPath: victim)
+                for result in [try await restore(path), try await restore(path, "--time", times[6] ?? "")] {
+                    #expect(result.errorText.contains(victim) && result.errorText.contains("use --revision 3"))
+                }
+                let listing = try await utl(["backup", "list", path, "--verify"])
+                #expect(listing.status == 1 && listing.errorText.contains(victim) && listing.text.contains(", 1, 3, "))
+            }
+            try await restore(path, "--revision=3").succeeded()
+
+            // A running backup closes the gap with a snapshot.
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.reach(6)
+            await backup.kill()
+            #expect(try await restore(path).succeeded().contains("snapshot at revision 6"))
+
+            // An older snapshot stands in for a damaged one, and retention keeps it.
+            try whole.write(to: URL(fileURLWithPath: victim))
+            let snapshots = try files("snapshot-", in: path)
+            let sound = try contents(snapshots[1])
+            try sound.dropLast(9).write(to: URL(fileURLWithPath: snapshots[1]))
+            let expiry = try BackupWriter(path).removeExpired(before: .max)
+            #expect(expiry.removed == 0 && expiry.damaged.map(\.path) == [snapshots[1]])
+            let result = try await restore(path)
+            #expect(try result.succeeded().hasPrefix("restored revision 6") && result.errorText.contains(snapshots[1]))
+            try sound.write(to: URL(fileURLWithPath: snapshots[1]))
+            #expect(try BackupWriter(path).removeExpired(before: 0).removed == 0)
+            #expect(try BackupWriter(path).removeExpired(before: .max).removed == changes.count)
+            try await restore(path).succeeded()
+            try FileManager.default.removeItem(atPath: snapshots[1])
+            #expect(try await restore(path).errorText.contains("the snapshot is missing"))
+        }
+    }
+}

@@ -1,0 +1,211 @@
+import Foundation
+import HTTPTestSupport
+import MartletClient
+import TestSupport
+import Testing
+
+/// What `backup run` does when something happens to it, or to its cluster.
+@Suite struct BackupRunTests {
+    private func withMember(
+        _ program: ServerProgram? = Programs.martlet(for: "backup"),
+        _ body: (_ server: inout TestServer, _ backup: String) async throws -> Void
+    ) async throws {
+        guard let program else { return }
+        try await withDirectory { directory in
+            var server = try await TestServer.start(program, .init(dataDirectory: directory + "/data"))
+            try await body(&server, directory + "/backup")
+            await server.crash()
+        }
+    }
+
+    @discardableResult private func put(_ keys: String, into server: TestServer) async throws -> Int64 {
+        try await withClient([server.endpoint]) { client in
+            for key in keys { try await client.put(ByteString(bytes: key.utf8), "1") }
+            return try await client.everything().revision
+        }
+    }
+
+    @Test func resumesAfterItsKillAndTheMembers() async throws {
+        try await withMember { server, path in
+            for keys in ["", "abc", "de"] {
+                let revision = try await put(keys, into: server)
+                let backup = try RunningBackup(path, of: [server.endpoint])
+                #expect(try await backup.reach(revision).map(\.firstRevision) == [1])
+                await backup.kill()
+            }
+            _ = try await server.ctl("compaction 4")
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.reach(try await put("f", into: server))
+            let second = try await Subprocess.run(
+                tool("martletctl"), ["backup", "run", path, "--endpoints", server.endpoint])
+            #expect(second.status == 1 && second.errorText.contains("another backup is running"))
+            await server.crash()
+            server = try await TestServer.start(server.program, server.options)
+            let stretches = try await backup.reach(try await put("g", into: server))
+            #expect(stretches.map(\.snapshots) == [1] && stretches[0].firstRevision == 1)
+            backup.child.signal(.terminate)
+            #expect(await backup.child.waitForEnd(timeout: .seconds(30))?.status == 0)
+            for file in try files("", in: path) + [path] {
+                #expect(
+                    try (FileManager.default.attributesOfItem(atPath: file)[.posixPermissions] as? Int ?? 7) & 0o77 == 0
+                )
+            }
+        }
+    }
+
+    @Test(arguments: ["compacted", "is ", "gone back", "other changes"]) func neverJoinsTwoHistories(cause: String)
+        async throws
+    {
+        try await withMember { server, path in
+            var backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.reach(1)
+            try await put("ab", into: server)
+            _ = try await server.ctl("snapshot save \(path).db")
+            try await backup.reach(try await put("cd", into: server))
+            await backup.kill()
+            let before = try await server.everything()
+            if cause == "compacted" {
+                _ = try await server.ctl("compaction \(try await put("xyz", into: server))")
+            } else {
+                // The same URL and token give the same cluster ID.
+                await server.crash()
+                var options = server.options
+                options.dataDirectory += "-restored"
+                try await utl([
+                    "snapshot", "restore", path + ".db", "--data-dir", options.dataDirectory, "--name=m1",
+                    "--initial-cluster", "m1=" + options.peerURL, "--initial-advertise-peer-urls", options.peerURL,
+                    "--initial-cluster-token", cause == "is " ? "other" : "etcd-cluster",
+                ]).succeeded()
+                server = try await TestServer.start(server.program, options)
+                // The backup's last revision is the same in both; the one before it is not.
+                if cause != "gone back" { try await put("xd" + String(repeating: "y", count: 60), into: server) }
+            }
+            let after = try await server.everything()
+            backup = try RunningBackup(path, of: [server.endpoint])
+            let stretches = try await backup.reach(after.revision, histories: 2)
+            #expect(
+                backup.log.contains("new history: the cluster \(cause == "is " ? "" : "has ")\(cause)"), "\(backup.log)"
+            )
+            #expect(stretches[0].lastRevision == before.revision && stretches[1].firstRevision == after.revision)
+            #expect(try await withRestored(path, on: server.program) { try await $0.everything() } == after)
+            let old = try await withRestored(path, ["--revision=5"], on: server.program) { try await $0.everything() }
+            #expect(old == before)
+            guard cause == "gone back" else { return }
+            let unclear = try await utl(["backup", "restore", path, "--revision=3", "--data-dir", path + ".new"])
+            #expect(unclear.status == 1 && unclear.errorText.contains("--history"))
+        }
+    }
+
+    @Test func takesASnapshotWhenUsersChange() async throws {
+        try await withMember { server, path in
+            for line in ["user add root:a", "user grant-role root root", "user add guest:b", "auth enable"] {
+                _ = try await server.ctl(line)
+            }
+            let refused = try RunningBackup(path + "-guest", of: [server.endpoint], ["--user=guest:b"])
+            #expect(await refused.child.waitForEnd(timeout: .seconds(30))?.status == 1)
+            #expect(refused.log.contains("permission denied"))
+            let backup = try RunningBackup(path, of: [server.endpoint], ["--user=root:a"])
+            try await backup.reach(1)
+            _ = try await server.ctl("user add late:c --user=root:a")
+            try await eventually(backup.log) { try await RunningBackup.list(path).map(\.snapshots) == [2] }
+            let users = try await withRestored(path, on: server.program) { try await $0.ctl("user list --user=root:a") }
+            #expect(users == "guest\nlate\nroot\n")
+        }
+    }
+
+    @Test func retentionKeepsTheNewestRestore() async throws {
+        try await withMember { server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint], ["--snapshot-interval=1s", "--keep=0s"])
+            try await backup.reach(try await put("a", into: server))
+            let first = try files("changes-", in: path) + files("snapshot-", in: path)
+            try Data().write(to: URL(fileURLWithPath: path + "/notes"))
+            try await eventually(backup.log) {
+                try await put("b", into: server)
+                return !first.contains(where: FileManager.default.fileExists)
+            }
+            try await backup.reach(try await put("c", into: server))
+            await backup.kill()
+            #expect(FileManager.default.fileExists(atPath: path + "/notes"))
+            let restored = try await withRestored(path, on: server.program) { try await $0.everything() }
+            #expect(try await restored == server.everything())
+        }
+    }
+
+    @Test func theAgeGrowsWhileTheClusterIsAway() async throws {
+        try await withMember { server, path in
+            let port = LoopbackPorts.next()
+            let backup = try RunningBackup(
+                path, of: [server.endpoint], ["--listen-metrics-url=http://127.0.0.1:\(port)"])
+            try await backup.reach(try await put("ab", into: server))
+            func metric(_ name: some StringProtocol) async throws -> Double {
+                let socket = try await HTTPSocket(port: port)
+                try await socket.send("GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n")
+                let line = try await socket.waitForEnd().split(separator: "\n").first { $0.hasPrefix(name + " ") }
+                return try #require(line.flatMap { Double($0.dropFirst(name.count + 1)) }, "\(name)")
+            }
+            let rules = try String(
+                contentsOfFile: PackageFiles.root + "/deploy/prometheus/backup-alerts.yml", encoding: .utf8)
+            for name in rules.matches(of: /martlet_backup_[a-z_]+/) { _ = try await metric(name.output) }
+            try await eventually { try await metric("martlet_backup_revision") == 3 }
+            await server.crash()
+            try await eventually { try await metric("martlet_backup_age_seconds") > 3 }
+            server = try await TestServer.start(server.program, server.options)
+            // No change is needed for that.
+            try await eventually { try await metric("martlet_backup_age_seconds") < 2 }
+            #expect(try await metric("martlet_backup_failures_total") > 0)
+        }
+    }
+
+    /// One revision exceeds the limit for a response, so it comes in fragments. etcd 3.4 has no `AuthStatus`.
+    @Test(arguments: [true, false]) func aRevisionInFragmentsStaysWhole(fromMartlet: Bool) async throws {
+        try await withMember(fromMartlet ? Programs.martlet(for: "backup") : Programs.etcd34(for: "backup")) {
+            server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint], ["--max-recv-bytes=2500000"])
+            try await backup.reach(1)
+            let revision = try await withClient([server.endpoint]) { client in
+                for number: UInt8 in 0..<8 {
+                    try await client.put(ByteString(bytes: [UInt8](repeating: number, count: 400_000)), "")
+                }
+                try await client.delete(.all)
+                return try await client.put("last", "1")
+            }
+            try await backup.reach(revision, histories: 1)
+            #expect(backup.log.split(separator: "watching").count > 2)
+            let restored = try await withRestored(path, on: server.program) { try await $0.everything() }
+            #expect(try await restored == server.everything())
+        }
+    }
+
+    /// As `rclone sync` does it: a listing, and then the files in any order, some of which are gone by then.
+    @Test func aCopyMadeWhileItRunsCanBeRestored() async throws {
+        try await withMember { server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint], ["--snapshot-interval=1s", "--keep=30s"])
+            try await backup.reach(1)
+            try await withClient([server.endpoint]) { client in
+                let load = Task {
+                    for number in 0... { try await client.put(ByteString(bytes: "\(number % 50)".utf8), "v") }
+                }
+                defer { load.cancel() }
+                try await eventually {
+                    try files("snapshot-", in: path).count > 1 && files("changes-", in: path).count > 9
+                }
+                let durable = try #require(try await RunningBackup.list(path).last).lastRevision
+                let copy = path + "-copy"
+                for file in try files("", in: path).shuffled() {
+                    let target = URL(fileURLWithPath: copy + file.dropFirst(path.count))
+                    guard let bytes = try? contents(file) else { continue }
+                    try FileManager.default.createDirectory(
+                        at: target.deletingLastPathComponent(), withIntermediateDirectories: true)
+                    try bytes.write(to: target)
+                }
+                let revision = try #require(try await RunningBackup.list(copy).last).lastRevision
+                load.cancel()
+                let restored = try await withRestored(copy, ["--revision=\(revision)"], on: server.program) {
+                    try await $0.everything()
+                }
+                #expect(try await restored.entries == client.page(.all, limit: 100, at: revision).entries)
+                #expect(restored.revision >= durable)
+            }
+        }
+    }
+}

@@ -1,0 +1,26 @@
+# The alerts of docs/operating/backup.md, for `martletctl backup run --listen-metrics-url`.
+groups:
+  - name: martlet-backup
+    rules:
+      - alert: MartletBackupOld
+        expr: martlet_backup_age_seconds > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The backup lacks the cluster's latest changes.
+          description: The log of {{ $labels.instance }} says why. Check its disk, and whether it reaches a quorum.
+      - alert: MartletBackupAbsent
+        expr: absent(martlet_backup_age_seconds)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No backup is running, or none is scraped.
+          description: Check `systemctl status martlet-backup`.
+      - alert: MartletBackupSnapshotOld
+        # Three times the default --snapshot-interval.
+        expr: martlet_backup_snapshot_age_seconds > 3 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Snapshots fail, so restores take longer and no file expires.
+          description: The log of {{ $labels.instance }} says why. A snapshot needs room for the database twice.

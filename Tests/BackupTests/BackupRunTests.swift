@@ -170,7 +170,27 @@ import Testing
                 return try await client.put("last", "1")
             }
             try await backup.reach(revision, histories: 1)
-            #expect(backup.log.split(separator: "watching").count > 2)
+            #expect(backup.log.contains("in fragments"))
+            let restored = try await withRestored(path, on: server.program) { try await $0.everything() }
+            #expect(try await restored == server.everything())
+        }
+    }
+
+    @Test func theDeletionOfManyKeysComesInOneResponse() async throws {
+        try await withMember(Programs.etcd35(for: "backup")) { server, path in
+            try await withClient([server.endpoint]) { client in
+                let padding = String(repeating: "k", count: 1700)
+                for round in 0..<80 {
+                    let keys = (0..<128).map { ByteString(bytes: "\(round)/\($0)/\(padding)".utf8) }
+                    try await client.commit(Transaction().then(keys.map { .put($0, "") }))
+                }
+                try await client.compact(before: 81)
+                let backup = try RunningBackup(path, of: [server.endpoint])
+                try await backup.reach(client.put("a", "1"))
+                try await client.delete(.all)
+                try await backup.reach(client.put("b", "1"), histories: 1)
+                #expect(backup.log.contains("without a limit") && !backup.log.contains("in fragments"))
+            }
             let restored = try await withRestored(path, on: server.program) { try await $0.everything() }
             #expect(try await restored == server.everything())
         }

@@ -18,13 +18,20 @@ struct BackupSource: Sendable {
 
     let endpoint: String
     private let client: EtcdClient
+    private let unlimitedClient: EtcdClient
+
+    /// The same member, with no limit on the size of its responses.
+    var unlimited: BackupSource {
+        BackupSource(endpoint: endpoint, client: unlimitedClient, unlimitedClient: unlimitedClient)
+    }
 
     /// The member that first answers as part of a quorum.
-    static func first(of client: EtcdClient) async throws -> BackupSource {
+    static func first(of client: EtcdClient, unlimited: EtcdClient) async throws -> BackupSource {
         try await withThrowingTaskGroup(of: BackupSource.self) { group in
-            for (endpoint, client) in client.eachEndpoint {
+            for (member, other) in zip(client.eachEndpoint, unlimited.eachEndpoint) {
                 group.addTask {
-                    let source: BackupSource = BackupSource(endpoint: endpoint, client: client)
+                    let source: BackupSource = BackupSource(
+                        endpoint: member.endpoint, client: member.client, unlimitedClient: other.client)
                     _ = try await source.head()
                     return source
                 }
@@ -48,6 +55,8 @@ struct BackupSource: Sendable {
         return ClusterHead(
             clusterID: read.header.clusterID, revision: read.header.revision, raftIndex: status.raftIndex)
     }
+
+    func keyCount(at revision: Int64) async throws -> Int { try await client.page(.all, limit: 0, at: revision).count }
 
     /// Nil from etcd 3.4, which lacks the call.
     func users() async throws -> UsersVersion? {

@@ -11,6 +11,7 @@ package final class BackupStatus: Sendable {
         var snapshotTime: Int64?
         var revision: Int64 = 0
         var failures: Int = 0
+        var isTakingSnapshot: Bool = false
     }
 
     /// A failure that repeats itself is logged once in this time.
@@ -21,6 +22,8 @@ package final class BackupStatus: Sendable {
     private let lastFailure: Mutex<(text: String, time: ContinuousClock.Instant)?> = Mutex(nil)
 
     package init(log: @escaping @Sendable (String) -> Void) { self.log = log }
+
+    var isTakingSnapshot: Bool { figures.withLock { $0.isTakingSnapshot } }
 
     func update(_ change: (inout Figures) -> Void) { figures.withLock { change(&$0) } }
 

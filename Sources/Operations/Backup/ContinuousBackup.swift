@@ -23,10 +23,13 @@ package struct ContinuousBackup: Sendable {
     private struct Compacted: Error { let revision: Int64 }
     /// A response of the watch exceeds `responseBytes`, probably.
     private struct Oversized: Error {}
+    /// The watch can be limited again.
+    private struct CaughtUp: Error {}
 
-    /// For the client's limit. A watch with larger responses is made again with fragments. They are not used from the
-    /// start, because etcd needs quadratic time to cut a response with many events.
+    /// For the client's limit, which bounds the memory; see `WatchMode`.
     package static let responseBytes: Int = 16 << 20
+    /// The least time in another mode: each change of the mode interrupts the watch.
+    private static let wideModeTime: Duration = .seconds(60)
     private static let probeInterval: Duration = .seconds(1)
     private static let retryPauses: ClosedRange<Duration> = .milliseconds(50)...(.seconds(2))
 
@@ -44,12 +47,15 @@ package struct ContinuousBackup: Sendable {
     }
 
     /// Returns when its task is cancelled, and all that it has received is durable.
+    /// - Parameter unlimited: the same as `client`, but for the limit of `responseBytes`.
     /// - Throws: if the user lacks the rights. It tries again after any other failure.
-    package func run(_ client: EtcdClient) async throws {
+    package func run(_ client: EtcdClient, unlimited: EtcdClient) async throws {
         var pause: Duration = Self.retryPauses.lowerBound
         while !Task.isCancelled {
             let start: ContinuousClock.Instant = .now
-            do { try await follow(BackupSource.first(of: client)) } catch let cause as HistoryBreak {
+            do { try await follow(BackupSource.first(of: client, unlimited: unlimited)) } catch let cause
+                as HistoryBreak
+            {
                 await recorder.endHistory(cause)
             } catch {
                 if Self.isFatal(error) { throw error }
@@ -66,16 +72,21 @@ package struct ContinuousBackup: Sendable {
     }
 
     private func follow(_ source: BackupSource) async throws {
-        var (compacted, inFragments): (Int64, Bool) = (0, false)
+        var (compacted, mode): (Int64, WatchMode) = (0, .limited)
         while true {
-            do { return try await record(from: source, compacted: compacted, inFragments: inFragments) } catch {
+            do {
+                return try await record(
+                    from: mode == .unlimited ? source.unlimited : source, compacted: compacted, mode)
+            } catch {
                 do { try await recorder.flush(asking: nil) } catch let failure {
                     status.failed("cannot write the last changes: \(failure)")
                 }
                 if let found = error as? Compacted, found.revision > compacted {
                     compacted = found.revision
                 } else if error is Oversized {
-                    inFragments = true
+                    mode = await mode.widened(after: recorder.durable.revision, at: source)
+                } else if error is CaughtUp {
+                    mode = .limited
                 } else {
                     throw error
                 }
@@ -84,13 +95,13 @@ package struct ContinuousBackup: Sendable {
     }
 
     /// A snapshot is published only while the watch lives, so the two come from the same process and history.
-    private func record(from source: BackupSource, compacted: Int64, inFragments: Bool) async throws {
+    private func record(from source: BackupSource, compacted: Int64, _ mode: WatchMode) async throws {
         let head: ClusterHead = try await source.head()
         let first: Int64 = try await recorder.begin(at: head, compacted: compacted)
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await watch(source, from: first, inFragments: inFragments) }
+            group.addTask { try await watch(source, from: first, mode) }
             group.addTask { try await snapshots.run(with: source, from: head.revision) }
-            group.addTask { try await probe(source, clusterID: head.clusterID) }
+            group.addTask { try await probe(source, clusterID: head.clusterID, mode) }
             group.addTask {
                 while true {
                     let next: ContinuousClock.Instant = .now + settings.flushInterval
@@ -103,30 +114,35 @@ package struct ContinuousBackup: Sendable {
         }
     }
 
-    private func watch(_ source: BackupSource, from revision: Int64, inFragments: Bool) async throws {
+    private func watch(_ source: BackupSource, from revision: Int64, _ mode: WatchMode) async throws {
         do {
-            try await source.watch(from: revision, inFragments: inFragments) { response in
+            try await source.watch(from: revision, inFragments: mode == .fragments) { response in
                 if response.compactRevision != 0 { throw Compacted(revision: response.compactRevision) }
                 guard !response.canceled else {
                     throw OperationError("\(source.endpoint) has ended the watch: \(response.cancelReason)")
                 }
-                if response.created { status.log("watching \(source.endpoint) from revision \(revision)") }
+                if response.created {
+                    status.log("watching \(source.endpoint) from revision \(revision)\(mode.rawValue)")
+                }
                 try await recorder.take(response, from: source)
             }
-        } catch let error as ClientError where error.code == .refused && !inFragments {
+        } catch let error as ClientError where error.code == .refused && mode != .fragments {
             throw Oversized()
         }
         throw OperationError("\(source.endpoint) has ended the watch")
     }
 
     /// A watch is silent both in a quiet cluster and at a member that is cut off.
-    private func probe(_ source: BackupSource, clusterID: UInt64) async throws {
+    private func probe(_ source: BackupSource, clusterID: UInt64, _ mode: WatchMode) async throws {
+        let start: ContinuousClock.Instant = .now
         while true {
             let time: Int64 = LinuxClock().unixMilliseconds()
             let head: ClusterHead = try await source.head()
             guard head.clusterID == clusterID else { throw OperationError("\(source.endpoint) is another cluster now") }
             await recorder.observe(head, at: time)
             try await Task.sleep(for: Self.probeInterval)
+            guard mode != .limited, .now - start > Self.wideModeTime, !status.isTakingSnapshot else { continue }
+            if await recorder.isDurable(head.revision) { throw CaughtUp() }
         }
     }
 }

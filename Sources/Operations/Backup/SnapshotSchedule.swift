@@ -49,6 +49,8 @@ struct SnapshotSchedule: Sendable {
 
     private func take(from source: BackupSource, users: UsersVersion?) async throws {
         guard let history = await recorder.history else { return }
+        status.update { $0.isTakingSnapshot = true }
+        defer { status.update { $0.isTakingSnapshot = false } }
         let file: ReceivedSnapshot = try ReceivedSnapshot(for: writer)
         let header: BackupHeader
         do { header = try await store(file, from: source, in: history, users: users ?? UsersVersion()) } catch {

@@ -57,7 +57,7 @@ struct BackupCommands: ParsableCommand {
                     throw CommandFailure(.failed, "cannot listen on \(metrics): \(error)")
                 }
             }
-            try await untilSignal { try await backup.run(client) }
+            try await untilSignal { try await backup.run(client, unlimited: session.client) }
         }
     }
 

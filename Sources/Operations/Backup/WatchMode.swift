@@ -1,0 +1,22 @@
+/// How the responses of a watch are bounded. A response holds whole revisions: from etcd up to a thousand.
+enum WatchMode: String {
+    /// The client refuses a response above `ContinuousBackup.responseBytes`.
+    case limited = ""
+    /// For many large values. It is not the usual mode, because the time that etcd needs to cut a fragment is quadratic
+    /// in its events: a minute for small ones.
+    case fragments = ", in fragments"
+    /// For the deletion of many keys, which is one revision and is held in memory whole in any case.
+    case unlimited = ", without a limit on responses"
+
+    private static let revisionsInResponse: Int64 = 1000
+    private static let manyKeys: Int = 10_000
+
+    /// The mode to try when the response behind `revision` has been too large.
+    func widened(after revision: Int64, at source: BackupSource) async -> WatchMode {
+        guard self == .limited, let head = try? await source.head(),
+            let before = try? await source.keyCount(at: revision),
+            let after = try? await source.keyCount(at: min(head.revision, revision + Self.revisionsInResponse))
+        else { return .fragments }
+        return before - after >= Self.manyKeys ? .unlimited : .fragments
+    }
+}

@@ -190,6 +190,11 @@ import Testing
                 try await client.delete(.all)
                 try await backup.reach(client.put("b", "1"), histories: 1)
                 #expect(backup.log.contains("without a limit") && !backup.log.contains("in fragments"))
+                await backup.kill()
+                // Its watch repeats the deletion.
+                let next = try RunningBackup(path, of: [server.endpoint])
+                try await next.reach(client.put("c", "1"), histories: 1)
+                #expect(next.log.contains("without a limit") && !next.log.contains("in fragments"))
             }
             let restored = try await withRestored(path, on: server.program) { try await $0.everything() }
             #expect(try await restored == server.everything())

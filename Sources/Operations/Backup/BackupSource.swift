@@ -73,7 +73,7 @@ struct BackupSource: Sendable {
     /// history.
     func watch(
         from revision: Int64, inFragments: Bool,
-        receive: @escaping @Sendable (Etcdserverpb_WatchResponse) async throws -> Void
+        receive: @escaping @Sendable (EncodedWatchResponse) async throws -> Void
     ) async throws {
         let request: Etcdserverpb_WatchRequest = .with {
             ($0.createRequest.key, $0.createRequest.rangeEnd) = (Data([0]), Data([0]))

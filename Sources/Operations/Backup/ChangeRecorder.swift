@@ -1,5 +1,5 @@
 internal import Base
-internal import MartletEtcdProto
+internal import FoundationEssentials
 internal import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
@@ -76,12 +76,15 @@ actor ChangeRecorder {
         (history, snapshot, hasFiles) = (nil, nil, false)
     }
 
+    /// The revision that the watch has to deliver next; one that it repeats, perhaps.
+    var next: Int64 { stream.next }
+
     /// Whether the member is known to continue the history, and all up to `revision` is on the disk.
     func isDurable(_ revision: Int64) -> Bool { stream.isProven && durable.revision >= revision }
 
-    func take(_ response: Etcdserverpb_WatchResponse, from source: BackupSource) async throws {
+    func take(_ events: [Data], isFragment: Bool, from source: BackupSource) async throws {
         let now: Int64 = LinuxClock().unixMilliseconds()
-        try stream.take(response) { open.append($0, at: now) }
+        try stream.take(events, isFragment: isFragment) { open.append($0, at: now) }
         if open.byteCount >= Self.batchBytes { try await flush(asking: source) }
     }
 

@@ -1,6 +1,7 @@
 internal import FoundationEssentials
 internal import MartletEtcdProto
 internal import MartletOperations
+internal import SwiftProtobuf
 
 /// Why a cluster does not continue a history, or cannot be shown to.
 struct HistoryBreak: Error {
@@ -41,8 +42,9 @@ struct ChangeStream {
     var isProven: Bool { expected.isEmpty }
 
     /// - Parameter emit: gets each new revision.
-    mutating func take(_ response: Etcdserverpb_WatchResponse, emit: (RevisionChanges) -> Void) throws(HistoryBreak) {
-        for event in response.events {
+    mutating func take(_ events: [Data], isFragment: Bool, emit: (RevisionChanges) -> Void) throws {
+        for bytes in events {
+            let event: Mvccpb_Event = try Mvccpb_Event(serializedBytes: bytes)
             let entry: Mvccpb_KeyValue = event.kv
             if entry.modRevision != open?.revision {
                 try close(emit)
@@ -60,7 +62,7 @@ struct ChangeStream {
                     lease: entry.lease)
             }
         }
-        if !response.fragment, !response.events.isEmpty { try close(emit) }
+        if !isFragment, !events.isEmpty { try close(emit) }
     }
 
     private mutating func close(_ emit: (RevisionChanges) -> Void) throws(HistoryBreak) {

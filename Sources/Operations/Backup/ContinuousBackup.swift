@@ -84,7 +84,7 @@ package struct ContinuousBackup: Sendable {
                 if let found = error as? Compacted, found.revision > compacted {
                     compacted = found.revision
                 } else if error is Oversized {
-                    mode = await mode.widened(after: recorder.durable.revision, at: source)
+                    mode = await mode.widened(after: recorder.next - 1, durable: recorder.durable.revision, at: source)
                 } else if error is CaughtUp {
                     mode = .limited
                 } else {
@@ -101,7 +101,7 @@ package struct ContinuousBackup: Sendable {
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await watch(source, from: first, mode) }
             group.addTask { try await snapshots.run(with: source, from: head.revision) }
-            group.addTask { try await probe(source, clusterID: head.clusterID, mode) }
+            group.addTask { try await probe(source, since: head, mode) }
             group.addTask {
                 while true {
                     let next: ContinuousClock.Instant = .now + settings.flushInterval
@@ -116,7 +116,8 @@ package struct ContinuousBackup: Sendable {
 
     private func watch(_ source: BackupSource, from revision: Int64, _ mode: WatchMode) async throws {
         do {
-            try await source.watch(from: revision, inFragments: mode == .fragments) { response in
+            try await source.watch(from: revision, inFragments: mode == .fragments) { encoded in
+                let response: Etcdserverpb_WatchResponse = try encoded.withoutEvents()
                 if response.compactRevision != 0 { throw Compacted(revision: response.compactRevision) }
                 guard !response.canceled else {
                     throw OperationError("\(source.endpoint) has ended the watch: \(response.cancelReason)")
@@ -124,7 +125,7 @@ package struct ContinuousBackup: Sendable {
                 if response.created {
                     status.log("watching \(source.endpoint) from revision \(revision)\(mode.rawValue)")
                 }
-                try await recorder.take(response, from: source)
+                try await recorder.take(encoded.events, isFragment: response.fragment, from: source)
             }
         } catch let error as ClientError where error.code == .refused && mode != .fragments {
             throw Oversized()
@@ -133,16 +134,21 @@ package struct ContinuousBackup: Sendable {
     }
 
     /// A watch is silent both in a quiet cluster and at a member that is cut off.
-    private func probe(_ source: BackupSource, clusterID: UInt64, _ mode: WatchMode) async throws {
+    private func probe(_ source: BackupSource, since first: ClusterHead, _ mode: WatchMode) async throws {
         let start: ContinuousClock.Instant = .now
         while true {
             let time: Int64 = LinuxClock().unixMilliseconds()
             let head: ClusterHead = try await source.head()
-            guard head.clusterID == clusterID else { throw OperationError("\(source.endpoint) is another cluster now") }
+            guard head.clusterID == first.clusterID else {
+                throw OperationError("\(source.endpoint) is another cluster now")
+            }
             await recorder.observe(head, at: time)
             try await Task.sleep(for: Self.probeInterval)
             guard mode != .limited, .now - start > Self.wideModeTime, !status.isTakingSnapshot else { continue }
-            if await recorder.isDurable(head.revision) { throw CaughtUp() }
+            // The next watch must not repeat what was too large.
+            if await recorder.isDurable(max(head.revision, first.revision + Int64(ChangeBatch.overlap))) {
+                throw CaughtUp()
+            }
         }
     }
 }

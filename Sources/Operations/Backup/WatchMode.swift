@@ -12,11 +12,17 @@ enum WatchMode: String {
     private static let manyKeys: Int = 10_000
 
     /// The mode to try when the response behind `revision` has been too large.
-    func widened(after revision: Int64, at source: BackupSource) async -> WatchMode {
+    /// - Parameter durable: the backup's last revision. A watch that repeats revisions is before it.
+    func widened(after revision: Int64, durable: Int64, at source: BackupSource) async -> WatchMode {
         guard self == .limited, let head = try? await source.head(),
-            let before = try? await source.keyCount(at: revision),
             let after = try? await source.keyCount(at: min(head.revision, revision + Self.revisionsInResponse))
         else { return .fragments }
-        return before - after >= Self.manyKeys ? .unlimited : .fragments
+        // The keys may have been created within the repeated revisions.
+        for earlier in Set([revision, max(revision, durable - 1), durable]).sorted() {
+            if let before = try? await source.keyCount(at: earlier), before - after >= Self.manyKeys {
+                return .unlimited
+            }
+        }
+        return .fragments
     }
 }

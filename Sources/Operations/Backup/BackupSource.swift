@@ -15,6 +15,8 @@ struct ClusterHead: Sendable {
 /// The one member that a backup reads from until something fails. All calls are those of etcd's public API.
 struct BackupSource: Sendable {
     private static let concurrentLookups: Int = 32
+    /// A member that has just deleted many keys is slow.
+    private static let countPatience: Duration = .seconds(60)
 
     let endpoint: String
     private let client: EtcdClient
@@ -56,7 +58,9 @@ struct BackupSource: Sendable {
             clusterID: read.header.clusterID, revision: read.header.revision, raftIndex: status.raftIndex)
     }
 
-    func keyCount(at revision: Int64) async throws -> Int { try await client.page(.all, limit: 0, at: revision).count }
+    func keyCount(at revision: Int64) async throws -> Int {
+        try await client.withTimeout(Self.countPatience).page(.all, limit: 0, at: revision).count
+    }
 
     /// Nil from etcd 3.4, which lacks the call.
     func users() async throws -> UsersVersion? {

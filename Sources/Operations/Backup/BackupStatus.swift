@@ -19,7 +19,7 @@ package final class BackupStatus: Sendable {
 
     let log: @Sendable (String) -> Void
     private let figures: Mutex<Figures> = Mutex(Figures())
-    private let lastFailure: Mutex<(text: String, time: ContinuousClock.Instant)?> = Mutex(nil)
+    private let logged: Mutex<[String: ContinuousClock.Instant]> = Mutex([:])
 
     package init(log: @escaping @Sendable (String) -> Void) { self.log = log }
 
@@ -29,9 +29,10 @@ package final class BackupStatus: Sendable {
 
     func failed(_ text: String) {
         update { $0.failures += 1 }
-        let isNews: Bool = lastFailure.withLock { last in
-            if let last, last.text == text, .now - last.time < Self.silence { return false }
-            last = (text, .now)
+        let isNews: Bool = logged.withLock { logged in
+            logged = logged.filter { .now - $0.value < Self.silence }
+            if logged[text] != nil { return false }
+            logged[text] = .now
             return true
         }
         if isNews { log("warning: \(text)") }

@@ -15,6 +15,8 @@ enum CodeRules {
     /// One file each: the boundary between bytes on disk and the module's own types, and the checksum's inner loop.
     static let unsafeFiles: Set<String> = [
         "Sources/Support/Base/CRC32C.swift",
+        // Copies between spans, numbers and arrays.
+        "Sources/Support/Base/ByteOrder.swift",
         // The protocol's `base` is what a mapping is.
         "Sources/Support/Platform/Disk.swift",
         // The list that getaddrinfo returns.

@@ -1,3 +1,5 @@
+public import Base
+
 /// The protobuf wire format, for the few messages whose bytes are hashed, chained or on the hot path, and for
 /// `WireMessage`; all others use the generated code. Format: https://protobuf.dev/programming-guides/encoding
 
@@ -202,12 +204,16 @@ public enum Wire {
     }
 
     @inlinable public static func appendVarint(_ value: UInt64, to out: inout [UInt8]) {
-        var v = value
-        while v >= 0x80 {
-            out.append(UInt8(truncatingIfNeeded: v) | 0x80)
-            v >>= 7
-        }
-        out.append(UInt8(truncatingIfNeeded: v))
+        if value < 0x80 { return out.append(UInt8(truncatingIfNeeded: value)) }
+        // Up to eight bytes at a time: each append checks the array's ownership and capacity.
+        var (rest, word, count): (UInt64, UInt64, Int) = (value, 0, 0)
+        repeat {
+            word |= (rest & 0x7F | (rest < 0x80 ? 0 : 0x80)) &<< (8 &* count)
+            rest >>= 7
+            count &+= 1
+        } while rest != 0 && count < 8
+        out.append(littleEndian: word, count: count)
+        if rest != 0 { appendVarint(rest, to: &out) }
     }
 
     @inlinable public static func appendVarintField(_ field: Int, _ value: UInt64, to out: inout [UInt8]) {

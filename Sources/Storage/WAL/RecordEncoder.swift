@@ -80,7 +80,7 @@ package struct RecordEncoder {
         let padding = (8 - count % 8) % 8
         var word = UInt64(count)
         if padding > 0 { word |= (0x80 | UInt64(padding)) << 56 }
-        for shift in stride(from: 0, to: UInt64(64), by: 8) { buffer.append(UInt8(truncatingIfNeeded: word >> shift)) }
+        buffer.append(littleEndian: word)
         Wire.appendVarintField(1, UInt64(type.rawValue), to: &buffer)
         Wire.appendVarintField(2, UInt64(crc.value), to: &buffer)
         if dataCount > 0 {
@@ -88,7 +88,7 @@ package struct RecordEncoder {
             buffer.append(contentsOf: scratch)
             buffer.append(contentsOf: tail)
         }
-        for _ in 0..<padding { buffer.append(0) }
+        buffer.append(littleEndian: 0, count: padding)
         precondition(buffer.count == start + 8 + count + padding, "the length word does not match the frame")
     }
 }

@@ -47,9 +47,8 @@ extension RawSpan {
     /// A copy of the bytes. O(bytes).
     @inlinable
     public var array: [UInt8] {
-        [UInt8](capacity: byteCount) { out in
-            for i in 0..<byteCount { out.append(byte(i)) }
-        }
+        // SAFETY: the bytes are copied inside the closure.
+        withUnsafeBytes { [UInt8]($0) }
     }
 }
 
@@ -63,18 +62,23 @@ extension Array where Element == UInt8 {
     /// Appends a copy of the bytes of `span`. O(bytes).
     @inlinable @inline(__always)
     public mutating func append(copying span: RawSpan) {
-        append(addingCapacity: span.byteCount) { out in
-            for i in 0..<span.byteCount { out.append(span.byte(i)) }
-        }
+        // SAFETY: the bytes are copied inside the closure. A loop over the span does not become a `memcpy`.
+        span.withUnsafeBytes { append(contentsOf: $0) }
     }
 
     /// Appends all bytes of a number, the most significant one first.
     @inlinable
     public mutating func append(bigEndian value: some FixedWidthInteger & UnsignedInteger) {
-        var shift = value.bitWidth
-        while shift > 0 {
-            shift &-= 8
-            append(UInt8(truncatingIfNeeded: value &>> shift))
+        // SAFETY: an integer has no padding, and its bytes are copied inside the closure.
+        Swift.withUnsafeBytes(of: value.bigEndian) { append(contentsOf: $0) }
+    }
+
+    /// Appends the lowest `count` bytes of a number, the least significant one first.
+    @inlinable
+    public mutating func append(littleEndian value: UInt64, count: Int = 8) {
+        // SAFETY: as above; the prefix is bounded by the number's size.
+        Swift.withUnsafeBytes(of: value.littleEndian) {
+            append(contentsOf: UnsafeRawBufferPointer(rebasing: $0.prefix(count)))
         }
     }
 }

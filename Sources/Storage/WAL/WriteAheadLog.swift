@@ -196,6 +196,10 @@ public final class WriteAheadLog {
             statistics.isCut = true
         } else if sync && options.syncs {
             try attempt { () throws(DiskError) in try tail.file.syncData() }
+            // Only a start reads the log. Its pages would push the backend's out of the cache.
+            if offset >> 20 != (offset - Int64(statistics.bytes)) >> 20 {
+                tail.file.releaseCache(upTo: (offset >> 20) << 20)
+            }
         } else {
             return statistics
         }

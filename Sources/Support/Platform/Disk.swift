@@ -47,6 +47,9 @@ public protocol DiskFile: AnyObject, Sendable {
     func syncData() throws(DiskError)
     /// Makes content and all metadata durable (`fsync`).
     func sync() throws(DiskError)
+    /// Advises that the bytes before `end` will not be read, so that the kernel reuses their memory. Changes no
+    /// content, and keeps what is not durable yet.
+    func releaseCache(upTo end: Int64)
     /// Reserves the file's blocks up to `length` and grows the file to it, as zeros (`fallocate`, mode 0).
     func allocate(upTo length: Int64) throws(DiskError)
     /// Truncates the file, or extends it with zeros, to `length`.
@@ -59,6 +62,10 @@ public protocol DiskFile: AnyObject, Sendable {
     func map(capacity: Int) throws(DiskError) -> any DiskMapping
     /// Closes the file and releases its locks. Mappings stay valid. Further calls fail with `.closed`.
     func close() throws(DiskError)
+}
+
+extension DiskFile {
+    public func releaseCache(upTo end: Int64) {}
 }
 
 extension DiskFile {

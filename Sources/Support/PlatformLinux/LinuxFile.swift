@@ -146,6 +146,12 @@ final class LinuxFile: DiskFile {
         }
     }
 
+    func releaseCache(upTo end: Int64) {
+        _ = try? use("fadvise") { descriptor throws(DiskError) in
+            posix_fadvise(descriptor, 0, off_t(end), POSIX_FADV_DONTNEED)
+        }
+    }
+
     func allocate(upTo length: Int64) throws(DiskError) {
         try use("fallocate") { descriptor throws(DiskError) in
             // Returns its error instead of setting errno. Writes zeros if the file system has no fallocate.

@@ -3,9 +3,12 @@ internal import MartletMVCC
 
 /// The newest changes, in memory. Watchers that are slightly behind read them from here instead of from the store.
 ///
-/// Invariant: the batches cover the revisions from `first` through `last` without a gap.
+/// Invariant: the runs cover the revisions from `first` through `last` without a gap.
 struct EventLog {
-    private(set) var batches: [EventBatch] = []
+    /// The log loses a whole run at a time, so a run takes this part of its bytes at most, and one more batch.
+    private static let parts: Int = 32
+
+    private var runs: [EventRun] = []
     private var bytes = 0
     private let byteLimit: Int
     /// The last revision whose changes were appended.
@@ -13,14 +16,14 @@ struct EventLog {
 
     /// - Parameters:
     ///   - last: the revision before the first one to keep.
-    ///   - byteLimit: bytes of events to keep; the newest batch is always kept.
+    ///   - byteLimit: bytes of events to keep; the newest run is always kept.
     init(after last: Int64, byteLimit: Int) {
         self.last = last
         self.byteLimit = byteLimit
     }
 
     /// The first revision that it holds.
-    var first: Int64 { batches.first?.first ?? last + 1 }
+    var first: Int64 { runs.first?.first ?? last + 1 }
 
     /// - Returns: false if changes before the batch are missing; the log then restarts with this batch.
     mutating func append(_ batch: EventBatch) -> Bool {
@@ -28,34 +31,48 @@ struct EventLog {
         if !isGapless { removeAll() }
         precondition(batch.last > last, "a batch through revision \(batch.last) after \(last)")
         last = batch.last
-        bytes += Self.size(of: batch)
-        batches.append(batch)
-        var dropped = 0
-        while bytes > byteLimit, dropped < batches.count - 1 {
-            bytes -= Self.size(of: batches[dropped])
-            dropped += 1
+        if let run = runs.indices.last, runs[run].bytes < byteLimit / Self.parts,
+            runs[run].hasPrevious == batch.hasPrevious
+        {
+            bytes -= runs[run].bytes
+            runs[run].append(batch)
+        } else {
+            runs.append(EventRun(batch))
         }
-        if dropped > 0 { batches.removeFirst(dropped) }
+        bytes += runs[runs.count - 1].bytes
+        while bytes > byteLimit, runs.count > 1 { bytes -= runs.removeFirst().bytes }
         return isGapless
     }
 
     mutating func removeAll() {
-        batches = []
+        runs = []
         bytes = 0
     }
 
-    private static func size(of batch: EventBatch) -> Int {
-        batch.bytes.count + batch.events.count * MemoryLayout<EventBatch.Event>.stride + MemoryLayout<EventBatch>.stride
+    /// Appends the events that match `subject`, from `cursor` in the run at `position` on, until the encoder has
+    /// `limit` bytes, and moves the cursor behind them.
+    /// - Returns: about how many events it has looked at.
+    mutating func encode(
+        _ subject: WatchSubject, at position: Int, from cursor: inout Int64, limit: Int,
+        into encoder: inout EventEncoder
+    ) -> Int {
+        var work: Int = 1
+        for run in position..<runs.count {
+            if subject.hasPrevious, !runs[run].hasPrevious { break }
+            work += runs[run].encode(subject, from: &cursor, limit: limit, into: &encoder)
+            if encoder.byteCount >= limit { break }
+        }
+        return work
     }
 
-    /// The position of the batch that covers a revision; nil if a watcher must read it from the store. O(log n).
+    /// The position of the run that covers a revision; nil if a watcher must read it from the store. O(log n).
     func position(of revision: Int64, withPrevious: Bool) -> Int? {
         guard revision >= first, revision <= last else { return nil }
-        var (low, high) = (0, batches.count)
+        var (low, high) = (0, runs.count)
         while low < high {
             let middle = (low + high) / 2
-            if batches[middle].last < revision { low = middle + 1 } else { high = middle }
+            if runs[middle].last < revision { low = middle + 1 } else { high = middle }
         }
-        return withPrevious && !batches[low].hasPrevious ? nil : low
+        return withPrevious && !runs[low].hasPrevious ? nil : low
     }
 }

@@ -122,11 +122,12 @@ extension WatchHub {
             {
                 // Only the store can tell which changes of the compacted revision itself remain.
                 left -= readLog(number, watcher, from: position, reserve)
-            } else if let history = history?.batch, serves(history, watcher) {
-                var encoder = EventEncoder(groups[watcher.group].subject, limits)
-                encoder.append(history, for: groups[watcher.group].subject, from: watcher.cursor)
-                left -= 1 + history.events.count
-                advance(number, watcher, to: history.last + 1, encoder, reserve)
+            } else if history.map({ serves($0.run, watcher) }) ?? false {
+                let subject: WatchSubject = groups[watcher.group].subject
+                var encoder = EventEncoder(subject, limits)
+                var cursor: Int64 = watcher.cursor
+                left -= history?.run.encode(subject, from: &cursor, limit: .max, into: &encoder) ?? 0
+                advance(number, watcher, to: cursor, encoder, reserve)
             } else {
                 watchers[number]?.place = .unread(position: unread.append(number))
             }
@@ -136,7 +137,7 @@ extension WatchHub {
     }
 
     /// Whether changes from the store are the next ones that a watch needs.
-    private func serves(_ batch: EventBatch, _ watcher: Watcher) -> Bool {
+    private func serves(_ batch: EventRun, _ watcher: Watcher) -> Bool {
         let subject = groups[watcher.group].subject
         return watcher.cursor >= batch.first && watcher.cursor <= batch.last
             && (batch.hasPrevious || !subject.hasPrevious) && (batch.ranges?.contains(subject.range) ?? true)
@@ -147,15 +148,8 @@ extension WatchHub {
     private mutating func readLog(_ number: Int, _ watcher: Watcher, from position: Int, _ reserve: Reserve) -> Int {
         let subject = groups[watcher.group].subject
         var encoder = EventEncoder(subject, limits)
-        var seen = 1
         var cursor = watcher.cursor
-        for batch in log.batches[position...] {
-            if subject.hasPrevious, !batch.hasPrevious { break }
-            seen += batch.events.count
-            encoder.append(batch, for: subject, from: cursor)
-            cursor = batch.last + 1
-            if encoder.byteCount >= limits.responseBytes { break }
-        }
+        let seen: Int = log.encode(subject, at: position, from: &cursor, limit: limits.responseBytes, into: &encoder)
         advance(number, watcher, to: cursor, encoder, reserve)
         return seen
     }
@@ -201,16 +195,17 @@ extension WatchHub {
         guard readingFrom == batch.first else { return }
         readingFrom = nil
         assert(batch.last >= batch.first, "the store is older than a watch that has caught up so far")
+        let run: EventRun = EventRun(batch)
         for number in unread.removeAll() {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
-            if watcher.cursor > log.last || serves(batch, watcher) {
+            if watcher.cursor > log.last || serves(run, watcher) {
                 place(number)
             } else {
                 watchers[number]?.place = .unread(position: unread.append(number))
             }
         }
         // Delivered in slices, because there may be many watches.
-        if lagging.isEmpty { readStore() } else { history = (batch, lagging.endPosition) }
+        if lagging.isEmpty { readStore() } else { history = (run, lagging.endPosition) }
     }
 
     /// The requested changes have been compacted: watches that need them end.
@@ -232,16 +227,5 @@ extension WatchHub {
         }
         readStore()
         leaveIfUnwatched()
-    }
-}
-
-extension EventEncoder {
-    /// Appends the events of a batch that match `subject`, from a revision on.
-    mutating func append(_ batch: EventBatch, for subject: WatchSubject, from cursor: Int64) {
-        let range = subject.range
-        for event in batch.events
-        where event.revision >= cursor && subject.admits(event) && range.contains(batch.key(of: event)) {
-            append(event, of: batch)
-        }
     }
 }

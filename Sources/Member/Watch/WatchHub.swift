@@ -46,7 +46,7 @@ public struct WatchHub: Sendable {
     /// The first revision of the store read in progress.
     var readingFrom: Int64?
     /// The result of the last store read, kept until all watches that waited for it have been served.
-    var history: (batch: EventBatch, endPosition: Int)?
+    var history: (run: EventRun, endPosition: Int)?
     /// Whether this hub is subscribed to the member's changes.
     var isSubscribed = false
     /// Number of waiting requests of all streams.

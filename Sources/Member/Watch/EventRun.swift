@@ -1,0 +1,121 @@
+internal import Base
+internal import MartletMVCC
+
+/// Consecutive batches of changes that watches catch up from. When many do, the events are ordered by key once, and
+/// each watch finds its own without looking at the others.
+struct EventRun: Sendable {
+    /// Ordered as the events are.
+    private struct Place: Comparable {
+        let batch: Int32
+        let event: Int32
+
+        static func < (a: Place, b: Place) -> Bool { a.batch != b.batch ? a.batch < b.batch : a.event < b.event }
+    }
+
+    /// Ordering the events costs about as much as this many watches that look at all of them.
+    private static let scansBeforeOrdering: Int = 16
+
+    private var batches: [EventBatch] = []
+    private(set) var eventCount: Int = 0
+    /// Of the memory that the batches take.
+    private(set) var bytes: Int = 0
+    private var scans: Int = 0
+    private var byKey: [Place] = []
+
+    init(_ batch: EventBatch) { append(batch) }
+
+    var first: Int64 { batches[0].first }
+    var last: Int64 { batches[batches.count - 1].last }
+    var hasPrevious: Bool { batches[0].hasPrevious }
+    var ranges: [KeyRange]? { batches[0].ranges }
+
+    /// - Parameter batch: may repeat revisions of the one before.
+    mutating func append(_ batch: EventBatch) {
+        assert(batches.isEmpty || batch.hasPrevious == hasPrevious, "only some events have their previous values")
+        batches.append(batch)
+        eventCount += batch.events.count
+        bytes += batch.bytes.count + MemoryLayout<EventBatch>.stride
+        bytes += batch.events.count * (MemoryLayout<EventBatch.Event>.stride + MemoryLayout<Place>.stride)
+        (scans, byKey) = (0, [])
+    }
+
+    /// Appends the events that match `subject`, from `cursor` on, and moves that behind them. Ends with the batch that
+    /// brings the encoder to `limit` bytes.
+    /// - Returns: about how many events it has looked at.
+    mutating func encode(
+        _ subject: WatchSubject, from cursor: inout Int64, limit: Int, into encoder: inout EventEncoder
+    ) -> Int {
+        var work: Int = 0
+        scans += 1
+        if scans == Self.scansBeforeOrdering {
+            order()
+            work += Self.scansBeforeOrdering * eventCount
+        }
+        let range: KeyRange = subject.range
+        var candidates: ArraySlice<Place> = []
+        if !byKey.isEmpty {
+            candidates = byKey[position(of: range.start)...]
+            if let end = range.end { candidates = candidates[..<position(of: end)] }
+        }
+        guard !byKey.isEmpty, candidates.count <= eventCount / 8 else {
+            return work + scan(subject, from: &cursor, limit: limit, into: &encoder)
+        }
+        var current: Int32 = 0
+        for place in candidates.sorted() {
+            if place.batch != current {
+                current = place.batch
+                let (former, isFull): (Int64, Bool) = (cursor, encoder.byteCount >= limit)
+                cursor = max(cursor, batches[Int(current) - 1].last + 1)
+                if isFull, cursor > former { return work + 4 * candidates.count }
+            }
+            let event: EventBatch.Event = batches[Int(place.batch)].events[Int(place.event)]
+            if event.revision >= cursor, subject.admits(event) { encoder.append(event, of: batches[Int(place.batch)]) }
+        }
+        cursor = last + 1
+        return work + 16 + 4 * candidates.count
+    }
+
+    private func scan(
+        _ subject: WatchSubject, from cursor: inout Int64, limit: Int, into encoder: inout EventEncoder
+    ) -> Int {
+        let range: KeyRange = subject.range
+        var work: Int = 1
+        for batch in batches where batch.last >= cursor {
+            for event in batch.events
+            where event.revision >= cursor && subject.admits(event) && range.contains(batch.key(of: event)) {
+                encoder.append(event, of: batch)
+            }
+            work += batch.events.count
+            cursor = batch.last + 1
+            if encoder.byteCount >= limit { break }
+        }
+        return work
+    }
+
+    private func key(at place: Place) -> ArraySlice<UInt8> {
+        batches[Int(place.batch)].key(of: batches[Int(place.batch)].events[Int(place.event)])
+    }
+
+    private mutating func order() {
+        var keyed: [(key: ArraySlice<UInt8>, place: Place)] = []
+        keyed.reserveCapacity(eventCount)
+        for (number, batch) in batches.enumerated() {
+            for event in batch.events.indices {
+                keyed.append((batch.key(of: batch.events[event]), Place(batch: Int32(number), event: Int32(event))))
+            }
+        }
+        keyed.sort { compareBytes($0.key.span.bytes, $1.key.span.bytes) < 0 }
+        byKey = keyed.map(\.place)
+    }
+
+    /// The first place whose key is not before `bound`.
+    private func position(of bound: [UInt8]) -> Int {
+        var (low, high): (Int, Int) = (0, byKey.count)
+        while low < high {
+            let middle: Int = (low + high) / 2
+            let key: ArraySlice<UInt8> = key(at: byKey[middle])
+            if compareBytes(key.span.bytes, bound.span.bytes) < 0 { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+}

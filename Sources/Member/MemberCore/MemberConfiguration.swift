@@ -58,6 +58,8 @@ public struct MemberConfiguration: Sendable {
     /// make them smaller.
     package var readSlice = KeyValueStore.readSlice
     package var applySlice = MemberLimits.readsPerIteration
+    /// The fewest rows in the backend's file for which a range is answered with a plan; nil if the sinks take none.
+    package var plannedRangeRows: Int?
     /// `--max-wals`, `--max-snapshots`: files kept; 0 for all.
     public var maxWALs = 5
     public var maxSnapshots = 5
@@ -219,6 +221,10 @@ public enum MemberLimits {
     public static let keptRangeBytes = 16 << 20
     /// How long compactions wait for a client that takes such a response.
     package static let pinDuration: Duration = .seconds(300)
+    /// Ranges that other threads read at a time, and the bytes of each: enough for a page of 10,000 usual objects. The
+    /// member reads further and larger ones itself.
+    package static let rangePlans: Int = 16
+    package static let plannedRangeBytes: Int = 32 << 20
     /// Copies of the backend that clients may wait for.
     public static let awaitedCopies = 1024
 }

@@ -173,6 +173,8 @@ extension ServerConfiguration {
     /// The part that concerns the member. Sizes fit: validation has bounded them.
     package var member: MemberConfiguration {
         var member = MemberConfiguration()
+        // For fewer, waking a thread costs more than reading them.
+        member.plannedRangeRows = 64
         member.name = name
         member.dataDirectory = resolvedDataDirectory
         member.walDirectory = walDirectory.isEmpty ? nil : walDirectory

@@ -164,6 +164,7 @@ package struct Scenario: Codable, Sendable {
         configuration.corruptionCheckInterval = any([nil, .seconds(3)])
         configuration.appendMessageBytes = any([1, 1_000, 1 << 20])
         configuration.readSlice = any([2, configuration.readSlice])
+        configuration.plannedRangeRows = 1
         configuration.applySlice = any([2, configuration.applySlice])
         configuration.strictReconfigurationCheck = any([true, false])
         configuration.defragmentationStepBytes = 20_000

@@ -44,6 +44,10 @@ package final class SimulatedMember {
     package private(set) var ages: [UInt64: StateAge] = [:]
     /// What follows the newest message of each streamed range, by callID.
     package private(set) var cursors: [UInt64: RangeCursor] = [:]
+    /// Ranges whose rows the sink's threads have not read yet.
+    package private(set) var plans: [(callID: UInt64, plan: RangePlan)] = []
+    /// Whether they wait for a call of ``readPlans(limit:)``.
+    package var holdsPlans: Bool = false
     /// Stages that came without the response that they belong to.
     package private(set) var strayStages: [RequestStages] = []
     /// Messages for the watches of the clients.
@@ -126,6 +130,10 @@ package final class SimulatedMember {
                 strayStages.append(stages)
             }
             for response in batch.responses {
+                if let plan = response.plan {
+                    plans.append((response.callID, plan))
+                    continue
+                }
                 if let age = response.age { ages[response.callID] = age }
                 cursors[response.callID] = response.next
                 responses[response.callID] = Result { () throws(EtcdError) in
@@ -136,6 +144,19 @@ package final class SimulatedMember {
         }
         for line in effects.lines { lines.append(line) }
         for taken in effects.statistics { statistics = taken.value }
+        if !holdsPlans { readPlans() }
+    }
+
+    /// The sink's threads do what waits for them.
+    package func readPlans(limit: Int = MemberLimits.plannedRangeBytes) {
+        for (callID, plan) in plans {
+            if let response = plan.read(limit: limit) {
+                responses[callID] = .success(response)
+            } else {
+                post([ClientRequest(callID: callID, body: .rangePart(plan.beginning))])
+            }
+        }
+        plans = []
     }
 
     /// The log's thread does what waits for it.

@@ -20,6 +20,9 @@ extension BufferedBackend {
     /// The revision of the last row that was put since the last `freeze`; nil if there is none.
     package var lastPendingRow: Revision? { pending.rows.rows.last?.revision }
 
+    /// All rows before this one are in ``committedVersion``; nil if that holds for every row.
+    package var firstBufferedRow: Revision? { (frozen.rows.rows.first ?? pending.rows.rows.first)?.revision }
+
     /// Invariant 2 of `BufferedBackend`, for a row that is about to be appended.
     private func followsFrozenRows(_ revision: Revision) -> Bool {
         frozen.rows.rows.last.map { $0.revision < revision } ?? true
@@ -59,8 +62,7 @@ extension BufferedBackend {
             return true
         case nil:
             assert(!pending.removesStored(revision), "a read of row \(revision), which a compaction has removed")
-            let key = RowKey.bytes(of: revision)
-            return try stored.appendValue(of: key.span, in: .key, field: field, to: &out)
+            return try stored.appendRow(revision, field: field, to: &out)
         }
     }
 
@@ -84,8 +86,7 @@ extension BufferedBackend {
             let inFrozen = passed(frozen.removedRows, &removedFrozen)
             return passed(pending.removedRows, &removedPending) || inFrozen
         }
-        let firstBuffered = frozen.rows.rows.first ?? pending.rows.rows.first
-        if firstBuffered.map({ start < $0.revision }) ?? true {
+        if firstBufferedRow.map({ start < $0 }) ?? true {
             var previous: Revision?
             try stored.forEach(in: .key, from: RowKey(start).encoded) { (key, value) throws(BackendError) -> Bool in
                 guard let row = RowKey(key.bytes) else {

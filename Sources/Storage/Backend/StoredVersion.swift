@@ -1,4 +1,4 @@
-internal import Base
+package import Base
 internal import MartletBolt
 internal import MartletEtcdProto
 internal import Platform
@@ -44,13 +44,13 @@ public struct StoredVersion: Sendable {
         return value.span.bytes.bigEndian64(at: 0)
     }
 
-    /// Appends the value of `key` to `out`, as a length-delimited field if `field` is given.
-    /// - Returns: whether there is such a key.
-    func appendValue(
-        of key: Span<UInt8>, in bucket: BackendBucket, field: Int?, to out: inout [UInt8]
-    ) throws(BackendError) -> Bool {
+    /// Appends the value of a row of bucket `key` to `out`, as a length-delimited field if `field` is given.
+    /// - Returns: whether there is such a row.
+    package func appendRow(_ revision: Revision, field: Int?, to out: inout [UInt8]) throws(BackendError) -> Bool {
+        let key: InlineArray<17, UInt8> = RowKey.bytes(of: revision)
         do throws(BoltError) {
-            let found: Void? = try buckets[bucket.rawValue]?.withValue(for: key) { (value) throws(BoltError) in
+            let found: Void? = try buckets[BackendBucket.key.rawValue]?.withValue(for: key.span) {
+                (value) throws(BoltError) in
                 if let field { Wire.appendBytesHeader(field, count: value.count, to: &out) }
                 out.append(copying: value.bytes)
             }

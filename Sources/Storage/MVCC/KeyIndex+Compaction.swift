@@ -112,6 +112,7 @@ extension KeyIndex {
             branches[left].separators.append(contentsOf: branches[right].separators)
             branches[left].children.append(contentsOf: branches[right].children)
             precondition(branches[left].isWellFormed, "branches \(left) and \(right) were merged unevenly")
+            adoptChildren(of: left, level: height - level)
             branches[right] = Branch()
             freeBranches.append(right)
             branches[parent].children.remove(at: child + 1)
@@ -124,6 +125,7 @@ extension KeyIndex {
             branches[old] = Branch()
             freeBranches.append(old)
             height -= 1
+            setParent(of: root, level: height, to: -1)
         }
     }
 }

@@ -17,7 +17,6 @@ extension KeyIndex {
         let record = KeyRecord(
             revision, created: old.isTombstone ? revision.main : old.created, version: old.version + 1,
             hasLease: hasLease, history: retire(old, before: revision))
-        if old.isTombstone { liveCount += 1 }
         replace(old, with: record, at: position)
         return (old, record)
     }
@@ -27,12 +26,16 @@ extension KeyIndex {
         let old = leaves[position.leaf].records[position.slot]
         precondition(!old.isTombstone, "a tombstone at \(revision) on a tombstone at \(old.modified)")
         replace(old, with: .tombstone(revision, history: retire(old, before: revision)), at: position)
-        liveCount -= 1
     }
 
     private mutating func replace(_ old: KeyRecord, with record: KeyRecord, at position: Position) {
         leaves[position.leaf].records[position.slot] = record
-        leaves[position.leaf].note(record, insteadOf: old)
+        var change: Tally = Tally(record)
+        change.live -= Tally(old).live
+        // Most changes are updates, which leave the tallies alone.
+        guard change.live != 0 || change.changed > leaves[position.leaf].tally.changed else { return }
+        leaves[position.leaf].tally.add(change)
+        add(change, above: position.leaf)
     }
 
     private mutating func retire(_ old: KeyRecord, before revision: Revision) -> UInt32 {
@@ -62,20 +65,19 @@ extension KeyIndex {
             ? .tombstone(row.revision, history: slot)
             : KeyRecord(row.revision, created: created, version: max(version, 1), hasLease: hasLease, history: slot)
         replace(old, with: record, at: position)
-        liveCount += (row.isTombstone ? 0 : 1) - (old.isTombstone ? 0 : 1)
         return true
     }
 
     /// Adds a key that is not in the tree, at the position that `seek` returned.
     mutating func insert(_ key: RawSpan, _ record: KeyRecord, at position: Position) {
         count += 1
-        if !record.isTombstone { liveCount += 1 }
         guard leaves[position.leaf].count >= KeyIndex.leafCapacity else {
             leaves[position.leaf].insert(key, record, at: position.slot)
-            return
+            return add(Tally(record), above: position.leaf)
         }
         let path = path(to: key)
         let left = position.leaf
+        add(Tally(record), above: left)
         let isAppend = position.slot == leaves[left].count
         // Keys inserted in ascending order fill each leaf completely.
         let cut = isAppend ? leaves[left].count : leaves[left].count / 2
@@ -132,11 +134,11 @@ extension KeyIndex {
         assert(path.count == height, "a path of \(path.count) branches in a tree with \(height) levels of them")
         var node = node
         var separator = separator
-        for step in path.reversed() {
+        for (below, step) in path.reversed().enumerated() {
             branches[step.branch].separators.insert(separator.span.bytes, at: step.child)
             branches[step.branch].children.insert(node, at: step.child + 1)
             let total = branches[step.branch].children.count
-            guard total > KeyIndex.branchCapacity else { return }
+            guard total > KeyIndex.branchCapacity else { return setParent(of: node, level: below, to: step.branch) }
             let cut = step.child + 2 == total ? total - 1 : total / 2
             var right = Branch()
             right.children = Array(branches[step.branch].children[cut...])
@@ -146,12 +148,15 @@ extension KeyIndex {
             branches[step.branch].children.removeLast(total - cut)
             precondition(branches[step.branch].isWellFormed && right.isWellFormed, "a branch was split unevenly")
             node = allocate(right)
+            adoptChildren(of: step.branch, level: below + 1)
+            adoptChildren(of: node, level: below + 1)
         }
         var top = Branch()
         top.children = [root, node]
         top.separators.insert(separator.span.bytes, at: 0)
         root = allocate(top)
         height += 1
+        adoptChildren(of: root, level: height)
     }
 
     private mutating func allocate(_ leaf: Leaf) -> Int {

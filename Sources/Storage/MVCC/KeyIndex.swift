@@ -8,7 +8,7 @@ internal import MartletBackend
 ///
 /// Invariants: (1) within a leaf, and from leaf to leaf along `next`, keys ascend strictly; (2) a branch has one
 /// separator fewer than children, and separator i is after every key below child i and not after any below child i + 1;
-/// (3) all leaves have the same depth; (4) a leaf's `liveCount` is exact, and its `newest` not before any of its keys'.
+/// (3) all leaves have the same depth; (4) a node's tally covers all keys below it, and `parent` names its branch.
 struct KeyIndex: Sendable {
     /// Maximum number of keys in a leaf. A larger value makes inserts slower, a smaller one needs more memory.
     static let leafCapacity = 64
@@ -20,10 +20,9 @@ struct KeyIndex: Sendable {
         var records: [KeyRecord] = []
         /// The leaf with the next larger keys, -1 for the last one.
         var next = -1
-        /// Keys whose newest revision is no tombstone.
-        var liveCount = 0
-        /// An upper bound of the main revisions at which the leaf's keys were changed.
-        var newest: Int64 = 0
+        /// -1 for the root.
+        var parent: Int = -1
+        var tally: Tally = Tally()
 
         var count: Int { records.count }
 
@@ -36,35 +35,22 @@ struct KeyIndex: Sendable {
                 records.reserveCapacity(min(KeyIndex.leafCapacity, records.count + max(8, records.count / 4)))
             }
             records.insert(record, at: slot)
-            note(record, insteadOf: nil)
+            tally.add(Tally(record))
         }
 
-        /// Updates the leaf's counts when a record is added or replaced.
-        @inline(__always)
-        mutating func note(_ record: KeyRecord, insteadOf old: KeyRecord?) {
-            liveCount += (record.isTombstone ? 0 : 1) - (old.map { $0.isTombstone ? 0 : 1 } ?? 0)
-            newest = max(newest, record.modifiedMain)
-            assert((0...count).contains(liveCount), "\(liveCount) of \(count) keys exist")
-        }
-
-        /// Recomputes the counts. O(count).
+        /// O(count).
         mutating func recount() {
-            liveCount = 0
-            newest = 0
-            for record in records { note(record, insteadOf: nil) }
-        }
-
-        /// The number of its keys that exist for a read that sees everything through `revision`; nil if the records
-        /// must be examined. O(1).
-        @inline(__always)
-        func count(at revision: Revision) -> Int? {
-            newest < revision.main || newest == revision.main && revision.sub == .max ? liveCount : nil
+            tally = Tally()
+            for record in records { tally.add(Tally(record)) }
         }
     }
 
     struct Branch: Sendable {
         var separators = KeyBlock()
         var children: [Int] = []
+        /// -1 for the root.
+        var parent: Int = -1
+        var tally: Tally = Tally()
 
         /// Invariant 2 of `KeyIndex`, as far as the counts show it.
         var isWellFormed: Bool { separators.count + 1 == children.count }
@@ -94,7 +80,7 @@ struct KeyIndex: Sendable {
     /// Keys in the tree, including deleted ones.
     var count = 0
     /// Keys whose newest revision is no tombstone.
-    var liveCount = 0
+    var liveCount: Int { tally(of: root, level: height).live }
 
     init() {}
 

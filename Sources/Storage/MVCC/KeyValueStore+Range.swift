@@ -60,8 +60,8 @@ extension KeyValueStore {
     ///   - bytes: what the command's offsets refer to.
     ///   - header: its revision is filled in here.
     ///   - out: the response is appended; unchanged on an error.
-    /// - Complexity: O(log n + results), plus O(1) for every 64 keys beyond the limit and for every key there that
-    ///   changed after the revision of the read; O(keys in the range) with filters or another sort order.
+    /// - Complexity: O(log n + results), plus O(log n) for every key beyond the limit that was created or deleted
+    ///   after the revision of the read; O(keys in the range) with filters or another sort order.
     public func range(
         _ command: RangeCommand, in bytes: [UInt8], header: ResponseHeader, into out: inout [UInt8]
     ) throws(StoreError) {
@@ -131,7 +131,7 @@ extension KeyValueStore {
         appendTail(more: false, count: 1, to: &out)
     }
 
-    private func appendTail(more: Bool, count: Int, to out: inout [UInt8]) {
+    func appendTail(more: Bool, count: Int, to out: inout [UInt8]) {
         assert(count >= (more ? 1 : 0), "more results than \(count)")
         if more { Wire.appendVarintField(3, 1, to: &out) }
         if count > 0 { Wire.appendVarintField(4, UInt64(count), to: &out) }
@@ -233,33 +233,19 @@ extension KeyValueStore {
         return goesOn ? false : countNext(&walk, command, in: request, &budget)
     }
 
-    /// Counts the next keys of a range, whole leaves at a time where that is possible.
+    /// Counts the next keys of a range.
     /// - Returns: whether that were all.
     private func countNext(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget
     ) -> Bool {
         assert(walk.onlyCounts, "keys are counted that may be results")
-        let revision = walk.revision
         let start = walk.next ?? Array(request[command.key])
-        var last: KeyIndex.Position?
-        var isCut = false
-        index.forEachRun(from: start.span.bytes, to: request.span.bytes.extracting(command.rangeEnd)) { leaf, slots in
-            isCut = budget.isSpent
-            if isCut { return false }
-            if slots.count == index.leaves[leaf].count, let count = index.leaves[leaf].count(at: revision) {
-                budget.visit()
-                walk.count += count
-            } else {
-                for slot in slots {
-                    budget.visit()
-                    if index.visible(index.leaves[leaf].records[slot], at: revision) != nil { walk.count += 1 }
-                }
-            }
-            last = KeyIndex.Position(leaf: leaf, slot: slots.upperBound - 1)
-            return true
-        }
-        if isCut, let last { walk.next = Array(index.leaves[last.leaf].keys.key(at: last.slot)) + [0] }
-        return !isCut
+        var count: KeyIndex.Count = KeyIndex.Count(revision: walk.revision, budget: budget)
+        index.count(from: start.span.bytes, to: request.span.bytes.extracting(command.rangeEnd), &count)
+        walk.count += count.keys
+        budget = count.budget
+        if let next = count.next { walk.next = next }
+        return count.next == nil
     }
 
     /// A key's create revision and version. For the newest revision they are in the index, otherwise in the row.

@@ -7,21 +7,24 @@ internal import MartletEtcdProto
 /// The parts are the messages of a streamed range, which does not delay compactions, or pieces of a unary response.
 public final class RangeCursor: Sendable {
     /// The bytes that the command's offsets refer to.
-    fileprivate let request: [UInt8]
-    fileprivate let command: RangeCommand
+    let request: [UInt8]
+    let command: RangeCommand
     /// The store's revision when the stream began, which the last message reports.
-    fileprivate let begun: Int64
-    fileprivate let walk: RangeWalk
-    /// Remaining bytes of a unary response; nil for a streamed range.
+    let begun: Int64
+    let walk: RangeWalk
+    /// Remaining bytes of a unary response that has begun; nil otherwise.
     public let left: Int?
     /// Keeps the history that a unary response needs; nil for a streamed range.
     public let pin: RevisionPin?
+
+    /// Whether it stands before a unary response; see ``RangePlan/beginning``.
+    public var isBeginning: Bool { left == nil && pin != nil }
 
     init(
         _ request: [UInt8], _ command: RangeCommand, begun: Int64, _ walk: RangeWalk, left: Int? = nil,
         pin: RevisionPin? = nil
     ) {
-        precondition((left == nil) == (pin == nil), "a unary response needs its history, a stream holds none")
+        precondition(left == nil || pin != nil, "a unary response needs its history")
         self.request = request
         self.command = command
         self.begun = begun

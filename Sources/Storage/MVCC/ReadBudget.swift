@@ -16,6 +16,8 @@ public struct ReadBudget: Sendable {
 
     public var isSpent: Bool { left <= 0 }
 
+    func allowsVisits(_ keys: Int) -> Bool { keys <= left }
+
     /// Deducts what was used of another budget.
     public mutating func use(_ other: ReadBudget) {
         assert(other.left <= other.total, "more is left than there was")

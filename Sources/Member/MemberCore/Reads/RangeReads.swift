@@ -12,6 +12,9 @@ struct RangeReads {
     private let sliceUnits: Int
     private var queue = ReadQueue()
     private var pinnedRevisions = RevisionPins()
+    private let plannedRows: Int?
+    /// One for each plan that a sink has not finished with.
+    private var plans: RevisionPins = RevisionPins()
     /// What may still be read in this iteration.
     private var budget = ReadBudget(units: 0)
     private var nextSlice: Instant
@@ -19,6 +22,7 @@ struct RangeReads {
     init(_ configuration: MemberConfiguration, now: Instant) {
         precondition(configuration.readSlice > 0, "no read would make progress")
         sliceUnits = configuration.readSlice
+        plannedRows = configuration.plannedRangeRows
         nextSlice = now
     }
 
@@ -64,14 +68,39 @@ struct RangeReads {
         if budget.isSpent {
             return append(.init(address: address, deadline: deadline, age: age, body: .range(request)), context)
         }
+        // The wait for a thread would count against a bound on the age.
+        if !command.rangeEnd.isEmpty, age == nil, answerWithPlan(command, in: request, to: address, context) { return }
         begin(.init(address: address, deadline: deadline, age: age), .range(request), context) {
             store, header, budget, out throws(StoreError) in
             try store.beginRange(command, in: request, header: header, &budget, into: &out)
         }
     }
 
+    /// Leaves the reading of the rows to the sink.
+    /// - Returns: false if the range is not suited, or too many plans are under way.
+    private mutating func answerWithPlan(
+        _ command: RangeCommand, in request: [UInt8], to address: RequestToken, _ context: MemberContext
+    ) -> Bool {
+        guard let plannedRows, plans.count < MemberLimits.rangePlans else { return false }
+        var slice: ReadBudget = ReadBudget(units: sliceUnits)
+        let plan: RangePlan? = context.applier.store.planRange(
+            command, in: request, header: context.header, rows: plannedRows, &slice)
+        guard let plan else { return false }
+        budget.use(slice)
+        plans.append(plan.beginning.pin, until: context.now + MemberLimits.pinDuration)
+        context.responses.answer(address, with: plan)
+        return true
+    }
+
     /// Answers with the next part of a range that has been answered in part: as much as one slice reads.
     private mutating func answerPart(_ read: AwaitedRead, from cursor: RangeCursor, _ context: MemberContext) {
+        if cursor.isBeginning {
+            let isHeld: Bool = plans.contains(cursor.pin)
+            if budget.isSpent { return append(read, context) }
+            return begin(read, .rangePart(cursor), context) { store, header, _, _ throws(StoreError) in
+                try store.beginRange(at: cursor, isHeld: isHeld, header: header)
+            }
+        }
         guard cursor.left != nil else { return answerStream(read, context) { _ in cursor } }
         let isHeld = pinnedRevisions.contains(cursor.pin)
         answerPart(read, context) { budget, out throws(StoreError) in
@@ -206,6 +235,7 @@ struct RangeReads {
     /// same revision, which the new store has unless it has been compacted.
     mutating func storeReplaced(_ context: MemberContext) {
         pinnedRevisions = RevisionPins()
+        plans = RevisionPins()
         for var read in queue.removeAll() {
             if read.body != nil {
                 read.run = nil
@@ -225,5 +255,6 @@ struct RangeReads {
     /// Whether a read needs history from before `revision`.
     mutating func needsHistory(before revision: Int64, at now: Instant) -> Bool {
         queue.needsHistory(before: revision) || pinnedRevisions.isNeeded(before: revision, at: now)
+            || plans.isNeeded(before: revision, at: now)
     }
 }

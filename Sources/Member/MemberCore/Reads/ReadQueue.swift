@@ -176,6 +176,8 @@ struct RevisionPins {
         entries.append(Entry(pin: pin, end: end))
     }
 
+    var count: Int { entries.count { $0.pin != nil } }
+
     func contains(_ pin: RevisionPin?) -> Bool { pin != nil && entries.contains { $0.pin === pin } }
 
     /// Whether any range needs history from before `revision`. Removes expired holds.

@@ -133,6 +133,9 @@ public struct ResponseBatch: Sendable {
         public var next: RangeCursor?
         /// Set when the response is expensive to compute: returns the encoded message, on a thread that may block.
         public var work: (@Sendable () throws(EtcdError) -> [UInt8])?
+        /// Set when the sink is to read the rows of a range, on a thread that may block. If that gives no response, it
+        /// requests the plan's beginning as a ``ClientRequest/Body/rangePart(_:)``.
+        public var plan: RangePlan?
 
         public init(
             callID: UInt64, range: Range<Int>, error: EtcdError? = nil, snapshot: BackendSnapshot? = nil,

@@ -93,6 +93,13 @@ package struct ResponseBuffer {
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<0, snapshot: snapshot))
     }
 
+    package mutating func answer(_ address: RequestToken, with plan: RangePlan) {
+        makeRoom(for: address.sink)
+        var response: ResponseBatch.Response = .init(callID: address.callID, range: 0..<0)
+        response.plan = plan
+        batches[address.sink].responses.append(response)
+    }
+
     /// Responds with a message that the sink must compute.
     package mutating func answer(
         _ address: RequestToken, workedOutBy work: @escaping @Sendable () throws(EtcdError) -> [UInt8]

@@ -400,9 +400,8 @@ extension CallService {
         batches.removeAll(keepingCapacity: true)
     }
 
-    private func pass(
-        _ response: ResponseBatch.Response, _ bytes: [UInt8], _ stages: RequestStages?, _ now: NIODeadline
-    ) {
+    func pass(_ response: ResponseBatch.Response, _ bytes: [UInt8], _ stages: RequestStages?, _ now: NIODeadline) {
+        if let plan = response.plan { return read(plan, for: response.callID) }
         guard let waiter = pendingCalls.remove(response.callID) else { return }
         switch waiter {
         case .probe(let promise):

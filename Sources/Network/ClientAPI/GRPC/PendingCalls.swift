@@ -33,6 +33,11 @@ package struct PendingCalls<Element> {
         return UInt64(slots[index].generation) << 32 | UInt64(index)
     }
 
+    subscript(callID: UInt64) -> Element? {
+        let index: Int = Int(callID & 0xFFFF_FFFF)
+        return index < slots.count && slots[index].generation == UInt32(callID >> 32) ? slots[index].element : nil
+    }
+
     /// Removes the call with this ID; nil when there is none. O(1).
     package mutating func remove(_ callID: UInt64) -> Element? {
         let index = Int(callID & 0xFFFF_FFFF)

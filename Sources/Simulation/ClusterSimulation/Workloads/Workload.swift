@@ -118,7 +118,8 @@ enum Requests {
     {
         let request = Etcdserverpb_RangeRequest.with {
             $0.key = Data(key.utf8)
-            $0.rangeEnd = Data(end.utf8)
+            // Half of the keys are read as a range of one key, which takes the way of a list.
+            $0.rangeEnd = Data((end.isEmpty && (key.utf8.last ?? 0) % 2 == 1 ? key + "\0" : end).utf8)
             $0.revision = revision
             $0.serializable = serializable
         }

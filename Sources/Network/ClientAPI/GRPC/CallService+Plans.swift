@@ -1,0 +1,35 @@
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import NIOCore
+internal import NIOPosix
+internal import Platform
+
+/// Not NIO's shared pool, in which a hash of the backend may take a thread for seconds.
+private let readers: NIOThreadPool = {
+    let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: min(System.coreCount, MemberLimits.rangePlans))
+    pool._start(threadNamePrefix: "range-")
+    return pool
+}()
+
+// Long ranges are read from the backend's file on threads of their own, so that a page fault delays only its range.
+extension CallService {
+    /// The call remains pending meanwhile.
+    func read(_ plan: RangePlan, for callID: UInt64) {
+        let result: EventLoopFuture<[UInt8]?> = readers.runIfActive(eventLoop: eventLoop) {
+            plan.read(limit: MemberLimits.plannedRangeBytes)
+        }
+        result.assumeIsolated().whenComplete { [self] result in
+            if let message = try? result.get() {
+                return pass(ResponseBatch.Response(callID: callID, range: message.indices), message, nil, .now())
+            }
+            var request: ClientRequest = ClientRequest(callID: callID, body: .rangePart(plan.beginning))
+            if case .call(let call)? = pendingCalls[callID] {
+                request.client = call.connection.client(of: call.stream)
+                request.deadline = call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) }
+            }
+            if submit([request]) { return }
+            pass(ResponseBatch.Response(callID: callID, range: 0..<0, error: .tooManyRequests), [], nil, .now())
+        }
+    }
+}

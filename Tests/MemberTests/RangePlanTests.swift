@@ -1,0 +1,55 @@
+import ClusterSimulation
+import MartletApply
+import MartletEtcdProto
+import MartletMVCC
+import MartletMemberCore
+import PlatformSim
+import Simulation
+import Testing
+
+@Suite("Ranges that other threads read") struct RangePlanTests {
+    private func call(_ body: ClientRequest.Body, _ member: SimulatedMember) throws -> [UInt8] {
+        member.post([ClientRequest(callID: 1000, body: body)])
+        #expect(member.run { $0.responses[1000] != nil })
+        return try #require(member.takeResponse(1000)).get()
+    }
+
+    /// Its ten keys are in the backend's file.
+    private func filled() throws -> SimulatedMember {
+        var configuration = SimulatedMember.configuration()
+        configuration.plannedRangeRows = 5
+        let member = try SimulatedMember(on: SimDisk(), clock: ManualClock(), configuration: configuration)
+        #expect(member.run { $0.isReady })
+        for i in 0..<10 { _ = try call(KV.put("key \(i)", "old"), member) }
+        _ = member.run(upTo: .seconds(1)) { _ in false }
+        member.holdsPlans = true
+        return member
+    }
+
+    @Test("A slow read delays no put, and shows its revision after a compaction", arguments: [1 << 20, 10])
+    func slowRead(limit: Int) throws {
+        let member = try filled()
+        member.post([ClientRequest(callID: 1, body: try KV.all())])
+        #expect(member.run { $0.plans.count == 1 })
+        _ = try call(KV.put("key 3", "new"), member)
+        _ = try call(KV.compact(at: member.core.applier.store.currentRevision), member)
+        #expect(!member.run(upTo: .seconds(1)) { $0.responses[1] != nil || !$0.isCompacting })
+        // With the small limit the member reads it after all.
+        member.readPlans(limit: limit)
+        #expect(member.run { $0.responses[1] != nil })
+        let pairs = try KV.pairs(try #require(member.takeResponse(1)).get())
+        #expect(pairs.count == 10 && pairs.values.allSatisfy { $0 == "old" })
+        #expect(member.run { !$0.isCompacting })
+    }
+
+    @Test("Beyond the limit of plans the member answers itself")
+    func limit() throws {
+        let member = try filled()
+        member.post(try (0..<40).map { ClientRequest(callID: $0, body: try KV.all()) })
+        #expect(member.run { $0.responses.count == 40 - MemberLimits.rangePlans })
+        #expect(member.plans.count == MemberLimits.rangePlans)
+        member.readPlans()
+        member.post([ClientRequest(callID: 40, body: try KV.all())])
+        #expect(member.run { $0.plans.count == 1 })
+    }
+}

@@ -13,7 +13,7 @@ DEBUG_FLAGS ?=
 DATA ?= default.etcd
 PREFIX ?= /usr/local
 # What is shipped is built without the runtime's checks of exclusive access; the tests run with them.
-SHIPPED := -c release -Xswiftc -enforce-exclusivity=unchecked $(RELEASE_FLAGS)
+SHIPPED := -c release -Xswiftc -enforce-exclusivity=unchecked -Xswiftc -gline-tables-only $(RELEASE_FLAGS)
 # Enough debug information for backtraces. A debugger needs DEBUG_FLAGS='-Xswiftc -g'.
 TESTED := -Xswiftc -gline-tables-only -Xswiftc -index-ignore-system-modules $(DEBUG_FLAGS)
 # Where the soak's release build with the checks goes.
@@ -52,9 +52,10 @@ build: server ## Release binaries in .build/release
 	.ci/build $(SHIPPED) --product martlet-bench
 
 .PHONY: allocations
-allocations: deps ## Count the allocations of raft's core against their budget
+allocations: build ## Count the allocations of raft's core, and a request's allocations and system calls (needs strace)
 	.ci/build $(SHIPPED) --product RaftBenchmark
 	Benchmarks/RaftBenchmark/allocations
+	Benchmarks/requests/counts
 
 .PHONY: package
 package: build ## A Debian package and an archive in .build/package, for machines without Swift
@@ -119,9 +120,12 @@ soak: deps peers fixtures build sim kubernetes nghttp2 ## The long form of the t
 	MARTLET_TARGETS=RaftCoreTests RAFT_SOAK_SECONDS=$${RAFT_SOAK_SECONDS:-600} \
 	    $(SWIFT) test -c release --skip-build --scratch-path .build/raft --filter RaftCoreTests
 
+# The newest etcd at hand, unless PEER=PATH names one.
+PEER ?= $$(command -v "$${MARTLET_ETCD37:-/nonexistent}/etcd" || command -v etcd || echo "$$(cat .build/peers/etcd-3.5.path)/etcd")
 .PHONY: bench
-bench: build peers ## Compare throughput, latency and memory with etcd; see docs/benchmarks.md
-	Benchmarks/kv/run
+bench: build peers ## Compare throughput, latency and memory with etcd; ARGS=--help; see docs/benchmarks.md
+	@command -v strace >/dev/null || { echo "strace is missing, which slows the disk: apt-get install strace"; exit 1; }
+	.build/release/martlet-bench compare --peer "$(PEER)" $(ARGS)
 
 .PHONY: format
 format: ## Rewrite the sources in the project's format

@@ -60,9 +60,10 @@ var targets: [Target] = [
         name: "CMartletCrypt", path: "Sources/Support/CCrypt", pkgConfig: "libcrypt",
         providers: [.apt(["libcrypt-dev"])]),
     .systemLibrary(name: "CMartletResolv", path: "Sources/Support/CResolv"),
+    .systemLibrary(name: "CMartletMalloc", path: "Sources/Support/CMalloc"),
     layer(
         "MartletPlatformLinux", at: "Sources/Support/PlatformLinux",
-        ["Base", "Platform", "CMartletCrypt", "CMartletResolv"]),
+        ["Base", "Platform", "CMartletCrypt", "CMartletResolv", "CMartletMalloc"]),
     layer("PlatformSim", at: "Sources/Simulation/PlatformSim", ["Base", "Platform", "MartletPlatformLinux"]),
     layer("MartletEtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
     layer("MartletProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "MartletEtcdProto", protobuf]),
@@ -180,8 +181,8 @@ var targets: [Target] = [
     .executableTarget(
         name: "martlet-bench",
         dependencies: [
-            "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletTLS", "MartletHTTP2", nioCore, nioPosix,
-            logging, arguments,
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletTLS", "MartletHTTP2", nioCore,
+            nioPosix, logging, arguments, .product(name: "Histogram", package: "hdrhistogram-swift"),
         ], path: "Sources/Commands/martlet-bench",
         swiftSettings: strict),
     layer(
@@ -437,6 +438,7 @@ let package = Package(
         .package(url: "https://github.com/grpc/grpc-swift-2", from: "2.4.3"),
         .package(url: "https://github.com/grpc/grpc-swift-nio-transport", from: "2.9.2"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
+        .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],
     targets: targets
 )

@@ -13,7 +13,7 @@ enum LayerRules {
     static let allowed: [String: Set<String>] = [
         "Base": ["CCRC32C", "Synchronization"],
         "Platform": ["Base", "Synchronization"],
-        "PlatformLinux": ["Base", "Platform", "CCrypt", "CResolv", "Glibc", "Synchronization"],
+        "PlatformLinux": ["Base", "Platform", "CCrypt", "CResolv", "CMalloc", "Glibc", "Synchronization"],
         // The memory behind a simulated mapping is reserved as a real one is.
         "PlatformSim": ["Base", "Platform", "PlatformLinux", "Synchronization"],
         "EtcdProto": ["Base", "SwiftProtobuf"],
@@ -75,7 +75,8 @@ enum LayerRules {
             "Dispatch", "FoundationEssentials", "Glibc", "Synchronization",
         ],
         "martlet-bench": sockets.union([
-            "Platform", "PlatformLinux", "EtcdProto", "TLS", "HTTP2", "Logging", "ArgumentParser",
+            "Base", "Platform", "PlatformLinux", "EtcdProto", "TLS", "HTTP2", "Logging", "ArgumentParser", "Histogram",
+            "Foundation", "Synchronization",
         ]),
         "Simulation": ["Base", "Platform", "Synchronization"],
         "Checkers": ["EtcdProto", "SwiftProtobuf", "Foundation"],

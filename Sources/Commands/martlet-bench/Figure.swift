@@ -1,3 +1,5 @@
+internal import Histogram
+
 /// One line of a report: `name: value unit`, for people and for scripts.
 struct Figure: CustomStringConvertible {
     let description: String
@@ -13,33 +15,17 @@ struct Figure: CustomStringConvertible {
     init(_ name: String, _ value: Int, _ unit: String = "") { self.init(name, Double(value), unit) }
 }
 
-/// Records latencies with an error below 1/64, in constant memory.
+/// Latencies, with an error below 0.1 %.
 struct LatencyHistogram {
-    /// Counts by microseconds: one bucket for each value below 128, then 64 for each doubling.
-    private var counts = [Int](repeating: 0, count: 64 * 40)
-    private(set) var count = 0
-    private(set) var longest = 0
+    private var histogram: Histogram<UInt64> = Histogram()
 
-    mutating func record(microseconds: Int) {
-        let value = max(0, microseconds)
-        let shift = max(0, 57 - value.leadingZeroBitCount)
-        counts[min(counts.count - 1, 64 * shift + (value >> shift))] += 1
-        count += 1
-        longest = max(longest, value)
-    }
+    var count: Int { Int(histogram.totalCount) }
+    var longest: Int { Int(histogram.maxRecorded) }
+
+    mutating func record(microseconds: Int) { histogram.record(UInt64(max(0, microseconds))) }
 
     /// - Parameter quantile: 0…1.
-    func microseconds(at quantile: Double) -> Int {
-        var left = Int(Double(count) * quantile)
-        for (index, number) in counts.enumerated() where number > 0 {
-            guard left >= number else {
-                let shift = max(0, index / 64 - 1)
-                return (index - 64 * shift) << shift
-            }
-            left -= number
-        }
-        return longest
-    }
+    func microseconds(at quantile: Double) -> Int { Int(histogram.valueAtPercentile(100 * quantile)) }
 
     func figures(_ name: String) -> [Figure] {
         [

@@ -8,6 +8,8 @@ struct ProcessUsage: Sendable {
     var processorSeconds: Double
     /// Bytes of physical memory without file pages.
     var anonymousBytes: Int
+    /// The most bytes of physical memory that it has had, with file pages.
+    var peakBytes: Int
 
     /// - Parameter process: nil for this one.
     /// - Returns: nil when there is no such process.
@@ -21,8 +23,11 @@ struct ProcessUsage: Sendable {
         else { return nil }
         processorSeconds = (user + system) / Self.ticksPerSecond
         // "RssAnon:     12345 kB"; missing for a process that has ended.
-        let memory = status.split(separator: "\n").first { $0.hasPrefix("RssAnon:") }
-        anonymousBytes = (memory?.split(separator: " ").dropFirst().first.flatMap { Int($0) } ?? 0) << 10
+        func bytes(_ name: String) -> Int {
+            let line: Substring? = status.split(separator: "\n").first { $0.hasPrefix(name) }
+            return (line?.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Int($0) } ?? 0) << 10
+        }
+        (anonymousBytes, peakBytes) = (bytes("RssAnon:"), bytes("VmHWM:"))
     }
 
     /// USER_HZ, a constant of the kernel's interface.

@@ -28,6 +28,7 @@ struct ServerProcess {
         let signals: TerminationSignals = TerminationSignals { continuation.yield(.signal($0)) }
         let debugSignal: DebugSignal = DebugSignal(threshold, logger: logger)
         defer { withExtendedLifetime(debugSignal) {} }
+        FreeMemory.returnRegularly()
         var server: MemberServer = MemberServer(configuration, allowance: allowance(), logger: logger) {
             continuation.yield(.member($0))
         }

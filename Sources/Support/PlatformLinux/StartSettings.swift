@@ -11,12 +11,13 @@ public enum StartSettings {
             name: "SWIFT_BACKTRACE",
             value: "threads=crashed,registers=none,images=mentioned,interactive=no,color=no,symbolicate=off"
         ),
-        // Memory of large messages is returned to the system when it is freed. By default glibc raises its threshold to
-        // the size of the first large block that is freed, and then keeps such blocks: after 1,000 concurrent puts of
-        // 1 MB the process held 1,060 MiB instead of 610.
+        // Freed buffers of up to 32 MiB stay in the heap for the next message: a new mapping for each costs a page
+        // fault for every 4 KiB, which is most of the time of a list. `FreeMemory` returns what a burst has left. The
+        // threads' caches hold the blocks of a batch of requests.
         (
             name: "GLIBC_TUNABLES",
-            value: "glibc.malloc.mmap_threshold=262144:glibc.malloc.trim_threshold=67108864"
+            value: "glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=67108864"
+                + ":glibc.malloc.tcache_count=128"
         ),
     ]
 

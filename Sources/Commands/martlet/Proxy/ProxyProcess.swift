@@ -32,6 +32,7 @@ struct ProxyProcess {
                 (AsyncStream<TerminationSignals.Signal>, AsyncStream<TerminationSignals.Signal>.Continuation) =
                     AsyncStream.makeStream()
             let signals: TerminationSignals = TerminationSignals { sink.yield($0) }
+            FreeMemory.returnRegularly()
             let handler: ZapLogHandler = ZapLogHandler(
                 writer: LogFileWriter(outputs: [.errors]), format: .json,
                 threshold: LogThreshold(flags.isOn("debug") ? .debug : .info))

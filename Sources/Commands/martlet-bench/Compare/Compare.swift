@@ -1,0 +1,135 @@
+internal import ArgumentParser
+internal import Foundation
+
+extension MartletBench {
+    struct Compare: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Starts Martlet and other servers in turns, gives them the same work, and prints a table.",
+            discussion: "The workloads:\n" + Workload.all.map { "  \($0.name)" }.joined(separator: "\n"))
+
+        @Option(help: "etcd's program, or another build of Martlet. May be repeated.")
+        var peer: [String] = []
+
+        @Option(help: "Martlet's program; by default the one beside this one.")
+        var server: String?
+
+        @Option(help: "Run only the workloads whose names contain this. May be repeated.")
+        var only: [String] = []
+
+        @Option(help: "Number of rounds, each with new clusters.")
+        var rounds: Int = 3
+
+        @Option(help: "Length of a measurement.")
+        var seconds: Double = 3
+
+        @Option(help: "Number of keys that a cluster begins with.")
+        var keys: Int = 50_000
+
+        @Option(help: "Size of their values in bytes.")
+        var valueSize: Int = 2048
+
+        @Option(help: "Directory for the members' data.")
+        var data: String = FileManager.default.temporaryDirectory.path
+
+        @Option(help: "The first of the six ports that the members listen on.")
+        var port: Int = 22980
+
+        @Option(help: "File for the figures of every round, as JSON.")
+        var json: String?
+
+        @Option(help: "File for a chart of the leads over the first peer, as SVG.")
+        var chart: String?
+
+        private var workloads: [Workload] {
+            Workload.all.filter { workload in only.isEmpty || only.contains { workload.name.contains($0) } }
+        }
+
+        private var programs: [String] {
+            [server ?? Bundle.main.bundleURL.appending(path: "martlet").path] + peer
+        }
+
+        func validate() throws {
+            guard rounds > 0, seconds > 0, seconds < 1e6 else {
+                throw ValidationError("--rounds and --seconds must be positive")
+            }
+            guard (Pages.size..<100_000_000).contains(keys), (1...(1 << 20)).contains(valueSize) else {
+                throw ValidationError("--keys must be \(Pages.size) to 99,999,999, and --value-size 1 to 1,048,576")
+            }
+            guard (1...65530).contains(port) else { throw ValidationError("--port must be 1 to 65530") }
+            guard chart == nil || !peer.isEmpty else { throw ValidationError("--chart needs a --peer") }
+            for part in only where !Workload.all.contains(where: { $0.name.contains(part) }) {
+                throw ValidationError("no workload's name contains \"\(part)\"; --help lists them")
+            }
+            for program in programs where !FileManager.default.isExecutableFile(atPath: program) {
+                throw ValidationError("\(program) is not a program")
+            }
+            for file in [json, chart].compactMap(\.self)
+            where !FileManager.default.isWritableFile(atPath: URL(filePath: file).deletingLastPathComponent().path) {
+                throw ValidationError("\(file) cannot be written")
+            }
+        }
+
+        func run() async throws {
+            let method: String = """
+                \(ProcessInfo.processInfo.activeProcessorCount) cores, shared with the load generator; medians of \
+                \(rounds) rounds of \(seconds) s; \(keys) keys of \(valueSize) bytes; connections × streams.
+                """
+            var comparison: Comparison = Comparison(servers: try ["Martlet"] + peer.map(Self.title), method: method)
+            var groups: [[Workload]] = []
+            for workload in workloads {
+                if groups.last?[0].setting != workload.setting { groups.append([]) }
+                groups[groups.count - 1].append(workload)
+            }
+            for round in 1...rounds {
+                for group in groups {
+                    // Each server comes first in every other round, so that a drift of the machine favours none.
+                    for server in round % 2 == 1 ? Array(programs.indices) : programs.indices.reversed() {
+                        try await measure(group, on: programs[server]) { sample in
+                            comparison.record(sample, of: server)
+                            let line: String = """
+                                round \(round) of \(rounds), \(comparison.servers[server]): \(sample.name): \
+                                \(Comparison.text(sample.value)) \(sample.unit)\n
+                                """
+                            FileHandle.standardError.write(Data(line.utf8))
+                        }
+                    }
+                }
+            }
+            print("\(method)\n\n\(comparison.table)")
+            if let json { try JSONEncoder().encode(comparison).write(to: URL(filePath: json)) }
+            if let chart { try Data(comparison.chart.utf8).write(to: URL(filePath: chart)) }
+        }
+
+        private func measure(_ group: [Workload], on program: String, _ record: (Sample) -> Void) async throws {
+            let setting: Workload.Setting = group[0].setting
+            let size: Workload.Size = Workload.Size(keys: keys, valueBytes: valueSize, seconds: seconds)
+            let cluster: RunningCluster = try RunningCluster(
+                URL(filePath: program).path, members: setting.members, syncDelay: setting.syncDelay, in: data,
+                firstPort: port)
+            defer { cluster.stop() }
+            try await cluster.waitForLeader()
+            if setting.isFilled { try await Workload.fill(cluster, size) }
+            for workload in group {
+                do {
+                    for sample in try await workload.run(cluster, size) { record(sample) }
+                } catch {
+                    throw LoadFailure(description: "\(program), \(workload.name): \(error)")
+                }
+            }
+        }
+
+        /// "etcd 3.7.1", or the path of another program.
+        private static func title(of program: String) throws -> String {
+            let (process, output): (Process, Pipe) = (Process(), Pipe())
+            process.executableURL = URL(filePath: program)
+            process.arguments = ["--version"]
+            process.standardOutput = output
+            try process.run()
+            let text: String = String(decoding: try output.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)
+            guard text.contains("Go Version: go"), let version = text.prefixMatch(of: /etcd Version: (\S+)/) else {
+                return program
+            }
+            return "etcd \(version.1)"
+        }
+    }
+}

@@ -1,0 +1,91 @@
+internal import Foundation
+
+/// The figures of all rounds, as a table, as JSON and as a chart.
+struct Comparison: Encodable {
+    struct Row: Encodable {
+        let name: String
+        let unit: String
+        /// By server, then by round.
+        var values: [[Double]]
+
+        /// How many times the server's figure is the first server's, in each round, ascending.
+        func ratios(of server: Int) -> [Double] {
+            zip(values[server], values[0]).filter { $1 > 0 }.map { $0 / $1 }.sorted()
+        }
+    }
+
+    /// Martlet first.
+    let servers: [String]
+    let method: String
+    private(set) var rows: [Row] = []
+
+    init(servers: [String], method: String) {
+        self.servers = servers
+        self.method = method
+    }
+
+    mutating func record(_ sample: Sample, of server: Int) {
+        let row: Int = rows.firstIndex { $0.name == sample.name && $0.unit == sample.unit } ?? rows.count
+        if row == rows.count { rows.append(Row(name: sample.name, unit: sample.unit, values: servers.map { _ in [] })) }
+        rows[row].values[server].append(sample.value)
+    }
+
+    private static func median(_ values: [Double]) -> Double {
+        let sorted: [Double] = values.sorted()
+        return sorted.isEmpty ? 0 : (sorted[(sorted.count - 1) / 2] + sorted[sorted.count / 2]) / 2
+    }
+
+    static func text(_ value: Double) -> String {
+        String(format: value >= 100 ? "%.0f" : value >= 1 ? "%.1f" : "%.2f", value)
+    }
+
+    /// Markdown.
+    var table: String {
+        let peers: Range<Int> = 1..<servers.count
+        var lines: [[String]] = [["work", "figure", servers[0]] + peers.flatMap { [servers[$0], "lead (range)"] }]
+        lines.append(["---", "---"] + repeatElement("---:", count: lines[0].count - 2))
+        for row in rows {
+            let others: [String] = peers.flatMap { peer -> [String] in
+                let ratios: [Double] = row.ratios(of: peer)
+                let figure: String = Self.text(Self.median(row.values[peer]))
+                guard let low = ratios.first, let high = ratios.last else { return [figure, "too short to tell"] }
+                return [figure, "\(Self.text(Self.median(ratios)))× (\(Self.text(low))–\(Self.text(high)))"]
+            }
+            lines.append([row.name, row.unit, Self.text(Self.median(row.values[0]))] + others)
+        }
+        return lines.map { "| \($0.joined(separator: " | ")) |" }.joined(separator: "\n")
+    }
+
+    /// SVG: the lead over the first peer in processor time, with its range.
+    var chart: String {
+        let shown: [Row] = rows.filter {
+            ($0.unit.hasSuffix("of processor") || $0.unit == "cores") && !$0.ratios(of: 1).isEmpty
+        }
+        // Longer bars are cut off.
+        let (left, perUnit, longest): (Double, Double, Double) = (250, 20, 20)
+        func x(_ ratio: Double) -> Int { Int(left + min(ratio, longest) * perUnit) }
+        func escaped(_ text: String) -> String { text.replacing("&", with: "&amp;").replacing("<", with: "&lt;") }
+        let height: Int = 52 + 24 * shown.count
+        var lines: [String] = [
+            """
+            <svg xmlns="http://www.w3.org/2000/svg" width="720" height="\(height)" font-family="sans-serif" \
+            font-size="13"><rect width="720" height="\(height)" rx="6" fill="#fff"/>
+            <text x="12" y="24" font-weight="bold">How many times the processor time of Martlet \
+            \(escaped(servers[1])) takes</text>
+            """
+        ]
+        for (number, row) in shown.enumerated() {
+            let (ratios, y): ([Double], Int) = (row.ratios(of: 1), 42 + 24 * number)
+            let (lead, high): (Double, Double) = (Self.median(ratios), ratios[ratios.count - 1])
+            lines.append(
+                """
+                <text x="\(x(0) - 8)" y="\(y + 13)" text-anchor="end">\(escaped(row.name))</text>\
+                <rect x="\(x(0))" y="\(y)" width="\(x(lead) - x(0))" height="17" fill="#7fb2e5"/>\
+                <path d="M\(x(ratios[0])) \(y + 9)H\(x(high))" stroke="#123"/>\
+                <text x="\(x(high) + 6)" y="\(y + 13)">\(Self.text(lead))×</text>
+                """)
+        }
+        lines.append(#"<path d="M\#(x(1)) 36V\#(height - 8)" stroke="gray" stroke-dasharray="3"/></svg>"#)
+        return lines.joined(separator: "\n") + "\n"
+    }
+}

@@ -1,0 +1,117 @@
+internal import Base
+internal import MartletEtcdProto
+
+/// Makes the requests of a workload and checks their responses: a rate of wrong answers would look fast.
+protocol RequestSource: Sendable {
+    /// - Returns: with a number that comes back with the response.
+    mutating func next() -> (request: Request, tag: Int)
+    mutating func receive(_ response: WireMessage, tag: Int) throws
+}
+
+/// Values are its prefixes. They do not compress.
+private let noise: [UInt8] = {
+    var generator: SeededGenerator = SeededGenerator(seed: 1)
+    return (0..<(1 << 20)).map { _ in UInt8(truncatingIfNeeded: generator.next()) }
+}()
+
+/// Reads single keys at random.
+struct Reads: RequestSource {
+    let resource: Resource
+    let keys: Int
+    var isSerializable: Bool = false
+    var generator: SeededGenerator = SeededGenerator(seed: 2)
+
+    mutating func next() -> (request: Request, tag: Int) {
+        (.range(resource.key(.random(in: 0..<keys, using: &generator)), isSerializable: isSerializable), 0)
+    }
+
+    func receive(_ response: WireMessage, tag: Int) throws {
+        guard try response.contents(2).count == 1 else { throw LoadFailure(description: "a key is missing") }
+    }
+}
+
+/// Puts every key in turn, or keys at random.
+struct Puts: RequestSource {
+    let resource: Resource
+    let keys: Int
+    let bytes: Int
+    var isRandom: Bool = false
+    var generator: SeededGenerator = SeededGenerator(seed: 3)
+    var sent: Int = 0
+
+    mutating func next() -> (request: Request, tag: Int) {
+        defer { sent += 1 }
+        let number: Int = isRandom ? .random(in: 0..<keys, using: &generator) : sent % keys
+        return (.put(resource.key(number), noise.prefix(bytes)), 0)
+    }
+
+    func receive(_ response: WireMessage, tag: Int) throws {
+        guard try response.revision > 1 else { throw LoadFailure(description: "a put has made no revision") }
+    }
+}
+
+/// Creates objects and then updates them in turn, each under a compare of its revision.
+struct Updates: RequestSource {
+    let resource: Resource
+    let keys: Int
+    let bytes: ClosedRange<Int>
+    var generator: SeededGenerator = SeededGenerator(seed: 4)
+    var revisions: [Int64] = []
+    /// The keys without a request under way.
+    var idle: ArraySlice<Int> = []
+
+    mutating func next() -> (request: Request, tag: Int) {
+        let number: Int = (revisions.count < keys ? nil : idle.popFirst()) ?? revisions.count
+        if number == revisions.count { revisions.append(0) }
+        let value: ArraySlice<UInt8> = noise.prefix(.random(in: bytes, using: &generator))
+        return (.update(resource.key(number), value, ifAt: revisions[number]), number)
+    }
+
+    mutating func receive(_ response: WireMessage, tag: Int) throws {
+        guard try response.bool(2) else { throw LoadFailure(description: "a compare has failed") }
+        revisions[tag] = try response.revision
+        idle.append(tag)
+    }
+}
+
+/// Reads pages of a list, beginning at random keys.
+struct Pages: RequestSource {
+    static let size: Int = 500
+
+    let resource: Resource
+    let keys: Int
+    /// Whether all but the first page of a list of 20 name its revision, as continued lists do.
+    var isPinned: Bool = false
+    /// Whether it reads only the first page, which is followed by most keys to count.
+    var isFirst: Bool = false
+    var generator: SeededGenerator = SeededGenerator(seed: 5)
+    var revision: Int64 = 0
+    var sent: Int = 0
+
+    mutating func next() -> (request: Request, tag: Int) {
+        defer { sent += 1 }
+        if sent % 20 == 0 { revision = 0 }
+        let first: Int = isFirst ? 0 : .random(in: 0...(keys - Self.size), using: &generator)
+        return (.range(resource.key(first), to: resource.end, limit: Self.size, at: revision), first)
+    }
+
+    mutating func receive(_ response: WireMessage, tag: Int) throws {
+        guard try response.contents(2).count == Self.size, try response.signed(4) == Int64(keys - tag) else {
+            throw LoadFailure(description: "a page has the wrong size or count")
+        }
+        if isPinned, revision == 0 { revision = try response.revision }
+    }
+}
+
+/// Reads the revision, and compacts at it with the next request.
+struct Compactions: RequestSource {
+    var revision: Int64?
+
+    mutating func next() -> (request: Request, tag: Int) {
+        revision.take().map { (.compact(at: $0), 1) } ?? (.range([1]), 0)
+    }
+
+    mutating func receive(_ response: WireMessage, tag: Int) throws {
+        if tag == 0 { revision = try response.revision }
+    }
+}

@@ -1,0 +1,73 @@
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import NIOCore
+internal import Synchronization
+
+/// Watches that count their events.
+final class Watchers: Sendable {
+    struct Subject: Sendable {
+        var key: [UInt8]
+        /// Empty for a single key.
+        var end: [UInt8] = []
+        var revision: Int64
+        var hasPrevious: Bool = false
+
+        fileprivate var request: [UInt8] {
+            var create: [UInt8] = []
+            Wire.appendBytesField(1, key, to: &create)
+            if !end.isEmpty { Wire.appendBytesField(2, end, to: &create) }
+            Wire.appendVarintField(3, UInt64(revision), to: &create)
+            if hasPrevious { Wire.appendVarintField(6, 1, to: &create) }
+            var message: [UInt8] = []
+            Wire.appendBytesField(1, create, to: &message)
+            return message
+        }
+    }
+
+    private struct State {
+        var events: Int = 0
+        var failure: String?
+    }
+
+    /// Without an event for this long, the rest counts as lost.
+    private static let patience: Duration = .seconds(120)
+
+    private let state: Mutex<State> = Mutex(State())
+
+    /// Spreads the watches over the connections, with one stream on each.
+    init(_ subjects: [Subject], on connections: [GRPCClientConnection]) {
+        let streams: [GRPCClientStream] = connections.map { connection in
+            connection.open(path: "/etcdserverpb.Watch/Watch") { [weak self] in self?.receive($0) }
+        }
+        for (number, subject) in subjects.enumerated() { streams[number % streams.count].send(subject.request) }
+    }
+
+    private func receive(_ event: GRPCClientStream.Event) {
+        state.withLock { state in
+            if case .ended(let status) = event { state.failure = "a stream of watches has ended: \(status)" }
+            guard case .message(let bytes) = event else { return }
+            do throws(WireError) {
+                let response: WireMessage = try WireMessage(bytes)
+                if try response.bool(4) { state.failure = "the server has cancelled a watch" }
+                state.events += try response.contents(11).count
+            } catch {
+                state.failure = "the server has sent no WatchResponse: \(error)"
+            }
+        }
+    }
+
+    /// Returns when exactly this many events have arrived.
+    func wait(for count: Int) async throws {
+        var progress: (events: Int, at: ContinuousClock.Instant) = (0, .now)
+        while true {
+            let now: State = state.withLock { $0 }
+            if let failure = now.failure { throw LoadFailure(description: failure) }
+            if now.events == count { return }
+            if now.events > progress.events { progress = (now.events, .now) }
+            guard now.events < count, .now - progress.at < Self.patience else {
+                throw LoadFailure(description: "\(now.events) events have arrived instead of \(count)")
+            }
+            try await Task.sleep(for: .milliseconds(5))
+        }
+    }
+}

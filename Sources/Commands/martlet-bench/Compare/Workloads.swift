@@ -1,0 +1,163 @@
+internal import MartletEtcdProto
+internal import MartletHTTP2
+
+/// A figure of one server in one round. Less is better.
+struct Sample: Sendable {
+    let name: String
+    let unit: String
+    let value: Double
+}
+
+/// Work on a cluster, and what it measures.
+struct Workload: Sendable {
+    /// What the cluster is like. Consecutive workloads of one kind share it.
+    struct Setting: Sendable, Equatable {
+        var members: Int = 1
+        /// Milliseconds.
+        var syncDelay: Int = 0
+        /// Whether it holds ``Size/keys`` pods at the start.
+        var isFilled: Bool = false
+    }
+
+    struct Size: Sendable {
+        let keys: Int
+        let valueBytes: Int
+        let seconds: Double
+    }
+
+    let name: String
+    let setting: Setting
+    let run: @Sendable (RunningCluster, Size) async throws -> [Sample]
+
+    static let pods: Resource = Resource("pods")
+
+    static func fill(_ cluster: RunningCluster, _ size: Size) async throws {
+        let puts: Puts = Puts(resource: pods, keys: size.keys, bytes: size.valueBytes)
+        try await cluster.run([Traffic(puts, connections: 10, .closedLoop(streams: 50))], until: .requests(size.keys))
+        // The first measurement would pay for the last commit.
+        try await Task.sleep(for: .milliseconds(300))
+    }
+
+    /// Reads come first, because writes change the values' sizes.
+    static let all: [Workload] = [
+        closedLoop("serializable range", 10, 10) { Reads(resource: pods, keys: $0.keys, isSerializable: true) },
+        closedLoop("linearizable range", 10, 10) { Reads(resource: pods, keys: $0.keys) },
+        closedLoop("first page of 500 keys", 4, 1) { Pages(resource: pods, keys: $0.keys, isFirst: true) },
+        closedLoop("any page of 500 keys", 4, 1) { Pages(resource: pods, keys: $0.keys) },
+        Workload(name: "puts beside lists", setting: Setting(isFilled: true), run: putsBesideLists),
+        closedLoop("put 256 B", 10, 10, smallPuts),
+        closedLoop("put 256 B", 1, 1, smallPuts),
+        closedLoop("compare and put 4 KiB", 10, 10) { _ in updates("secrets", 4 << 10) },
+        closedLoop("compare and put 64 KiB", 4, 4) { _ in updates("configmaps", 64 << 10) },
+        resumption("10,000 key watches resume") { .init(key: pods.key($0), revision: 2) },
+        resumption("10,000 prefix watches resume") {
+            .init(key: pods.namespace(of: $0), end: pods.namespace(of: $0) + [0xff], revision: 2)
+        },
+        closedLoop("three members, put 256 B", 10, 10, on: Setting(members: 3), smallPuts),
+        Workload(name: "three members, Kubernetes' mix", setting: Setting(members: 3, isFilled: true), run: mix),
+        closedLoop("2 ms syncs, put 256 B", 1, 1, on: Setting(syncDelay: 2), smallPuts),
+        closedLoop("2 ms syncs, put 256 B", 10, 10, on: Setting(syncDelay: 2), smallPuts),
+    ]
+
+    @Sendable
+    private static func smallPuts(_ size: Size) -> any RequestSource {
+        Puts(resource: pods, keys: size.keys, bytes: 256, isRandom: true)
+    }
+
+    private static func updates(_ name: String, _ bytes: Int) -> any RequestSource {
+        Updates(resource: Resource(name), keys: 1000, bytes: bytes...bytes)
+    }
+
+    private static func closedLoop(
+        _ title: String, _ connections: Int, _ streams: Int, on setting: Setting = Setting(isFilled: true),
+        _ source: @escaping @Sendable (Size) -> any RequestSource
+    ) -> Workload {
+        let name: String = "\(title), \(connections) × \(streams)"
+        return Workload(name: name, setting: setting) { cluster, size in
+            let traffic: Traffic = Traffic(source(size), connections: connections, .closedLoop(streams: streams))
+            let (seconds, outcome): (Double, Traffic.Outcome) = try await cluster.processorTime {
+                try await cluster.run([traffic], until: .after(seconds: size.seconds))[0]
+            }
+            let count: Double = Double(outcome.requests)
+            let elapsed: Sample = Sample(name: name, unit: "µs elapsed", value: outcome.seconds * 1e6 / count)
+            // The tracer adds to the server's processor time.
+            if setting.syncDelay > 0 { return [elapsed] }
+            return [Sample(name: name, unit: "µs of processor", value: seconds * 1e6 / count), elapsed]
+        }
+    }
+
+    @Sendable
+    private static func putsBesideLists(_ cluster: RunningCluster, _ size: Size) async throws -> [Sample] {
+        let puts: Puts = Puts(resource: pods, keys: size.keys, bytes: size.valueBytes, isRandom: true)
+        let pages: Pages = Pages(resource: pods, keys: size.keys, isPinned: true)
+        let outcomes: [Traffic.Outcome] = try await cluster.run(
+            [Traffic(puts, .openLoop(perSecond: 500)), Traffic(pages, connections: 4, .closedLoop(streams: 1))],
+            until: .after(seconds: 2 * size.seconds))
+        return [tail("puts beside lists", outcomes[0])]
+    }
+
+    private static func tail(_ name: String, _ outcome: Traffic.Outcome) -> Sample {
+        Sample(name: name, unit: "ms latency, 99 %", value: Double(outcome.latencies.microseconds(at: 0.99)) / 1000)
+    }
+
+    /// Watches begin 100,000 events back, as after a disconnection.
+    private static func resumption(_ name: String, _ subject: @escaping @Sendable (Int) -> Watchers.Subject) -> Workload
+    {
+        Workload(name: name, setting: Setting()) { cluster, _ in
+            let (keys, events): (Int, Int) = (10_000, 100_000)
+            if try await cluster.call(.range([1])).revision == 1 {
+                let puts: Puts = Puts(resource: pods, keys: keys, bytes: 256)
+                try await cluster.run(
+                    [Traffic(puts, connections: 10, .closedLoop(streams: 50))], until: .requests(events))
+            }
+            let subjects: [Watchers.Subject] = (0..<keys).map(subject)
+            let keysOfEach: Int = subjects[0].end.isEmpty ? 1 : 10
+            let (seconds, elapsed): (Double, Duration) = try await cluster.processorTime {
+                try await cluster.withConnections(100) { connections in
+                    try await ContinuousClock().measure {
+                        try await Watchers(subjects, on: connections).wait(for: events * keysOfEach)
+                    }
+                }
+            }
+            return [
+                Sample(name: name, unit: "s of processor", value: seconds),
+                Sample(name: name, unit: "s elapsed", value: elapsed / .seconds(1)),
+            ]
+        }
+    }
+
+    /// What three API servers bring with 5,000 nodes: renewals of node leases, updates of objects, reads, lists,
+    /// watches with previous values, and compactions.
+    @Sendable
+    private static func mix(_ cluster: RunningCluster, _ size: Size) async throws -> [Sample] {
+        let name: String = "three members, Kubernetes' mix"
+        let (leases, objects): (Resource, Resource) = (Resource("leases"), Resource("deployments"))
+        let traffic: [Traffic] = [
+            Traffic(Updates(resource: leases, keys: 5000, bytes: 500...500), .openLoop(perSecond: 500)),
+            Traffic(Updates(resource: objects, keys: 300, bytes: 1024...20480), .openLoop(perSecond: 200)),
+            Traffic(Reads(resource: pods, keys: size.keys), .openLoop(perSecond: 300)),
+            Traffic(Pages(resource: pods, keys: size.keys), .openLoop(perSecond: 5)),
+            Traffic(Compactions(), .openLoop(perSecond: 0.5)),
+        ]
+        let next: Int64 = try await cluster.call(.range([1])).revision + 1
+        let servers: Int = 3
+        let subjects: [Watchers.Subject] = [leases, objects, pods].flatMap {
+            repeatElement(.init(key: $0.prefix, end: $0.end, revision: next, hasPrevious: true), count: servers)
+        }
+        let (seconds, outcomes): (Double, [Traffic.Outcome]) = try await cluster.processorTime {
+            try await cluster.withConnections(servers) { connections in
+                let watchers: Watchers = Watchers(subjects, on: connections)
+                let outcomes: [Traffic.Outcome] = try await cluster.run(
+                    traffic, until: .after(seconds: 4 * size.seconds))
+                try await watchers.wait(for: servers * (outcomes[0].requests + outcomes[1].requests))
+                return outcomes
+            }
+        }
+        let usage: [ProcessUsage] = try cluster.usage()
+        return [
+            Sample(name: name, unit: "cores", value: seconds / (4 * size.seconds)),
+            tail(name, outcomes[0]),
+            Sample(name: name, unit: "MiB at the peak", value: Double(usage.map(\.peakBytes).max() ?? 0) / 1_048_576),
+        ]
+    }
+}

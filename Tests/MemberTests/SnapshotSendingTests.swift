@@ -85,6 +85,16 @@ import Testing
         #expect(!sending.keepsLog(at: at(33_000)))
     }
 
+    @Test("The log waits for the receiver of a large database until it has caught up, but not for ever")
+    func keepsLogForLargeDatabases() {
+        var sending = SnapshotSending()
+        #expect(send(to: 1, &sending, at: at(0)))
+        _ = sending.ended(MemberID(1), failed: false, bytes: 16 << 30, at: at(0))
+        #expect(sending.keepsLog(at: at(509_000)) { $0 == MemberID(1) })
+        #expect(!sending.keepsLog(at: at(30_000)) { $0 != MemberID(1) })
+        #expect(!sending.keepsLog(at: at(510_000)) { _ in true })
+    }
+
     // MARK: Members
 
     private func put(_ key: String, _ cluster: SimulatedCluster, at i: Int) throws {

@@ -90,7 +90,7 @@ struct SnapshotCoordinator {
         guard completion.index > index else { return }
         index = completion.index
         // A follower that gets a snapshot now needs the entries behind it.
-        let keepsLog = sending.keepsLog(at: context.now)
+        let keepsLog = keepsLog(context)
         do {
             try context.node.compact(
                 at: completion.index, confState: snapshot.metadata.confState,
@@ -108,13 +108,21 @@ struct SnapshotCoordinator {
     /// - Parameter bytes: of the entries applied since the log was last within its limit; set to 0 when it is again.
     mutating func trimLog(_ context: MemberContext, bytes: inout Int) {
         let limit = context.configuration.keptLogBytes
-        guard bytes > limit / 4, !sending.keepsLog(at: context.now) else { return }
+        guard bytes > limit / 4, !keepsLog(context) else { return }
         let progress = context.node.status.progress
         let replicated = progress.ids.compactMap { progress[$0]?.match }.min() ?? context.node.applied
         do {
             if try context.node.trim(to: limit, notBeyond: replicated, confState: context.confState) { bytes = 0 }
         } catch {
             context.fail(MemberError(.corruption, "the raft log cannot be trimmed: \(error)"))
+        }
+    }
+
+    private func keepsLog(_ context: MemberContext) -> Bool {
+        sending.keepsLog(at: context.now) { peer in
+            guard context.node.isLeader, let match = context.node.status.progress[peer]?.match else { return false }
+            return match < context.node.applied
+                && context.node.applied.rawValue - match.rawValue > context.configuration.snapshotCatchUpEntries / 2
         }
     }
 
@@ -177,7 +185,7 @@ struct SnapshotCoordinator {
 
     /// 4. The network reports whether the snapshot has arrived.
     mutating func sent(to peer: MemberID, failed: Bool, _ context: MemberContext) {
-        if let pause = sending.ended(peer, failed: failed, at: context.now) {
+        if let pause = sending.ended(peer, failed: failed, bytes: context.applier.backend.size, at: context.now) {
             context.log(
                 .warn, "a database snapshot did not arrive; it is not sent again before the pause is over",
                 ["remote-peer-id": "\(peer)", "pause": "\(pause.inSeconds)s"])

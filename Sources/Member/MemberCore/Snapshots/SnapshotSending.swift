@@ -9,7 +9,8 @@ package import RaftCore
 package struct SnapshotSending {
     /// The maximum number of concurrent snapshots (etcd's value), one for each peer.
     package static let limit = 16
-    /// The default time for which the log is kept for the receiver of a snapshot after its arrival.
+    /// The default time for which the log is kept for the receiver of a snapshot after its arrival, and again for each
+    /// GiB while it has not caught up.
     package static let logRetention: Duration = .seconds(30)
     /// The pause after a failed snapshot; it doubles with each further failure, up to `longestPause`.
     package static let shortestPause: Duration = .milliseconds(500)
@@ -29,6 +30,8 @@ package struct SnapshotSending {
     /// Peers to which the last snapshot failed.
     private var failures: [Failure] = []
     private var keepsLogUntil = Instant(nanoseconds: 0)
+    /// Peers that may still be installing their snapshots, and when the log stops waiting for them.
+    private var receivers: [(peer: MemberID, until: Instant)] = []
     private let retention: Duration
 
     /// - Parameter logRetention: how long the log is kept for the receiver of a snapshot after its arrival.
@@ -74,13 +77,17 @@ package struct SnapshotSending {
     package mutating func dropped(_ peer: MemberID) { underWay.removeAll { $0 == peer } }
 
     /// The transfer of a snapshot to a peer has ended.
+    /// - Parameter bytes: of the database.
     /// - Returns: after a failure, the pause before the next one to it.
-    package mutating func ended(_ peer: MemberID, failed: Bool, at now: Instant) -> Duration? {
+    package mutating func ended(_ peer: MemberID, failed: Bool, bytes: Int = 0, at now: Instant) -> Duration? {
         dropped(peer)
+        receivers.removeAll { $0.peer == peer || $0.until <= now }
         let former = failures.firstIndex { $0.peer == peer }
         guard failed else {
             if let former { failures.remove(at: former) }
             keepsLogUntil = now + retention
+            // The receiver reads all of it. If the log moved on meanwhile, it would need the next one, without end.
+            receivers.append((peer, keepsLogUntil + retention * (Double(bytes) / Double(1 << 30))))
             return nil
         }
         let pause = former.map { min(failures[$0].pause * 2, Self.longestPause) } ?? Self.shortestPause
@@ -94,8 +101,10 @@ package struct SnapshotSending {
     package mutating func forget(_ peer: MemberID) { failures.removeAll { $0.peer == peer } }
 
     /// Whether the log must not be truncated now.
-    package func keepsLog(at now: Instant) -> Bool {
+    /// - Parameter isBehind: whether a peer needs entries that would be dropped.
+    package func keepsLog(at now: Instant, isBehind: (MemberID) -> Bool = { _ in true }) -> Bool {
         !underWay.isEmpty || !waiting.isEmpty || fixed != nil || now < keepsLogUntil
+            || receivers.contains { now < $0.until && isBehind($0.peer) }
     }
 
     private func checkInvariants() {

@@ -96,7 +96,10 @@ import Testing
     @Test func countsOnBehindTheLimitWithoutMessages() throws {
         let real = try TestStore()
         for i in 0..<20_000 { try real.put("key/\(i)", "") }
-        let (parts, empty) = try stream(real, Self.keys { $0.limit = 2 }, slice: 2)
+        // Keys that came later have to be looked at one by one.
+        let revision = real.store.currentRevision
+        for i in stride(from: 0, to: 20_000, by: 100) { try real.put("key/\(i)/later", "") }
+        let (parts, empty) = try stream(real, Self.keys { ($0.limit, $0.revision) = (2, revision) }, slice: 2)
         #expect(parts.map(\.kvs.count) == [2, 0])
         #expect(parts.last?.count == 20_000 && parts.last?.more == true)
         #expect(empty > 3)

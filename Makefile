@@ -92,9 +92,14 @@ KUBE_APISERVER := .build/peers/kubernetes/bin/kube-apiserver
 $(KUBE_APISERVER):
 	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/kubernetes --channel conda-forge kubernetes-server
 
+KUBECTL := .build/peers/kubectl/bin/kubectl
+$(KUBECTL):
+	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/kubectl --channel conda-forge kubernetes-client
+
 .PHONY: kubernetes
-kubernetes: server peers $(KUBE_APISERVER) ## kube-apiserver under load through leader kills and a swap with etcd (needs micromamba)
+kubernetes: build peers $(KUBE_APISERVER) $(KUBECTL) ## kube-apiserver through leader kills, a swap with etcd and a restore (needs micromamba)
 	Tests/kubernetes .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" $(KUBE_APISERVER)
+	Tests/kubernetes-backup .build/release $(KUBE_APISERVER) $(KUBECTL)
 
 NEW_NGHTTP2 := .build/peers/nghttp2/lib/libnghttp2.so.14
 $(NEW_NGHTTP2):
@@ -106,7 +111,7 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 	LD_LIBRARY_PATH=$(CURDIR)/.build/peers/nghttp2/only Tests/run '^HTTP2Tests'
 
 # Under the soak's load the tests with sockets, threads and processes run one at a time, after the others.
-LIVE := ^(Conformance|ClientTests|ConnectionsTests|EmbeddingTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests|ToolTests)\.
+LIVE := ^(BackupTests|InspectionTests|Conformance|ClientTests|ConnectionsTests|EmbeddingTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests|ToolTests)\.
 
 .PHONY: soak
 soak: deps peers fixtures build sim kubernetes nghttp2 ## The long form of the tests that have one

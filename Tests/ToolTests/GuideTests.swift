@@ -62,7 +62,13 @@ import Testing
                     for line in command.output { #expect(shows(line, in: output), "\(line)\n\(output)") }
                 }
             }
-            for server in emergency.servers { await server.crash() }
+            let survivor = emergency.servers[0]
+            let recovered = try await TestServer.start(survivor.program, survivor.options)
+            try await RunningMember.connected(to: [recovered.endpoint]) { client in
+                #expect(try await client.members().count == 1)
+                #expect(try await client.get("/app/limit")?.value == "20")
+            }
+            await recovered.crash()
         }
     }
 }
@@ -72,10 +78,16 @@ private final class Emergency {
     private let directory: String
     /// The page's examples, and what they are here.
     private var examples: [String: String]
+    private var backup: ChildProcess?
+
+    deinit { backup?.signal(.kill) }
 
     init(_ martlet: ServerProgram, _ directory: String) throws {
         self.directory = directory
         examples = ["/var/log/martlet/audit.log": "-h \(directory)/audit-*"]
+        examples["/var/lib/martlet-backup"] = directory + "/backup"
+        examples["/var/lib/martlet-restored"] = directory + "/restored"
+        examples["/var/lib/martlet/"] = directory + "/m1"
         var options = (1...3).map { number in
             var options = TestServer.Options(dataDirectory: "\(directory)/m\(number)")
             options.name = "m\(number)"
@@ -101,11 +113,21 @@ private final class Emergency {
         case "A member is lost": try FileManager.default.removeItem(atPath: servers[2].options.dataDirectory)
         case "Keys were deleted or overwritten":
             #expect(try await run("martletctl doctor") == (0, "Examined 3 members: no problems.\n"))
+            backup = try ChildProcess(
+                tool("martletctl"), ["backup", "run", directory + "/backup", "--endpoints", servers[0].endpoint],
+                outputPath: directory + "/backup.log", errorPath: directory + "/backup.log")
+            try await eventually { try await restores(1) }
             for (key, value): (ByteString, ByteString) in [("limit", "10"), ("mode", "quiet"), ("limit", "20")] {
                 try await client.put("/app/" + key, value)
             }
             try await client.delete(.prefix("/app/"))
-        case "Who did it": #expect(try await client.get("/app/mode")?.value == "quiet")
+        case "The old values are compacted":
+            #expect(try await client.get("/app/mode")?.value == "quiet")
+            try await eventually { try await restores(4) }
+            backup?.signal(.kill)
+        case "Who did it":
+            let status = try await run("martletutl snapshot status -w json /var/lib/martlet-restored/member/snap/db")
+            #expect(status.output.contains(#""revision":4,"#), "\(status.output)")
         case "The store is full":
             let value = ByteString(String(repeating: "x", count: 100_000))
             let error = await #expect(throws: ClientError.self) {
@@ -119,8 +141,14 @@ private final class Emergency {
         case "There is no quorum":
             for server in servers.dropFirst() { await server.crash() }
             try await eventually { try await client.eachEndpoint[0].client.status().leader == nil }
+        case "The majority is gone for good": await servers[0].stop()
         default: Issue.record("no trouble is known for the section \(section)")
         }
+    }
+
+    private func restores(_ revision: Int) async throws -> Bool {
+        let target = "--revision \(revision) --data-dir \(directory)/trial-\(revision)"
+        return try await run("martletutl backup restore /var/lib/martlet-backup \(target)").status == 0
     }
 
     /// Answers questions with yes, and starts a new member with the flags that are printed for it.

@@ -221,10 +221,9 @@ public enum MemberLimits {
     public static let keptRangeBytes = 16 << 20
     /// How long compactions wait for a client that takes such a response.
     package static let pinDuration: Duration = .seconds(300)
-    /// Ranges that other threads read at a time, and the bytes of each: enough for a page of 10,000 usual objects. The
-    /// member reads further and larger ones itself.
+    /// Ranges that other threads read at a time, and the bytes of each. The member reads the others itself.
     package static let rangePlans: Int = 16
-    package static let plannedRangeBytes: Int = 32 << 20
+    package static let plannedRangeBytes: Int = keptRangeBytes
     /// Copies of the backend that clients may wait for.
     public static let awaitedCopies = 1024
 }

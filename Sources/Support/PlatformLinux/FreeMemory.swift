@@ -14,7 +14,7 @@ package enum FreeMemory {
                 sleep(pause)
                 let time: Duration = ContinuousClock().measure { malloc_trim(0) }
                 // It locks the heaps, and takes long where they have many gaps.
-                pause = max(seconds, UInt32(clamping: (time * 500).components.seconds))
+                pause = max(seconds, UInt32(clamping: (time * 100).components.seconds))
             }
         }
     }

@@ -11,12 +11,13 @@ public enum StartSettings {
             name: "SWIFT_BACKTRACE",
             value: "threads=crashed,registers=none,images=mentioned,interactive=no,color=no,symbolicate=off"
         ),
-        // Freed buffers of up to 32 MiB stay in the heap for the next message: a new mapping for each costs a page
-        // fault for every 4 KiB, which is most of the time of a list. `FreeMemory` returns what a burst has left. The
-        // threads' caches hold the blocks of a batch of requests.
+        // Freed buffers of up to 3 MiB stay in the heap for the next message: a new mapping for each costs a page fault
+        // for every 4 KiB, which is most of the time of a usual list. Larger ones would fragment it, and triple the
+        // peak of a storm of lists. `FreeMemory` returns what a burst has left. The threads' caches hold the blocks of
+        // a batch of requests.
         (
             name: "GLIBC_TUNABLES",
-            value: "glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=67108864"
+            value: "glibc.malloc.mmap_threshold=3145728:glibc.malloc.trim_threshold=67108864"
                 + ":glibc.malloc.tcache_count=128"
         ),
     ]

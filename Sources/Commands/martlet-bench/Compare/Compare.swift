@@ -41,7 +41,12 @@ extension MartletBench {
         var chart: String?
 
         private var workloads: [Workload] {
-            Workload.all.filter { workload in only.isEmpty || only.contains { workload.name.contains($0) } }
+            Workload.all.filter { workload in only.isEmpty || only.contains(where: workload.isNamed) }
+        }
+
+        private static func isDirectory(_ path: String) -> Bool {
+            (try? URL(filePath: path).resolvingSymlinksInPath().resourceValues(forKeys: [.isDirectoryKey]))?.isDirectory
+                ?? false
         }
 
         private var programs: [String] {
@@ -49,22 +54,26 @@ extension MartletBench {
         }
 
         func validate() throws {
-            guard rounds > 0, seconds > 0, seconds < 1e6 else {
-                throw ValidationError("--rounds and --seconds must be positive")
+            guard rounds > 0, (0.1...86400).contains(seconds) else {
+                throw ValidationError("--rounds must be positive, and --seconds 0.1 to 86,400")
             }
             guard (Pages.size..<100_000_000).contains(keys), (1...(1 << 20)).contains(valueSize) else {
                 throw ValidationError("--keys must be \(Pages.size) to 99,999,999, and --value-size 1 to 1,048,576")
             }
             guard (1...65530).contains(port) else { throw ValidationError("--port must be 1 to 65530") }
             guard chart == nil || !peer.isEmpty else { throw ValidationError("--chart needs a --peer") }
-            for part in only where !Workload.all.contains(where: { $0.name.contains(part) }) {
+            for part in only where !Workload.all.contains(where: { $0.isNamed(part) }) {
                 throw ValidationError("no workload's name contains \"\(part)\"; --help lists them")
             }
-            for program in programs where !FileManager.default.isExecutableFile(atPath: program) {
-                throw ValidationError("\(program) is not a program")
+            for program in programs
+            where Self.isDirectory(program) || !FileManager.default.isExecutableFile(atPath: program) {
+                throw ValidationError("\(program) is not the path of a program")
             }
+            guard Self.isDirectory(data) else { throw ValidationError("--data \(data) is not a directory") }
             for file in [json, chart].compactMap(\.self)
-            where !FileManager.default.isWritableFile(atPath: URL(filePath: file).deletingLastPathComponent().path) {
+            where Self.isDirectory(file)
+                || !FileManager.default.isWritableFile(atPath: URL(filePath: file).deletingLastPathComponent().path)
+            {
                 throw ValidationError("\(file) cannot be written")
             }
         }

@@ -6,9 +6,11 @@ internal import NIOPosix
 
 /// A new cluster of one program on the loopback interface, with default settings.
 final class RunningCluster {
+    private let program: String
     private let directory: URL
     private let firstPort: Int
     private var processes: [Process] = []
+    private var signals: [any DispatchSourceSignal] = []
     /// The leader's client port.
     private var port: Int = 0
     /// All connections share it, and leave the other cores to the server.
@@ -17,6 +19,7 @@ final class RunningCluster {
     /// - Parameter syncDelay: milliseconds that each sync takes longer, by strace's fault injection.
     init(_ program: String, members: Int, syncDelay: Int, in parent: String, firstPort: Int) throws {
         directory = URL(filePath: parent).appending(path: "martlet-bench-\(UUID())")
+        self.program = program
         self.firstPort = firstPort
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
         let peers: [String] = (0..<members).map { "http://127.0.0.1:\(firstPort + members + $0)" }
@@ -43,10 +46,29 @@ final class RunningCluster {
             try process.run()
             processes.append(process)
         }
+        // The members are in process groups of their own, which Ctrl-C does not reach.
+        signals = Self.endingSignals.map { [processes, directory] number in
+            signal(number, SIG_IGN)
+            let source: any DispatchSourceSignal = DispatchSource.makeSignalSource(signal: number)
+            source.setEventHandler {
+                Self.end(processes, removing: directory)
+                exit(128 + number)
+            }
+            source.resume()
+            return source
+        }
     }
+
+    private static let endingSignals: [Int32] = [SIGINT, SIGTERM, SIGHUP]
 
     /// Ends the members and removes their data.
     func stop() {
+        Self.end(processes, removing: directory)
+        for source in signals { source.cancel() }
+        for number in Self.endingSignals { signal(number, SIG_DFL) }
+    }
+
+    private static func end(_ processes: [Process], removing directory: URL) {
         for process in processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
         while processes.contains(where: \.isRunning) { usleep(10_000) }
         try? FileManager.default.removeItem(at: directory)
@@ -61,7 +83,7 @@ final class RunningCluster {
                 String(decoding: try Data(contentsOf: log(of: $0)), as: UTF8.self)
             }
             if let ended = processes.firstIndex(where: { !$0.isRunning }) {
-                throw LoadFailure(description: "a member has ended:\n\(logs[ended].suffix(1500))")
+                throw LoadFailure(description: "a member of \(program) has ended:\n\(logs[ended].suffix(1500))")
             }
             if logs.allSatisfy({ $0.contains("ready to serve client requests") }) {
                 for member in processes.indices {

@@ -29,6 +29,9 @@ struct Workload: Sendable {
     let setting: Setting
     let run: @Sendable (RunningCluster, Size) async throws -> [Sample]
 
+    /// `x` stands for `×`.
+    func isNamed(_ part: String) -> Bool { name.contains(part.replacing(" x ", with: " × ")) }
+
     static let pods: Resource = Resource("pods")
 
     static func fill(_ cluster: RunningCluster, _ size: Size) async throws {

@@ -93,6 +93,27 @@ import Testing
             guard cause == "gone back" else { return }
             let unclear = try await utl(["backup", "restore", path, "--revision=3", "--data-dir", path + ".new"])
             #expect(unclear.status == 1 && unclear.errorText.contains("--history"))
+            let newest = try await utl(["backup", "restore", path, "--data-dir", path + ".newest"])
+            #expect(newest.status == 0 && newest.errorText.contains("had reached revision 5"))
+        }
+    }
+
+    @Test(arguments: [true, false]) func replacesALostSnapshot(whileRunning: Bool) async throws {
+        try await withMember { server, path in
+            var backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.reach(try await put("ab", into: server))
+            let first = try #require(try files("snapshot-", in: path).first)
+            if whileRunning {
+                try FileManager.default.removeItem(atPath: first)
+            } else {
+                await backup.kill()
+                try contents(first).dropLast(20).write(to: URL(fileURLWithPath: first))
+                backup = try RunningBackup(path, of: [server.endpoint])
+            }
+            try await eventually(backup.log) { try files("snapshot-", in: path).contains { $0 != first } }
+            #expect(backup.log.contains("taking another snapshot"))
+            let restored = try await withRestored(path, on: server.program) { try await $0.everything() }
+            #expect(try await restored == server.everything())
         }
     }
 

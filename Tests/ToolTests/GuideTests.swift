@@ -65,8 +65,8 @@ import Testing
             let survivor = emergency.servers[0]
             let recovered = try await TestServer.start(survivor.program, survivor.options)
             try await RunningMember.connected(to: [recovered.endpoint]) { client in
-                #expect(try await client.members().count == 1)
-                #expect(try await client.get("/app/limit")?.value == "20")
+                let (members, limit) = (try await client.members(), try await client.get("/app/limit"))
+                #expect(members.count == 1 && limit?.value == "20")
             }
             await recovered.crash()
         }

@@ -89,6 +89,15 @@ import Testing
         }
     }
 
+    @Test(arguments: RunningMember.kinds) func goesBackStepByStep(kind: String) async throws {
+        try await RunningMember.with(kind) { member in
+            for value: ByteString in ["good", "bad", "worse"] { try await member.client.put("k", value) }
+            #expect(try await member.ctl("undo 3 --yes").status == 1)
+            for revision in [4, 3] { #expect(try await member.ctl("undo \(revision) --yes").status == 0) }
+            #expect(try await member.state() == ["k": "good 0"])
+        }
+    }
+
     @Test(arguments: RunningMember.kinds) func worksInStepsBesideOtherChanges(kind: String) async throws {
         try await RunningMember.with(kind, arguments: ["--max-txn-ops=50", "--max-request-bytes=100000"]) { member in
             let client = member.client

@@ -72,7 +72,7 @@ extension Examination {
             } else if subject.knowsLeader != nil {
                 add(
                     .warning, "status", "runs, but gives no status: \(subject.failure)",
-                    "Use the user root. A log-in needs a quorum, and a member that has caught up.")
+                    "It needs the user root, and a log-in needs a quorum and a member that has caught up.")
             } else {
                 add(
                     .error, "unreachable", "does not answer: \(subject.failure)",
@@ -119,7 +119,8 @@ extension Examination {
                     ? "refuses puts: the NOSPACE alarm is raised"
                     : "uses \(Int(min(used / quota, 1e6) * 100)) % of its quota",
                 remedy: "`martletctl du` shows the largest prefixes. Delete keys, then run `compaction REVISION`"
-                    + "\(isMartlet ? "" : ", `defrag` and `alarm disarm`"); or raise --quota-backend-bytes.")
+                    + "\(isMartlet ? "" : ", `defrag` and `alarm disarm`"); or raise --quota-backend-bytes."
+                    + (isMartlet && hasAlarm ? " An alarm from before a restore needs `alarm disarm`." : ""))
         ]
     }
 

@@ -82,9 +82,15 @@ package struct Undo: Sendable {
         var (start, isAlive): (Int, [Int64: Bool]) = (0, [0: true])
         while start < steps.count {
             let indices: Range<Int> = (start..<steps.count).prefix(batch)
-            guard let before = try await read(indices, at: revision - 1), let now = try await read(indices, at: current)
+            guard let before = try await read(indices, at: revision - 1),
+                let now = try await read(indices, at: current),
+                let after = try await read(indices, at: revision)
             else { continue }
-            for (index, (before, now)) in zip(indices, zip(before, now)) {
+            for ((index, after), (before, now)) in zip(zip(indices, after), zip(before, now)) {
+                // An undo of a later revision has led back to what this one wrote.
+                if let after, let now, after.value == now.value, after.lease == now.lease {
+                    steps[index].expected = now.modRevision
+                }
                 let lease: Int64 = before?.lease ?? 0
                 if isAlive[lease] == nil { isAlive[lease] = try await exists(lease: lease) }
                 let isLost: Bool = isAlive[lease] == false

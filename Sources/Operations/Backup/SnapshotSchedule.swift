@@ -26,7 +26,8 @@ struct SnapshotSchedule: Sendable {
             do {
                 // Asked before the snapshot: a change that comes between the two causes another one.
                 let users: UsersVersion? = try await source.users()
-                if await untilDue(users) <= .zero { try await take(from: source, users: users) }
+                let isDue: Bool = await untilDue(users) <= .zero ? true : try await isNewestLost()
+                if isDue { try await take(from: source, users: users) }
                 pause = Self.retryPauses.lowerBound
                 try await Task.sleep(for: min(Self.usersInterval, await untilDue(users)))
             } catch {
@@ -45,6 +46,16 @@ struct SnapshotSchedule: Sendable {
         guard let newest = await recorder.snapshot, users ?? newest.users == newest.users else { return .zero }
         // The clock may have been set back.
         return settings.snapshotInterval - .milliseconds(abs(LinuxClock().unixMilliseconds() - newest.position.time))
+    }
+
+    /// The changes are worth nothing without it.
+    private func isNewestLost() async throws -> Bool {
+        guard let newest = await recorder.snapshot else { return true }
+        do { try await blocking { try writer.check(newest, interrupt: $0) } } catch let damage as BackupDamage {
+            status.failed("\(damage); taking another snapshot")
+            return true
+        }
+        return false
     }
 
     private func take(from source: BackupSource, users: UsersVersion?) async throws {

@@ -81,9 +81,14 @@ struct UndoRevision: ClientCommand {
         if !isJSON || asks { (isJSON ? Terminal.note : Terminal.print)(describe(planned, revision)) }
         if asks { try await StandardInput.requireConsent("Undo revision \(revision)?") }
         do { if !dryRun { try await undo.apply() } } catch let error as ClientError {
+            // The usual advice, a compaction, would remove the values that are to be put back.
+            let problem: String =
+                error.code == .noSpace
+                ? "\(error)\nRaise --quota-backend-bytes, or compact at \(revision - 1) at most; then `alarm disarm`."
+                : "\(CommandFailure(error))"
             throw CommandFailure(
                 .failed,
-                "\(CommandFailure(error))\n\(counted(undo.revisions.count, "transaction")) had been committed. Run the "
+                "\(problem)\n\(counted(undo.revisions.count, "transaction")) had been committed. Run the "
                     + "command again to continue.")
         }
         if isJSON {

@@ -21,6 +21,11 @@ package struct BackupHistory: Sendable {
     /// Whether it can be restored or not; 0 without files.
     package var lastRevision: Int64 { max(changes.last?.upperBound ?? 0, snapshots.last?.revision ?? 0) }
 
+    /// When the backup received the last of it, as far as its files can be read.
+    var endTime: Int64 {
+        max(snapshots.last?.time ?? 0, changes.last.flatMap { try? open(.changes($0)) }?.header.position.time ?? 0)
+    }
+
     /// Oldest first. Other files in the directory are ignored.
     package static func all(in directory: String) throws -> [BackupHistory] {
         try LinuxDisk().list(directory).compactMap { name in

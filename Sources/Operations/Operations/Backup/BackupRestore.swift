@@ -89,6 +89,16 @@ package struct BackupRestore {
             if case .time(let time) = target, later.start > time { continue }
             warn("the snapshot is missing in \(later.path), or not finished; restoring from the history before it")
         }
+        if target == .newest, let fuller = fitting.last(where: { $0.lastRevision > chosen.lastRevision }) {
+            warn(
+                "the cluster had reached revision \(fuller.lastRevision), and was restored or emptied, before "
+                    + "\(chosen.name) began; for the state before that, use --history \(fuller.name)")
+        }
+        if case .time(let time) = target, let next = all.first(where: { $0.start > time }),
+            next.start > chosen.start, chosen.endTime < time
+        {
+            warn("\(chosen.name) ends before that time, and \(next.name) begins after it: changes may be missing")
+        }
         return chosen
     }
 
@@ -116,7 +126,8 @@ package struct BackupRestore {
             return point
         }
         throw OperationError(
-            "no snapshot of \(history.name) before that state can be used; `backup list --verify` shows what is left")
+            "no snapshot of \(history.name) before that state can be used; `backup list --verify` shows what is left, "
+                + "and --history chooses another")
     }
 
     private func extract(_ source: BackupFile, to path: String, _ progress: Progress) throws {

@@ -1,6 +1,7 @@
 internal import Base
 internal import MartletPlatformLinux
 internal import Platform
+internal import Synchronization
 
 /// The one process that adds files to a backup's directory. A file gets its name when it is whole and durable, and
 /// never changes afterwards. One thread may write changes while another one writes a snapshot.
@@ -23,6 +24,8 @@ package final class BackupWriter: Sendable {
     package let directory: String
     private let lock: any DiskFile
     private let disk: LinuxDisk = LinuxDisk()
+    /// The path of the last snapshot that this process has written or read whole.
+    private let verified: Mutex<String?> = Mutex(nil)
 
     /// Creates a missing directory.
     package init(_ directory: String) throws {
@@ -51,6 +54,16 @@ package final class BackupWriter: Sendable {
         return End(history: history.start, position: file.header.position, snapshot: snapshot)
     }
 
+    /// Checks that a snapshot is still there, and reads it whole if it is from before this process.
+    /// - Throws: `BackupDamage`, and what `interrupt` throws.
+    package func check(_ snapshot: BackupHeader, interrupt: () throws -> Void) throws {
+        guard let name = snapshot.name else { preconditionFailure("a file without revisions") }
+        let file: BackupFile = try BackupFile("\(directory)/\(BackupName.history(start: snapshot.history))/\(name)")
+        guard verified.withLock({ $0 != file.path }) else { return }
+        try file.read { _ in try interrupt() }
+        verified.withLock { $0 = file.path }
+    }
+
     /// The start of a new history: behind all others, even if the clock has been set back.
     package func nextHistory(at time: Int64) throws -> Int64 {
         try disk.list(directory).reduce(time) { latest, name in
@@ -77,5 +90,6 @@ package final class BackupWriter: Sendable {
         try disk.createDirectories(folder)
         try disk.rename(path(of: part), to: "\(folder)/\(name)")
         try disk.syncDirectory(folder)
+        if part == .snapshot { verified.withLock { $0 = "\(folder)/\(name)" } }
     }
 }

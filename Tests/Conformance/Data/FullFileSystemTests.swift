@@ -31,7 +31,18 @@ struct FullFileSystemTests {
                 try await RawHTTP.ask("GET", "/readyz", port: server.options.clientPort)?.status == 200
             }
             var number = 0
-            while try await put(number), number < 400 { number += 1 }
+            func storedPuts() async throws -> Int {
+                let status: Etcdserverpb_StatusResponse = try await client.expect(
+                    "Maintenance/Status", Etcdserverpb_StatusRequest())
+                return Int(status.dbSize / 1_000_000)
+            }
+            while try await put(number), number < 400 {
+                number += 1
+                // A debug build writes its backend so slowly that the log would run ahead and take the reserve.
+                while try await storedPuts() < number - 8, try await isReady() {
+                    try await Task.sleep(for: .milliseconds(20))
+                }
+            }
             // Longer than a single failed write is remembered.
             try await Task.sleep(for: .seconds(4))
             #expect(try await !isReady())

@@ -131,18 +131,35 @@ public struct ResponseBatch: Sendable {
         public var age: StateAge?
         /// Set in each part of a range but the last; such a part may be empty, and is then not sent.
         public var next: RangeCursor?
+        /// What the sink has to do for the response. Boxed, to keep a response within 128 bytes.
+        private indirect enum Deferred {
+            case work(@Sendable () throws(EtcdError) -> [UInt8])
+            case plan(RangePlan)
+        }
+
+        private var deferred: Deferred?
+
         /// Set when the response is expensive to compute: returns the encoded message, on a thread that may block.
-        public var work: (@Sendable () throws(EtcdError) -> [UInt8])?
+        public var work: (@Sendable () throws(EtcdError) -> [UInt8])? {
+            if case .work(let work)? = deferred { work } else { nil }
+        }
         /// Set when the sink is to read the rows of a range, on a thread that may block. If that gives no response, it
         /// requests the plan's beginning as a ``ClientRequest/Body/rangePart(_:)``.
-        public var plan: RangePlan?
+        public var plan: RangePlan? {
+            if case .plan(let plan)? = deferred { plan } else { nil }
+        }
+
+        init(callID: UInt64, plan: RangePlan) {
+            self.init(callID: callID, range: 0..<0)
+            deferred = .plan(plan)
+        }
 
         public init(
             callID: UInt64, range: Range<Int>, error: EtcdError? = nil, snapshot: BackendSnapshot? = nil,
             age: StateAge? = nil, next: RangeCursor? = nil, work: (@Sendable () throws(EtcdError) -> [UInt8])? = nil
         ) {
             assert(error == nil || range.isEmpty, "an error comes with a message")
-            self.work = work
+            deferred = work.map { .work($0) }
             self.age = age
             self.next = next
             self.callID = callID

@@ -95,9 +95,7 @@ package struct ResponseBuffer {
 
     package mutating func answer(_ address: RequestToken, with plan: RangePlan) {
         makeRoom(for: address.sink)
-        var response: ResponseBatch.Response = .init(callID: address.callID, range: 0..<0)
-        response.plan = plan
-        batches[address.sink].responses.append(response)
+        batches[address.sink].responses.append(.init(callID: address.callID, plan: plan))
     }
 
     /// Responds with a message that the sink must compute.

@@ -3,6 +3,7 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 internal import NIOPosix
+internal import Synchronization
 
 /// A new cluster of one program on the loopback interface, with default settings.
 final class RunningCluster {
@@ -68,10 +69,15 @@ final class RunningCluster {
         for number in Self.endingSignals { signal(number, SIG_DFL) }
     }
 
+    /// The load fails when a signal has ended the members, and two removals at once would each stop halfway.
+    private static let ending: Mutex<Void> = Mutex(())
+
     private static func end(_ processes: [Process], removing directory: URL) {
-        for process in processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
-        while processes.contains(where: \.isRunning) { usleep(10_000) }
-        try? FileManager.default.removeItem(at: directory)
+        ending.withLock { _ in
+            for process in processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
+            while processes.contains(where: \.isRunning) { usleep(10_000) }
+            try? FileManager.default.removeItem(at: directory)
+        }
     }
 
     private func log(of member: Int) -> URL { directory.appending(path: "m\(member).log") }

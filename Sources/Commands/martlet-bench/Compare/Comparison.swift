@@ -70,8 +70,8 @@ struct Comparison: Encodable {
             """
             <svg xmlns="http://www.w3.org/2000/svg" width="720" height="\(height)" font-family="sans-serif" \
             font-size="13"><rect width="720" height="\(height)" rx="6" fill="#fff"/>
-            <text x="12" y="24" font-weight="bold">How many times the processor time of Martlet \
-            \(escaped(servers[1])) takes</text>
+            <text x="12" y="24" font-weight="bold">Processor time of \(escaped(servers[1])), as a multiple of \
+            Martlet's</text>
             """
         ]
         for (number, row) in shown.enumerated() {

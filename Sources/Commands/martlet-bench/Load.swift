@@ -10,18 +10,10 @@ struct Load: Sendable {
     var message: @Sendable (_ number: Int) -> [UInt8]
 
     struct Result: Sendable {
-        var requests: Int
         var seconds: Double
-        /// The latency of each request in microseconds, ascending.
-        var latencies: [UInt32]
+        var latencies: LatencyHistogram
 
-        var longest: UInt32 { latencies.last ?? 0 }
-
-        /// - Parameter quantile: 0…1.
-        func latency(at quantile: Double) -> UInt32 {
-            guard !latencies.isEmpty else { return 0 }
-            return latencies[min(latencies.count - 1, Int(Double(latencies.count) * quantile))]
-        }
+        var requests: Int { latencies.count }
     }
 
     init(options: LoadOptions, path: String, message: @escaping @Sendable (_ number: Int) -> [UInt8]) {
@@ -52,24 +44,22 @@ struct Load: Sendable {
         let elapsed = NIODeadline.now() - start
         for connection in opened { try? await connection.close().get() }
         try await group.shutdownGracefully()
-        return Result(
-            requests: latencies.count, seconds: Double(elapsed.nanoseconds) / 1e9, latencies: latencies.sorted())
+        return Result(seconds: Double(elapsed.nanoseconds) / 1e9, latencies: latencies)
     }
 }
 
 /// The state of a running load, confined to one event loop.
 private final class LoadRun {
-    let done: EventLoopPromise<[UInt32]>
+    let done: EventLoopPromise<LatencyHistogram>
     private let load: Load
     private let loop: any EventLoop
     private var next = 0
-    private var latencies: [UInt32] = []
+    private var latencies: LatencyHistogram = LatencyHistogram()
 
     init(load: Load, loop: any EventLoop) {
         self.load = load
         self.loop = loop
         done = loop.makePromise()
-        latencies.reserveCapacity(load.options.count)
     }
 
     func fill(_ connection: GRPCClientConnection, streams: Int) {
@@ -85,7 +75,7 @@ private final class LoadRun {
             switch result {
             case .success:
                 let microseconds = (NIODeadline.now() - start).nanoseconds / 1_000
-                self.latencies.append(UInt32(clamping: microseconds))
+                self.latencies.record(microseconds: Int(microseconds))
                 if self.latencies.count == self.load.options.count {
                     self.done.succeed(self.latencies)
                 } else {

@@ -71,8 +71,8 @@ private func report(_ load: Load) async throws {
     let result = try await load.run()
     print("\(result.requests) requests in \(result.seconds.rounded(toPlaces: 2)) s,", terminator: " ")
     print("\(Int(Double(result.requests) / result.seconds)) requests/s;", terminator: " ")
-    let (median, tail) = (result.latency(at: 0.5), result.latency(at: 0.99))
-    print("latency: median \(median) µs, 99 % \(tail) µs, longest \(result.longest) µs")
+    let (median, tail) = (result.latencies.microseconds(at: 0.5), result.latencies.microseconds(at: 0.99))
+    print("latency: median \(median) µs, 99 % \(tail) µs, longest \(result.latencies.longest) µs")
 }
 
 extension Double {

@@ -96,6 +96,11 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         if let method = route.method, head.method.rawValue != method {
             throw .methodNotAllowed(allow: method)
         }
+        // A page can send any header to a port that it has given a name of its own (DNS rebinding), but it cannot leave
+        // out these two. No member sends them.
+        if head.headers.contains(name: "Origin") || route.isGuarded && head.headers.contains(name: "Accept-Language") {
+            throw .forbidden("this port serves members, not web pages")
+        }
         guard route.isGuarded else {
             state = .request(route, head, [])
             return

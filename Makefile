@@ -68,8 +68,10 @@ install: build ## Install the programs below PREFIX, /usr/local by default, with
 	ln -sf ../lib/martlet/martlet{,ctl,utl} "$(DESTDIR)$(PREFIX)/bin/"
 
 .PHONY: run
-run: server ## Start a member on 127.0.0.1:2379 with its data in ./default.etcd
-	.build/release/martlet --data-dir $(DATA) --log-format console
+run: server ## Start a member and its console on 127.0.0.1:2379, with its data in ./default.etcd
+	@echo "Console: http://127.0.0.1:2379/console/"
+	@.build/release/martlet --data-dir $(DATA) --log-format console \
+	    --enable-console --host-whitelist localhost,127.0.0.1,::1
 
 .PHONY: cluster
 cluster: server ## Start three members on 127.0.0.1, data in ./cluster.etcd; MEMBERS=5 for more, TLS=1 for TLS
@@ -77,6 +79,7 @@ cluster: server ## Start three members on 127.0.0.1, data in ./cluster.etcd; MEM
 
 .PHONY: test
 test: deps ## All tests, end-to-end tests against real etcd included; ONLY=PATTERN for some suites
+	@[ -x /usr/bin/chromium ] || .ci/deps chromium fonts-dejavu-core || echo "The console's tests will be skipped."
 	$(MAKE) --no-print-directory -j2 fixtures testbuild
 	Tests/run '$(ONLY)'
 

@@ -152,13 +152,17 @@ var targets: [Target] = [
             "Base", "MartletEtcdProto", "MartletConnections", "MartletTLS", "MartletHTTP2", protobuf, nioCore, nioPosix,
             nioHTTP1, logging,
         ]),
+    // C has `#embed`, which takes no time; SwiftPM's embedded resources are array literals.
+    .target(
+        name: "CMartletConsole", path: "Sources/Server/Console",
+        exclude: ["Web", "kubernetes-fields", "tsconfig.json", "eslint.config.mjs"]),
     // Apart from the product, so that `martlet` is built without swift-service-lifecycle.
     layer(
         "MartletServerCore", at: "Sources/Server/ServerCore",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletIntegrity", "MartletMembership",
             "MartletMemberCore", "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletPeerTransport",
-            "MartletHTTP2", "MartletClientAPI", "MartletOTLP", protobuf, nioCore, nioPosix, logging,
+            "MartletHTTP2", "MartletClientAPI", "MartletOTLP", "CMartletConsole", protobuf, nioCore, nioPosix, logging,
         ]),
     layer(
         "MartletServer", at: "Sources/Server/MartletServer",

@@ -223,6 +223,25 @@ import Testing
         }
     }
 
+    @Test(
+        arguments: [
+            (nil, nil, false, true), ("http://etcd:2379", nil, false, true), ("HTTPS://Etcd:2379", nil, true, true),
+            ("http://listed", "cross-site", false, true), ("https://proxy", "same-origin", false, true),
+            ("http://etcd:2379", nil, true, false), ("http://etcd:2380", nil, false, false),
+            ("null", nil, false, false),
+            ("http://etcd:2379.evil", nil, false, false), ("https://etcd:2379", "same-site", true, false),
+        ] as [(String?, String?, Bool, Bool)])
+    func otherOriginsAreRefusedWithAConsole(origin: String?, site: String?, isSecure: Bool, isServed: Bool) {
+        var headers: HTTPHeaders = ["Host": "etcd:2379"]
+        for case (let name, let value?) in [("Origin", origin), ("Sec-Fetch-Site", site)] {
+            headers.add(name: name, value: value)
+        }
+        let request = HTTPRequest(method: "POST", target: "/v3/kv/put", headers: headers, isSecure: isSecure)
+        let access = AccessControl(hosts: [], origins: ["http://listed"], refusesOtherOrigins: true)
+        #expect(access.intercept(request)?.status == (isServed ? nil : 403))
+        #expect(AccessControl(hosts: [], origins: ["*"], refusesOtherOrigins: true).intercept(request) == nil)
+    }
+
     @Test func metricsListenerServesMetricsAndHealthAlone() throws {
         become { _ in }
         for (target, status) in [("/metrics", 200), ("/health", 200), ("/readyz", 200), ("/version", 404)] {

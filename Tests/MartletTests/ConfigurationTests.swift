@@ -324,6 +324,7 @@ import martlet
     @Test func gatewayCanBeSwitchedOff() throws {
         #expect(try configuration([]).grpcGateway)
         #expect(try !configuration(["--enable-grpc-gateway=false"]).grpcGateway)
+        #expect(throws: (any Error).self) { try configuration(["--enable-grpc-gateway=false", "--enable-console"]) }
     }
 
     /// Flags and gates that only tune the inside of etcd keep nobody from starting.

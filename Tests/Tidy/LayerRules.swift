@@ -63,7 +63,7 @@ enum LayerRules {
         "ServerCore": sockets.union([
             "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "MemberCore", "MemberRuntime", "Membership",
             "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "SwiftProtobuf", "Logging", "Tracing",
-            "FoundationEssentials", "Synchronization",
+            "FoundationEssentials", "Synchronization", "CConsole",
         ]),
         "MartletServer": [
             "Base", "Platform", "PlatformLinux", "MemberCore", "Connections", "PeerTransport", "ClientAPI",

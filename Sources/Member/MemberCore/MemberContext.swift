@@ -121,6 +121,8 @@ struct LeaderRecord {
     var term = Term.zero
     /// When the newest leader became known; nil before the first.
     var knownSince: Instant?
+    /// When the last leader was lost; nil before that.
+    var lostAt: Instant?
     /// Until when the lack of a leader counts as an election.
     var expectedUntil: Instant
 

@@ -56,6 +56,8 @@ public final class ClientServer: Sendable {
         public var allowedHosts: [String] = []
         /// Whether etcd's API is served as JSON, below `/v3/`.
         public var hasGateway = true
+        /// Needs the gateway. With it, pages of other origins are refused unless ``corsOrigins`` names them or `*`.
+        package var console: Console?
         /// Whether other processes may listen on the same ports.
         public var reusesPorts = false
         /// The version of etcd's API, as `/version` and the metrics name it.
@@ -90,11 +92,14 @@ public final class ClientServer: Sendable {
         self.group = group
         reusesPorts = configuration.reusesPorts
         let record = HealthRecord()
-        let access = AccessControl(hosts: configuration.allowedHosts, origins: configuration.corsOrigins)
+        let access = AccessControl(
+            hosts: configuration.allowedHosts, origins: configuration.corsOrigins,
+            refusesOtherOrigins: configuration.console != nil)
         func endpoints(_ scope: HTTPEndpoints.Scope) -> HTTPEndpoints {
             HTTPEndpoints(
-                scope: scope, hasGateway: configuration.hasGateway, serverVersion: configuration.serverVersion,
-                record: record, processStatistics: processStatistics, threads: configuration.threads, logger: logger)
+                scope: scope, hasGateway: configuration.hasGateway, console: configuration.console,
+                serverVersion: configuration.serverVersion, record: record, processStatistics: processStatistics,
+                threads: configuration.threads, logger: logger)
         }
         let memory = MemoryBudget(limit: configuration.memoryLimit)
         let clientEndpoints = endpoints(.client(access))

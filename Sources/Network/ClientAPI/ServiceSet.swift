@@ -44,7 +44,9 @@ final class ServiceSet: Sendable {
     func routes(of eventLoop: any EventLoop, _ endpoints: HTTPEndpoints) -> HTTPRoutes {
         HTTPRoutes(
             endpoints: endpoints, probe: service(of: eventLoop), gateway: gateway(of: eventLoop),
-            inspection: InspectionEndpoints(service: service(of: eventLoop)) { self.activity(on: eventLoop) })
+            inspection: InspectionEndpoints(
+                service: service(of: eventLoop), activity: { self.activity(on: eventLoop) },
+                survey: endpoints.console?.survey))
     }
 
     private func activity(on eventLoop: any EventLoop) -> EventLoopFuture<Activity> {

@@ -80,6 +80,10 @@ final class PeerEndpoints {
             if let id = PeerIntroduction({ head.headers.first(name: $0) }).from { core.probeRequested(by: id) }
         case .version: version(respond)
         case .members: members(respond)
+        case .report:
+            memberClient.statistics { statistics in
+                respond(statistics.map { .json(200, $0.report.text) } ?? .text(500, "the member does not respond"))
+            }
         case .promote(let id): promote(id, respond)
         case .hashKV: hashKV(head, body, respond)
         case .divergence: divergence(head, respond)

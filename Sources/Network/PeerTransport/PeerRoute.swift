@@ -26,6 +26,8 @@ enum PeerRoute: Equatable {
     case divergence
     /// Martlet's own: a copy of the member's database.
     case database
+    /// Martlet's own: the member's state, for the console of another.
+    case report
 
     private static let streamPrefix = "/raft/stream/"
     private static let promotePrefix = "/members/promote/"
@@ -46,6 +48,7 @@ enum PeerRoute: Equatable {
         case "/leases/internal": self = .leasesInternal
         case "/martlet/divergence": self = .divergence
         case "/martlet/database": self = .database
+        case "/martlet/report": self = .report
         default:
             if path.hasPrefix(Self.streamPrefix) {
                 self = try Self.stream(path.dropFirst(Self.streamPrefix.count))
@@ -70,7 +73,7 @@ enum PeerRoute: Equatable {
     var method: String? {
         switch self {
         case .pipeline, .snapshot, .promote, .divergence: "POST"
-        case .stream, .members, .hashKV, .version, .downgradeEnabled, .database: "GET"
+        case .stream, .members, .hashKV, .version, .downgradeEnabled, .database, .report: "GET"
         case .probing, .leases, .leasesInternal: nil
         }
     }
@@ -80,7 +83,7 @@ enum PeerRoute: Equatable {
         switch self {
         case .pipeline, .stream, .snapshot, .database: true
         case .probing, .members, .promote, .hashKV, .version, .downgradeEnabled, .leases, .leasesInternal,
-            .divergence:
+            .divergence, .report:
             false
         }
     }

@@ -1,4 +1,4 @@
-internal import Base
+package import Base
 package import Logging
 package import MartletConnections
 package import MartletMemberCore
@@ -203,6 +203,15 @@ package final class RaftTransport: PeerNetwork {
     package func withStatistics(_ body: @escaping @Sendable (NetworkStatistics) -> Void) {
         let boxed = core
         eventLoop.execute { body(boxed.value?.statistics ?? NetworkStatistics()) }
+    }
+
+    /// Asks the other members for their state; `body` is called on the transport's event loop with the reports of those
+    /// that have answered in time.
+    package func survey(_ body: @escaping @Sendable ([MemberID: JSON]) -> Void) {
+        eventLoop.execute { [core] in
+            guard let core = core.value else { return body([:]) }
+            core.survey.ask(body)
+        }
     }
 
     /// The member is about to stop: messages that it no longer takes are dropped without a warning.

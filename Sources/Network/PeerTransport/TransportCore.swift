@@ -41,6 +41,7 @@ final class TransportCore {
     private var databaseSyncs = NetworkStatistics().databaseSyncs
     private var probes: PeerProbes?
     let leaseConnections = ConnectionPool()
+    private(set) lazy var survey: PeerSurvey = PeerSurvey(self)
     private var receivedDatabases = 0
     /// Posted messages, and envelopes of snapshots, that are not complete yet.
     var incoming = ByteBudget(limit: PeerLimits.incomingBytes)
@@ -101,6 +102,7 @@ final class TransportCore {
         probes?.stop()
         probes = nil
         leaseConnections.close()
+        survey.close()
         for peer in peers { peer.stop() }
         peers = []
         for remote in remotes { remote.remote.pipeline.stop() }

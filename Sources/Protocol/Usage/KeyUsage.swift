@@ -71,7 +71,7 @@ package struct KeyUsage: Sendable, Equatable {
     }
 }
 
-// The query of a URL. Its values are bytes, which need not be UTF-8.
+// As the query of a URL.
 extension KeyUsage.Query {
     package var text: String {
         func escaped(_ bytes: [UInt8]) -> String { bytes.map { "%" + Hexadecimal.text([$0]) }.joined() }
@@ -79,38 +79,16 @@ extension KeyUsage.Query {
     }
 
     package init(parsing text: Substring) throws(ValueError) {
-        for parameter in text.utf8.split(separator: UInt8(ascii: "&")) {
-            let name: String = String(decoding: parameter.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self)
-            let value: [UInt8] = try Self.unescape(Array(parameter.drop { $0 != UInt8(ascii: "=") }.dropFirst()))
-            func number(in range: ClosedRange<Int>) throws(ValueError) -> Int {
-                if let number = Int(String(decoding: value, as: UTF8.self)), range.contains(number) { return number }
-                throw ValueError("\(name) must be a number from \(range.lowerBound) to \(range.upperBound)")
-            }
-            switch name {
-            case "prefix": prefix = value
-            case "depth": depth = try number(in: Self.depths)
-            case "limit": limit = try number(in: Self.limits)
+        for parameter in try QueryParameters.parse(text) {
+            switch parameter.name {
+            case "prefix": prefix = parameter.value
+            case "depth": depth = try parameter.number(in: Self.depths)
+            case "limit": limit = try parameter.number(in: Self.limits)
             case "separator":
-                guard value.count == 1 else { throw ValueError("separator must be one byte") }
-                separator = value[0]
+                guard parameter.value.count == 1 else { throw ValueError("separator must be one byte") }
+                separator = parameter.value[0]
             default: throw ValueError("unknown parameter; there are prefix, depth, limit and separator")
             }
         }
-    }
-
-    private static func unescape(_ text: [UInt8]) throws(ValueError) -> [UInt8] {
-        var (rest, bytes): (ArraySlice<UInt8>, [UInt8]) = (text[...], [])
-        while let byte = rest.popFirst() {
-            guard byte == UInt8(ascii: "%") else {
-                bytes.append(byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
-                continue
-            }
-            guard rest.count >= 2, let escaped = Hexadecimal.bytes(rest.prefix(2)) else {
-                throw ValueError("% must be followed by two hexadecimal digits")
-            }
-            bytes += escaped
-            rest = rest.dropFirst(2)
-        }
-        return bytes
     }
 }

@@ -33,6 +33,7 @@ extension EmbeddedMember.Configuration {
         settings.initialAdvertisePeerURLs = try Self.urls(
             advertisedPeerAddresses ?? cluster.members[name].map { [$0] } ?? peerAddresses)
         settings.listenMetricsURLs = try Self.urls(metricsAddresses)
+        settings.enablesConsole = servesConsole
         try describeCluster(in: &settings)
         guard clientTLS == nil || (settings.listenClientURLs + settings.listenMetricsURLs).contains(where: \.isSecure)
         else { throw ValueError("clientTLS would protect nothing: no client address has https") }

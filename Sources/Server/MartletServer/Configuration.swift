@@ -21,6 +21,8 @@ extension EmbeddedMember {
         public var advertisedPeerAddresses: [Address]?
         /// Where it serves metrics and health alone.
         public var metricsAddresses: [Address] = []
+        /// Serves the web console at `/console/` of the client addresses, and refuses the pages of other origins.
+        public var servesConsole: Bool = false
         /// For client and metrics addresses with `https`.
         public var clientTLS: TLS?
         /// For peer addresses with `https`, its own and those of other members.

@@ -166,6 +166,9 @@ package struct MemberServer: Sendable {
         var clientServer: ClientServer.Configuration = configuration.clientServer
         clientServer.tracer = parts.tracer
         clientServer.audit = audit
+        if configuration.enablesConsole {
+            clientServer.console = Console(files: ConsoleFiles.all) { member.transport.survey($0) }
+        }
         let server: ClientServer = ClientServer(
             configuration: clientServer, member: member, group: group,
             limit: ConnectionLimit(maximum: budget.clients, logger: logger), authentication: authentication,

@@ -22,6 +22,9 @@ struct StartLog {
                     : "serving client traffic insecurely; this is strongly discouraged!",
                 metadata: ["traffic": "\(traffic)", "address": "\(url.listenAddress)"])
         }
+        for (url, traffic) in listeners where configuration.enablesConsole && traffic != "grpc" && !url.isUnixSocket {
+            logger.info("serving the console", metadata: ["address": "\(url)/console/"])
+        }
         for url in configuration.listenMetricsURLs {
             logger.info("serving metrics", metadata: ["address": "\(url.listenAddress)"])
         }

@@ -321,6 +321,9 @@ package enum FlagTable {
                 "audit-log-path", "", \.auditLogPath,
                 "File that gets a JSON line for each change, log-in, refusal and administrative call."),
             .bool(
+                "enable-console", "false", \.enablesConsole,
+                "Serve a web console at /console/ of the client URLs; refuses other origins unless --cors names them."),
+            .bool(
                 "peer-grpc", "false", \.peerGRPC,
                 "Also serve gRPC clients at peer URLs, as etcd up to 3.5 does."),
             .unsigned(

@@ -62,6 +62,7 @@ extension Member {
         if hasSteppedDown { refuseUncommitted() }
         // A read index from the former leader will not arrive.
         guard former.id != .none else { return }
+        if state.leader == .none { context.leader.lostAt = context.now }
         for read in rounds.takeUnconfirmed() {
             do throws(EtcdError) { try forwardToNextLeader(read) } catch {
                 context.responses.refuse(read.address, .leaderChanged)

@@ -6,6 +6,8 @@ internal import MartletEtcdProto
 internal import MartletIntegrity
 internal import MartletMVCC
 internal import MartletMembership
+internal import Platform
+internal import RaftCore
 internal import SwiftProtobuf
 
 // What a member reports about itself.
@@ -89,8 +91,11 @@ extension Member {
         metrics.isDowngrading = context.applier.cluster.downgrade.isEnabled
         metrics.term = context.node.term
         metrics.leader = context.node.leader
+        metrics.timeWithoutLeader = metrics.hasLeader ? nil : context.leader.lostAt.map { context.now - $0 }
         metrics.committedIndex = context.node.committed
         metrics.appliedIndex = context.node.applied
+        let progress: ProgressMap = context.node.status.progress
+        metrics.matches = progress.ids.compactMap { id in progress[id].map { (id, $0.match) } }
         metrics.proposalsPending = context.proposals.pending.count
         metrics.isInstallingSnapshot = snapshots.isInstalling
         metrics.isDiskFull = space.isDiskFull(at: context.now)

@@ -36,8 +36,12 @@ public struct MemberStatistics: Sendable {
     public var term = Term.zero
     /// `.none` while no leader is known.
     public var leader = MemberID.none
+    /// For how long no leader has been known; nil while there is one, and if there has been none since the start.
+    public var timeWithoutLeader: Duration?
     public var committedIndex = LogIndex.zero
     public var appliedIndex = LogIndex.zero
+    /// On a leader, the last entry that each member is known to store, ordered by ID.
+    public var matches: [(member: MemberID, index: LogIndex)] = []
     public var proposalsPending = 0
     public var proposalsFailed: UInt64 = 0
     public var leaderChanges: UInt64 = 0

@@ -4,19 +4,30 @@ internal import NIOHTTP1
 /// whose scripts send requests, against foreign pages.
 package struct AccessControl: Sendable {
     private let hosts: Set<String>
-    private let origins: Set<String>
+    /// Nil for all.
+    private let origins: Set<String>?
+    private let refusesOtherOrigins: Bool
 
     /// Empty lists, and `*` in a list, allow all.
-    package init(hosts: [String], origins: [String]) {
+    /// - Parameter refusesOtherOrigins: a page of an origin that is not listed can send nothing, and an empty list
+    ///   allows only the server's own pages. Otherwise, as in etcd, its requests are carried out, and the browser hides
+    ///   the responses.
+    package init(hosts: [String], origins: [String], refusesOtherOrigins: Bool = false) {
         self.hosts = hosts.isEmpty || hosts.contains("*") ? [] : Set(hosts)
-        self.origins = origins.isEmpty || origins.contains("*") ? [] : Set(origins)
+        self.origins = origins.isEmpty && !refusesOtherOrigins || origins.contains("*") ? nil : Set(origins)
+        self.refusesOtherOrigins = refusesOtherOrigins
     }
 
-    /// The response to a request that is not processed further: a foreign host name, or `OPTIONS`.
+    /// The response to a request that is not processed further: a foreign host name or origin, or `OPTIONS`.
     package func intercept(_ request: HTTPRequest) -> HTTPResponse? {
         if !request.isSecure, !hosts.isEmpty {
             let name = Self.hostName(request.host ?? "")
             guard hosts.contains(name) else { return Self.misdirected(name) }
+        }
+        if refusesOtherOrigins, let origins, let origin = request.origin, !origins.contains(origin),
+            !request.isFromOwnPage
+        {
+            return .text(403, "Pages of the origin \(origin) may not call this server. --cors lists those that may.")
         }
         return request.method == "OPTIONS" ? mark(HTTPResponse(200, [:], ""), request) : nil
     }
@@ -43,7 +54,7 @@ package struct AccessControl: Sendable {
 
     /// The headers that let a page of an allowed origin read the response to its request.
     func headers(for request: HTTPRequest) -> HTTPHeaders {
-        if origins.isEmpty { return Self.openToAll }
+        guard let origins else { return Self.openToAll }
         guard let own = request.origin, origins.contains(own) else { return [:] }
         return Self.headers(allowing: own)
     }

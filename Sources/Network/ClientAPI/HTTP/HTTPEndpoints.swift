@@ -7,7 +7,7 @@ internal import NIOHTTP1
 package import Platform
 
 /// The endpoints over HTTP besides the gateway: `/version`, `/health`, `/livez`, `/readyz`, `/metrics`,
-/// `/debug/vars`, and `/openapi.json` where there is a gateway.
+/// `/debug/vars`, `/openapi.json` where there is a gateway, and the console's files.
 package struct HTTPEndpoints: Sendable {
     package enum Scope: Sendable {
         /// A client listener: everything, under access control.
@@ -20,6 +20,7 @@ package struct HTTPEndpoints: Sendable {
 
     private let scope: Scope
     private let hasGateway: Bool
+    let console: Console?
     private let serverVersion: String
     private let record: HealthRecord
     private let processStatistics: @Sendable () -> ProcessStatistics
@@ -30,13 +31,14 @@ package struct HTTPEndpoints: Sendable {
     ///   - hasGateway: whether etcd's API is served as JSON beside them.
     ///   - threads: for `/debug/pprof/`; nil: there is no such page.
     package init(
-        scope: Scope, hasGateway: Bool = false, serverVersion: String, record: HealthRecord,
+        scope: Scope, hasGateway: Bool = false, console: Console? = nil, serverVersion: String, record: HealthRecord,
         processStatistics: @escaping @Sendable () -> ProcessStatistics,
         threads: (@Sendable () -> [ThreadUsage])? = nil, logger: Logger
     ) {
         self.threads = threads
         self.scope = scope
         self.hasGateway = hasGateway
+        self.console = console
         self.serverVersion = serverVersion
         self.record = record
         self.processStatistics = processStatistics
@@ -54,8 +56,8 @@ package struct HTTPEndpoints: Sendable {
 
     /// The same for ``InspectionEndpoints``. They show keys to browsers, and so are off where the gateway is.
     func inspectionHeaders(for request: HTTPRequest) -> HTTPHeaders? {
-        guard hasGateway, case .client(let access) = scope, InspectionEndpoints.serves(request),
-            access.intercept(request) == nil
+        guard hasGateway, case .client(let access) = scope,
+            InspectionEndpoints.serves(request, hasConsole: console != nil), access.intercept(request) == nil
         else { return nil }
         return access.headers(for: request)
     }
@@ -63,7 +65,7 @@ package struct HTTPEndpoints: Sendable {
     /// Whether a page may open a WebSocket to the gateway: browsers leave that to the server.
     func allowsWebSocket(_ request: HTTPRequest) -> Bool {
         guard let headers = gatewayHeaders(for: request) else { return false }
-        return request.origin == nil || !headers.isEmpty
+        return request.origin == nil || !headers.isEmpty || console != nil && request.isFromOwnPage
     }
 
     /// Call on the event loop of `probe`; the future never fails.
@@ -89,7 +91,9 @@ package struct HTTPEndpoints: Sendable {
         case .client where path == "/debug/vars": return immediately(variables())
         case .client where path == "/debug/pprof/" || path == "/debug/pprof":
             return immediately(threads.map { Self.page(of: $0()) } ?? .notFound)
-        case .client: isVersion = path == "/version"
+        case .client:
+            if let page = console?.response(to: request) { return immediately(page) }
+            isVersion = path == "/version"
         case .metrics: isVersion = false
         }
         if hasGateway, path == "/openapi.json" { return immediately(openAPI(request)) }

@@ -56,6 +56,14 @@ package struct HTTPRequest: Sendable {
     package var host: String? { headers.first(name: "Host") }
     package var origin: String? { headers.first(name: "Origin") }
 
+    /// Whether the page that sends it is one of this server. Browsers say so themselves only to `https` and
+    /// `localhost`, but that also holds behind a proxy which replaces the host.
+    var isFromOwnPage: Bool {
+        if let site = headers.first(name: "Sec-Fetch-Site") { return site == "same-origin" }
+        guard let origin = origin?.lowercased(), let host = host?.lowercased() else { return false }
+        return origin == "https://" + host || !isSecure && origin == "http://" + host
+    }
+
     /// Whether the client accepts a compressed body; a weight of zero says no (RFC 9110 section 12.5.3).
     package var takesGzip: Bool {
         headers[canonicalForm: "Accept-Encoding"].contains { coding in

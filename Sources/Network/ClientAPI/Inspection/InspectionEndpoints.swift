@@ -8,8 +8,8 @@ internal import MartletUsage
 internal import NIOCore
 internal import NIOHTTP1
 
-/// The endpoints behind `martletctl du` and `top`, with the rights of their caller: docs/operating/inspect.md. Used on
-/// the service's event loop only.
+/// The endpoints behind `martletctl du` and `top` and behind the console, with the rights of their caller:
+/// docs/operating/inspect.md and console.md. Used on the service's event loop only.
 struct InspectionEndpoints {
     /// Scans of keys at a time, on each event loop.
     private static let scanLimit: Int = 8
@@ -17,9 +17,12 @@ struct InspectionEndpoints {
     let service: CallService<ServerConnection>
     /// The counters of all event loops, added up.
     let activity: () -> EventLoopFuture<Activity>
+    /// Nil without a console.
+    let survey: Console.Survey?
 
-    static func serves(_ request: HTTPRequest) -> Bool {
+    static func serves(_ request: HTTPRequest, hasConsole: Bool) -> Bool {
         request.path == KeyUsage.path || request.path == Activity.path
+            || hasConsole && (request.path == KeyListing.path || request.path == ClusterOverview.path)
     }
 
     /// - Parameter headers: of the response, whatever it is.
@@ -49,10 +52,15 @@ struct InspectionEndpoints {
                 response.respond(GRPCStatus(error.code, error.message), isStream: false, headers)
             }
         }
-        guard request.path == Activity.path else { return scan(request, credentials, response, end) }
-        service.ask(.auth(.localAdministrator), for: credentials) { answer, _ in
-            if let error = answer.error { return end(.failure(error)) }
-            activity().assumeIsolated().whenComplete { end($0.map { $0.json() }.mapError { _ in .stopped }) }
+        switch request.path {
+        case Activity.path:
+            service.ask(.auth(.localAdministrator), for: credentials) { answer, _ in
+                if let error = answer.error { return end(.failure(error)) }
+                activity().assumeIsolated().whenComplete { end($0.map { $0.json() }.mapError { _ in .stopped }) }
+            }
+        case ClusterOverview.path:
+            ClusterOverview.make(for: credentials, of: origin, on: service, survey, end: end)
+        default: scan(request, credentials, response, end)
         }
     }
 
@@ -60,20 +68,27 @@ struct InspectionEndpoints {
         _ request: HTTPRequest, _ credentials: CallCredentials, _ response: any HTTPResponseWriter,
         _ end: @escaping (Result<JSON, EtcdError>) -> Void
     ) {
-        let query: KeyUsage.Query
-        do { query = try KeyUsage.Query(parsing: request.target[request.path.endIndex...].dropFirst()) } catch {
-            return end(.failure(EtcdError(.invalidArgument, "martlet: \(error)")))
-        }
         guard let observation = service.observation, observation.scans.count < Self.scanLimit else {
             return end(.failure(EtcdError(.resourceExhausted, EtcdError.tooManyRequests.message)))
         }
         observation.scans.count += 1
-        UsageScan.start(
-            query, for: credentials, on: service, while: { response.channel?.isActive ?? false },
-            end: { result in
-                observation.scans.count -= 1
-                end(result.map(\.json))
-            })
+        let finish: (Result<JSON, EtcdError>) -> Void = { result in
+            observation.scans.count -= 1
+            end(result)
+        }
+        let isWanted: () -> Bool = { response.channel?.isActive ?? false }
+        let query: Substring = request.target[request.path.endIndex...].dropFirst()
+        do throws(ValueError) {
+            if request.path == KeyUsage.path {
+                UsageScan.start(try KeyUsage.Query(parsing: query), for: credentials, on: service, while: isWanted) {
+                    finish($0.map(\.json))
+                }
+            } else {
+                ListingScan(try KeyListing.Query(parsing: query), credentials, service, isWanted, finish).read()
+            }
+        } catch {
+            finish(.failure(EtcdError(.invalidArgument, "martlet: \(error)")))
+        }
     }
 
     /// As for gRPC, a token takes precedence over a certificate.

@@ -21,13 +21,9 @@ final class UsageScan {
         _ query: KeyUsage.Query, for credentials: CallCredentials, on service: CallService<ServerConnection>,
         while isWanted: @escaping () -> Bool, end: @escaping (Result<KeyUsage, EtcdError>) -> Void
     ) {
-        var rangeEnd: [UInt8] = [0]
-        if let last = query.prefix.lastIndex(where: { $0 < 0xFF }) {
-            rangeEnd = query.prefix[..<last] + [query.prefix[last] + 1]
-        }
         var request: [UInt8] = []
         Wire.appendBytesField(1, query.prefix.isEmpty ? [0] : query.prefix, to: &request)
-        Wire.appendBytesField(2, rangeEnd, to: &request)
+        Wire.appendBytesField(2, KeyListing.end(of: query.prefix) ?? [0], to: &request)
         UsageScan(query, credentials, service, isWanted, end).read(.rangeStream(request))
     }
 
@@ -69,10 +65,14 @@ final class UsageScan {
 
 extension CallService {
     /// Submits one request on behalf of a client. Must not be called while responses are being processed.
-    func ask(_ body: ClientRequest.Body, for credentials: CallCredentials, _ receive: @escaping InnerReceiver) {
+    func ask(
+        _ body: ClientRequest.Body, for credentials: CallCredentials, within timeout: TimeAmount? = nil,
+        _ receive: @escaping InnerReceiver
+    ) {
         requests.removeAll(keepingCapacity: true)
         // Without a deadline the member would hold it for as long as it has not caught up.
-        let deadline: Instant = Instant(nanoseconds: (NIODeadline.now() + limits.probeTimeout).uptimeNanoseconds)
+        let end: NIODeadline = .now() + (timeout ?? limits.probeTimeout)
+        let deadline: Instant = Instant(nanoseconds: end.uptimeNanoseconds)
         guard let callID = pendingCalls.insert(.inner(receive)) else {
             return receive(ResponseBatch.Response(callID: 0, range: 0..<0, error: .tooManyRequests), [])
         }

@@ -74,6 +74,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var listenClientHTTPURLs: [ServerURL] = []
     package var servesHTTPApart: Bool { !listenClientHTTPURLs.isEmpty }
     package var grpcGateway = true
+    package var enablesConsole: Bool = false
     package var listenMetricsURLs: [ServerURL] = []
     /// `extensive` adds how long calls take; anything else is `basic`, as in etcd.
     package var metrics = "basic"

@@ -26,6 +26,7 @@ extension ServerConfiguration {
         if explicit.contains("listen-client-urls") && !explicit.contains("advertise-client-urls") && !fromFile {
             throw ValueError("--advertise-client-urls is required when --listen-client-urls is set explicitly")
         }
+        if enablesConsole && !grpcGateway { throw ValueError("--enable-console needs --enable-grpc-gateway") }
         try validateLimits()
         try validateSecurity()
         _ = try TokenOptions(authToken)

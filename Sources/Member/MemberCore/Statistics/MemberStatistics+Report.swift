@@ -1,0 +1,18 @@
+package import Base
+
+extension MemberStatistics {
+    /// What a member tells the consoles of its cluster about itself. Format: docs/operating/console.md.
+    package var report: JSON {
+        let stored: [JSON.Member] = matches.map { .init("\($0.member)", .string("\($0.index.rawValue)")) }
+        return .object([
+            .init("id", .string("\(memberID)")), .init("cluster", .string("\(clusterID)")),
+            .init("martlet", .string(Version.martlet)), .init("etcdserver", .string(Version.api)),
+            .init("term", .string("\(term.rawValue)")), .init("leader", hasLeader ? .string("\(leader)") : .null),
+            .init("committed", .string("\(committedIndex.rawValue)")),
+            .init("applied", .string("\(appliedIndex.rawValue)")), .init("matches", .object(stored)),
+            .init("size_in_use", .number("\(databaseSizeInUse)")), .init("is_disk_full", .bool(isDiskFull)),
+            .init("is_installing_snapshot", .bool(isInstallingSnapshot)),
+            .init("quarantine", quarantine.map(JSON.string) ?? .null),
+        ])
+    }
+}

@@ -1,0 +1,99 @@
+internal import Base
+internal import MartletAuth
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletMemberCore
+internal import MartletUsage
+internal import NIOCore
+
+/// What the console shows of a cluster. A caller who may ask for `Status` and the members gets all of it. Others get
+/// only what `/metrics` tells everybody, since nobody can log in without a quorum.
+struct ClusterOverview {
+    static let path: String = "/martlet/v1/cluster"
+    /// A member that has not caught up holds the question for the caller's rights, and that is worth showing.
+    private static let patience: TimeAmount = .milliseconds(500)
+
+    private let member: MemberStatistics
+    private let calls: CallCounters
+    private let servesClients: Bool
+    /// Why the caller gets only the public part.
+    private let refusal: EtcdError?
+    private var reports: [MemberID: JSON] = [:]
+
+    static func make(
+        for credentials: CallCredentials, of origin: CallOrigin, on service: CallService<ServerConnection>,
+        _ survey: Console.Survey?, end: @escaping (Result<JSON, EtcdError>) -> Void
+    ) {
+        service.ask(.status, for: credentials, within: patience) { answer, _ in
+            let refusal: EtcdError? = answer.error
+            if let refusal, refusal.isRefusal, refusal != .userEmpty {
+                service.observation?.audit?.record(refusal: refusal, path: path, of: origin)
+            }
+            let reports: EventLoopPromise<[MemberID: JSON]> = service.eventLoop.makePromise()
+            if refusal == nil, let survey { survey { reports.succeed($0) } } else { reports.succeed([:]) }
+            // The service cannot be entered while it passes on responses.
+            service.eventLoop.assumeIsolated().execute {
+                let parts = service.statistics().and(service.callCounters()).and(reports.futureResult)
+                parts.assumeIsolated().whenComplete { result in
+                    guard case .success(((let member?, let calls), let reports)) = result else {
+                        return end(.failure(.timeout))
+                    }
+                    var overview: ClusterOverview = ClusterOverview(
+                        member: member, calls: calls, servesClients: service.member.servesClients, refusal: refusal)
+                    overview.reports = reports
+                    end(.success(overview.json))
+                }
+            }
+        }
+    }
+
+    private init(member: MemberStatistics, calls: CallCounters, servesClients: Bool, refusal: EtcdError?) {
+        (self.member, self.calls, self.servesClients, self.refusal) = (member, calls, servesClients, refusal)
+    }
+
+    private var json: JSON {
+        let alarms: [JSON] = member.alarms.map {
+            .fields(["member": .string("\($0.member)"), "kind": .string($0.kind.name)])
+        }
+        return .fields([
+            "access": .string(refusal.map { $0.isRefusal ? "refused" : "undecided" } ?? "granted"),
+            "id": .string("\(member.memberID)"), "serves_clients": .bool(servesClients),
+            "has_leader": .bool(member.hasLeader), "is_leader": .bool(member.isLeader),
+            "seconds_without_leader": member.timeWithoutLeader.map { .integer($0.components.seconds) } ?? .null,
+            "is_quarantined": .bool(member.quarantine != nil), "alarms": .array(alarms),
+            "members": .array(member.members.map(describe)), "revision": .string("\(member.revision)"),
+            "compact_revision": .string("\(member.compactRevision)"), "keys": .integer(member.keys),
+            "size": .integer(member.databaseSize), "size_in_use": .integer(member.databaseSizeInUse),
+            "quota": .integer(member.quota), "watches": .integer(calls.watches.watchers),
+            "reads": describe(durations(of: [.range])), "writes": describe(durations(of: [.put, .deleteRange, .txn])),
+            "syncs": describe(member.walFsync),
+        ])
+    }
+
+    private func describe(_ entry: MemberStatistics.Member) -> JSON {
+        let isLocal: Bool = entry.id == member.memberID
+        let isConnected: Bool = isLocal || member.network.peers.contains { $0.id == entry.id && $0.isActive == true }
+        guard refusal == nil else {
+            return .fields(["id": .string("\(entry.id)"), "is_connected": .bool(isConnected)])
+        }
+        return .fields([
+            "id": .string("\(entry.id)"), "is_connected": .bool(isConnected), "name": .string(entry.name),
+            "is_learner": .bool(entry.isLearner), "peer_urls": .array(entry.peerURLs.map(JSON.string)),
+            "client_urls": .array(entry.clientURLs.map(JSON.string)),
+            "report": isLocal ? member.report : reports[entry.id] ?? .null,
+        ])
+    }
+
+    private func durations(of methods: [Method]) -> Histogram {
+        var sum: Histogram = calls.requests(methods[0], succeeded: true)
+        for method in methods.dropFirst() { sum.merge(calls.requests(method, succeeded: true)) }
+        return sum
+    }
+
+    private func describe(_ histogram: Histogram) -> JSON {
+        .fields([
+            "bounds": .array(histogram.bounds.map { .number("\($0)") }),
+            "counts": .array(histogram.counts.map { .integer($0) }), "sum": .number("\(histogram.sum)"),
+        ])
+    }
+}

@@ -1,0 +1,166 @@
+package import Base
+
+/// One page of the keys under a prefix: a level, in which the keys of each lower level are one entry, or the keys that
+/// contain a text. It says which range to read next, and steps over lower levels: a level takes at most one read for
+/// each entry, however many keys there are.
+package struct KeyListing: Sendable {
+    package static let path: String = "/martlet/v1/keys"
+    /// A search ends its page after so many keys, and says where to continue.
+    package static let searchedKeys: Int = 50_000
+    /// A page ends early when its names have so many bytes.
+    package static let nameBytes: Int = 1 << 20
+    private static let separator: UInt8 = UInt8(ascii: "/")
+    private static let mostRows: Int = 2048
+
+    package struct Query: Sendable, Equatable {
+        package static let limits: ClosedRange<Int> = 1...1000
+
+        package var prefix: [UInt8] = []
+        /// No key before this one is listed or counted.
+        package var from: [UInt8] = []
+        /// Nor this one and those behind it; empty for no such bound.
+        package var to: [UInt8] = []
+        package var limit: Int = 100
+        /// Searched behind the prefix, in any case of ASCII's letters; empty for a level.
+        package var contains: [UInt8] = []
+
+        package init() {}
+
+        package init(parsing text: Substring) throws(ValueError) {
+            for parameter in try QueryParameters.parse(text) {
+                switch parameter.name {
+                case "prefix": prefix = parameter.value
+                case "from": from = parameter.value
+                case "to": to = parameter.value
+                case "limit": limit = try parameter.number(in: Self.limits)
+                case "contains":
+                    guard parameter.value.count <= 256 else { throw ValueError("contains takes at most 256 bytes") }
+                    contains = parameter.value
+                default: throw ValueError("unknown parameter; there are prefix, from, to, limit and contains")
+                }
+            }
+        }
+    }
+
+    /// A range without its values.
+    package struct Read: Sendable, Equatable {
+        package var key: [UInt8]
+        /// Nil for no end.
+        package var end: [UInt8]?
+        package var limit: Int
+        /// 0 for the newest.
+        package var revision: Int64
+    }
+
+    package struct Entry: Sendable, Equatable {
+        package var name: [UInt8]
+        package var isPrefix: Bool = false
+        package var keys: Int = 1
+        /// Of a key; 0 for a prefix.
+        package var modRevision: Int64
+
+        package init(name: [UInt8], modRevision: Int64) { (self.name, self.modRevision) = (name, modRevision) }
+    }
+
+    /// Nil when the page is complete.
+    package private(set) var read: Read?
+    package private(set) var entries: [Entry] = []
+    /// The `from` of the next page; nil on the last one.
+    package private(set) var next: [UInt8]?
+    private let query: Query
+    private var revision: Int64 = 0
+    /// The keys from the page's start to the end of the query's range, and those from the last entry on.
+    private var (total, sinceLast): (Int, Int) = (0, 0)
+    private var (searched, listedBytes): (Int, Int) = (0, 0)
+
+    package init(_ query: Query) {
+        self.query = query
+        let ends: [[UInt8]] = [Self.end(of: query.prefix) ?? [], query.to].filter { !$0.isEmpty }
+        let end: [UInt8]? = ends.min { $0.lexicographicallyPrecedes($1) }
+        let start: [UInt8] = [[0], query.prefix, query.from].max { $0.lexicographicallyPrecedes($1) } ?? [0]
+        read = Read(key: start, end: end, limit: query.contains.isEmpty ? query.limit + 1 : Self.mostRows, revision: 0)
+        // An empty range is read all the same, so that the caller is checked.
+        if let end, !start.lexicographicallyPrecedes(end) { read?.end = start }
+    }
+
+    /// The first key behind those with a prefix; nil if there is none.
+    package static func end(of prefix: [UInt8]) -> [UInt8]? {
+        prefix.lastIndex { $0 < 0xFF }.map { prefix[..<$0] + [prefix[$0] + 1] }
+    }
+
+    /// The response to ``read`` was too long.
+    /// - Returns: false if no shorter one can be asked for.
+    package mutating func shorten() -> Bool {
+        guard let limit = read?.limit, limit > 1 else { return false }
+        read?.limit = (limit + 7) / 8
+        return true
+    }
+
+    /// Takes the response to ``read``.
+    /// - Parameter count: of all keys in its range.
+    package mutating func add(_ rows: [Entry], count: Int, revision: Int64) {
+        guard var read else { preconditionFailure("the page is complete") }
+        if read.revision == 0 { (self.revision, read.revision, total) = (revision, revision, count) }
+        self.read = nil
+        let before: Int = entries.count
+        var resume: [UInt8]? = read.key
+        for (index, row) in rows.enumerated() {
+            let entry: Entry = entry(for: row)
+            if entry.isPrefix, entry.name == entries.last?.name { continue }
+            closeEntry(keysLeft: count - index)
+            if entries.count == query.limit || listedBytes >= Self.nameBytes { return next = resume }
+            resume = entry.isPrefix ? Self.end(of: entry.name) : entry.name + [0]
+            guard matches(entry.name) else { continue }
+            entries.append(entry)
+            (sinceLast, listedBytes) = (count - index, listedBytes + entry.name.count)
+        }
+        guard rows.count < count, let resume, read.end.map({ resume.lexicographicallyPrecedes($0) }) ?? true else {
+            return closeEntry(keysLeft: 0)
+        }
+        searched += rows.count
+        if query.contains.isEmpty {
+            // Long reads pay where many of their keys are listed.
+            read.limit = entries.count - before > 1 ? min(2 * read.limit, Self.mostRows) : max(read.limit / 8, 2)
+        } else if searched >= Self.searchedKeys {
+            return next = resume
+        }
+        read.key = resume
+        self.read = read
+    }
+
+    /// A separator at the start of a key begins its first level, and ends none.
+    private func entry(for row: Entry) -> Entry {
+        guard query.contains.isEmpty,
+            let end = row.name.dropFirst(max(query.prefix.count, 1)).firstIndex(of: Self.separator)
+        else { return row }
+        var entry: Entry = Entry(name: Array(row.name[...end]), modRevision: 0)
+        entry.isPrefix = true
+        return entry
+    }
+
+    private mutating func closeEntry(keysLeft: Int) {
+        if entries.last?.isPrefix == true { entries[entries.count - 1].keys = sinceLast - keysLeft }
+    }
+
+    private func matches(_ key: [UInt8]) -> Bool {
+        func lower(_ byte: UInt8) -> UInt8 { byte &- UInt8(ascii: "A") < 26 ? byte | 0x20 : byte }
+        let text: [UInt8] = query.contains
+        return stride(from: query.prefix.count, through: key.count - text.count, by: 1).contains { start in
+            text.indices.allSatisfy { lower(key[start + $0]) == lower(text[$0]) }
+        }
+    }
+
+    /// As in the gateway, keys are in Base64 and revisions are strings.
+    package var json: JSON {
+        let list: [JSON] = entries.map {
+            .fields([
+                "name": .base64($0.name), "is_prefix": .bool($0.isPrefix), "keys": .integer($0.keys),
+                "mod_revision": .string("\($0.modRevision)"),
+            ])
+        }
+        return .fields([
+            "revision": .string("\(revision)"), "keys": .integer(total), "entries": .array(list),
+            "next": next.map(JSON.base64) ?? .null,
+        ])
+    }
+}

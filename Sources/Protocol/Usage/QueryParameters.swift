@@ -1,0 +1,38 @@
+internal import Base
+
+/// The query of a URL. Its values are bytes, which need not be UTF-8.
+enum QueryParameters {
+    struct Parameter {
+        var name: String
+        var value: [UInt8]
+
+        func number(in range: ClosedRange<Int>) throws(ValueError) -> Int {
+            if let number = Int(String(decoding: value, as: UTF8.self)), range.contains(number) { return number }
+            throw ValueError("\(name) must be a number from \(range.lowerBound) to \(range.upperBound)")
+        }
+    }
+
+    static func parse(_ text: Substring) throws(ValueError) -> [Parameter] {
+        try text.utf8.split(separator: UInt8(ascii: "&")).map { parameter throws(ValueError) in
+            Parameter(
+                name: String(decoding: parameter.prefix { $0 != UInt8(ascii: "=") }, as: UTF8.self),
+                value: try unescape(Array(parameter.drop { $0 != UInt8(ascii: "=") }.dropFirst())))
+        }
+    }
+
+    private static func unescape(_ text: [UInt8]) throws(ValueError) -> [UInt8] {
+        var (rest, bytes): (ArraySlice<UInt8>, [UInt8]) = (text[...], [])
+        while let byte = rest.popFirst() {
+            guard byte == UInt8(ascii: "%") else {
+                bytes.append(byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
+                continue
+            }
+            guard rest.count >= 2, let escaped = Hexadecimal.bytes(rest.prefix(2)) else {
+                throw ValueError("% must be followed by two hexadecimal digits")
+            }
+            bytes += escaped
+            rest = rest.dropFirst(2)
+        }
+        return bytes
+    }
+}

@@ -36,6 +36,10 @@ import Testing
         #expect(try KeyUsage.Query(parsing: query.text[...]) == query)
     }
 
+    @Test func takesEscapesInEitherCase() throws {
+        #expect(try KeyUsage.Query(parsing: "prefix=%2F%c3%A9").prefix == [0x2F, 0xC3, 0xA9])
+    }
+
     @Test func keepsNoLongName() {
         let long = [UInt8](repeating: 0x61, count: UsageCounter.longestName)
         let usage = count([(long.dropLast(), 0), (long, 0), (long + [1], 0), (long + long, 0)], KeyUsage.Query())

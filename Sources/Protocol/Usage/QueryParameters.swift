@@ -27,7 +27,8 @@ enum QueryParameters {
                 bytes.append(byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
                 continue
             }
-            guard rest.count >= 2, let escaped = Hexadecimal.bytes(rest.prefix(2)) else {
+            let digits: [UInt8] = Array(String(decoding: rest.prefix(2), as: UTF8.self).lowercased().utf8)
+            guard digits.count == 2, let escaped = Hexadecimal.bytes(digits[...]) else {
                 throw ValueError("% must be followed by two hexadecimal digits")
             }
             bytes += escaped

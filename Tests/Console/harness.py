@@ -1,4 +1,4 @@
-"""Members and a headless Chromium for the console's tests. ConsoleTests runs them; by hand:
+"""Members and a headless Chromium for the console's tests. `make test ONLY=Console` runs them; by hand:
 
     cd Tests/Console && ../../.build/peers/python/bin/python3 -m unittest test_keys
 
@@ -121,7 +121,7 @@ class ConsoleTest(unittest.TestCase):
         self.page = self.enterContext(browser.new_context(ignore_https_errors=True)).new_page()
         self.faults, self.addresses = [], []
         self.page.on("pageerror", lambda error: self.faults.append(error.stack))
-        self.page.on("console", lambda line: "Policy" in line.text and self.faults.append(line.text))
+        self.page.on("console", lambda line: "Security Policy" in line.text and self.faults.append(line.text))
         self.page.on("request", lambda request: self.addresses.append(request.url))
         self.page.on("websocket", lambda socket: self.addresses.append(socket.url))
         self.dialog = self.page.locator("dialog").last

@@ -58,6 +58,12 @@ async (seed) => {
     for (const format of analysis.formats) check(format, object, analysis.render(format, below(2) === 0).length > 0);
   }
 
+  const { leaderOf } = await load("cluster/members");
+  const members = [
+    { id: "a", report: { term: "5", leader: null } },
+    { id: "b", report: { term: "5", leader: "a" } },
+  ];
+  check("a leader that has stepped down", members, leaderOf({ id: "a", members }) === null);
   const histogram = (counts, sum) => ({ bounds: [1, 2, 4], counts, sum });
   const between = samples.durationsBetween(histogram([5, 0, 0, 0], 1), histogram([103, 0, 2, 0], 51), 2);
   check("durations", between, between.rate === 50 && between.mean === 0.5 && between.p99 === 3);

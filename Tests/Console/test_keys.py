@@ -1,4 +1,5 @@
 import threading
+from urllib.parse import quote
 
 from harness import ConsoleTest, b64, expect
 
@@ -45,12 +46,47 @@ class KeyTests(ConsoleTest):
         self.open(self.member, "keys/n/")
         expect(self.rows).to_have_text(["n/", *[f"{i:03}" for i in range(100)], "Later keys"])
         self.rows.last.click()
-        expect(self.rows).to_have_text(["n/", "Earlier keys", *[f"{i}" for i in range(100, 200)], "Later keys"])
+        expect(self.rows).to_have_text(["n/", "First keys", *[f"{i}" for i in range(100, 200)], "Later keys"])
         self.open(self.member, "keys/n/248")
         expect(self.page.locator("[aria-selected=true]")).to_have_text("248")
         self.page.keyboard.press("/")
         self.page.keyboard.type("N/13")
         expect(self.rows).to_have_text([f"n/13{i}" for i in range(10)])
+
+    def test_opens_and_searches_levels_with_any_bytes(self):
+        names = [b"caf\xc3\xa9", b"k=v+&#?", b"\xff\xfe"]
+        self.member.put_all([name + b"/x" for name in names])
+        for name in names:
+            self.open(self.member, f"keys/{quote(name)}/")
+            expect(self.page.get_by_role("region", name="Largest prefixes").locator("a")).to_have_count(1)
+        expect(self.rows).to_have_text(["café/", "x", "k=v+&#?/", "x", "\\xff\\xfe/", "x"])
+        self.page.get_by_role("searchbox").fill("é")
+        expect(self.rows).to_have_text(["café/x"])
+
+    def test_a_diff_shows_every_kind_of_change(self):
+        def secret(password, kind):
+            return kubernetes(b"v1", b"Secret", field(2, field(1, b"k") + field(2, password)) + field(3, kind))
+
+        for key, values, lines in [
+            ("long", ["x" * 9000 + "=1", "x" * 9000 + "=2"], ["x=1", "x=2"]),
+            ("ends", ["a\n", "a\r\n"], ["a", "a␍"]),
+            ("secret", [secret(b"1", b"a"), secret(b"2", b"b")], ["k: hidden, old", "type: a", "k: hidden, new"]),
+        ]:
+            for value in values:
+                self.member.put(key, value)
+            self.open(self.member, f"keys/{key}?history")
+            expect(self.page.locator("del, ins")).to_contain_text(lines)
+
+    def test_replaces_a_large_value_from_a_file(self):
+        self.member.put("large", "\n" * 1_000_000)
+        self.open(self.member, "keys/large")
+        self.press("Edit")
+        expect(self.dialog.get_by_label("Value")).to_be_disabled()
+        contents = bytes(range(256)) * 4000
+        self.dialog.locator("[type=file]").set_input_files({"name": "f", "mimeType": "", "buffer": contents})
+        self.shows("from f", "dialog")
+        self.submit("Save")
+        self.assertEqual(self.member.value("large"), contents)
 
     def test_follows_changes_also_in_a_flood(self):
         self.member.put("live", "0")
@@ -149,8 +185,12 @@ class KeyTests(ConsoleTest):
         self.page.get_by_role("link", name="7ffffffffffffffe").click()
         self.press("Revoke…")
         self.shows("its 1 key", "dialog")
+        self.member.put(key, value)
+        self.member.put("unseen", lease=str(lease))
+        self.press("Revoke", self.dialog)
+        self.shows("Nothing was revoked", "dialog")
         self.submit("Revoke")
-        self.assertIsNone(self.member.row(key))
+        self.assertIsNone(self.member.row("unseen"))
 
     def test_shows_kubernetes_objects(self):
         self.member.put("d", kubernetes(b"apps/v1", b"Deployment", field(2, field(1, 3))))
@@ -159,6 +199,9 @@ class KeyTests(ConsoleTest):
         self.open(self.member, "keys/d")
         self.shows("Deployment shop/web · apps/v1")
         self.shows("metadata: name: web namespace: shop spec: replicas: 3")
+        self.member.put("c", kubernetes(b"v1", b"PersistentVolumeClaim", field(2, field(3, b"") + field(5, b""))))
+        self.open(self.member, "keys/c")
+        self.shows('spec: storageClassName: ""')
         self.open(self.member, "keys/u")
         self.shows("field 2: field 7: text")
         self.open(self.member, "keys/s")

@@ -90,6 +90,9 @@ static const struct {
     {"keys/editor.js", (Text){
 #embed "Web/keys/editor.js" suffix(, 0)
     }},
+    {"keys/field.js", (Text){
+#embed "Web/keys/field.js" suffix(, 0)
+    }},
     {"keys/history.js", (Text){
 #embed "Web/keys/history.js" suffix(, 0)
     }},

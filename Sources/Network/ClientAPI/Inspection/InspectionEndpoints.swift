@@ -91,10 +91,13 @@ struct InspectionEndpoints {
         }
     }
 
-    /// As for gRPC, a token takes precedence over a certificate.
+    /// As for gRPC, a token takes precedence over a certificate. The console's own endpoints take none, like the
+    /// gateway, so that its page acts as one user.
     private func credentials(of request: HTTPRequest, _ channel: (any Channel)?) -> CallCredentials {
         if let token = CallCredentials(GatewayHeaders(request.headers).metadata, service.logins.tokens) { return token }
-        guard service.logins.takesCertificateNames, let name = channel.flatMap(TLSPeer.commonName) else {
+        guard service.logins.takesCertificateNames, Self.serves(request, hasConsole: false),
+            let name = channel.flatMap(TLSPeer.commonName)
+        else {
             return CallCredentials()
         }
         return CallCredentials(.certificate(commonName: name))

@@ -9,7 +9,7 @@ import { nameIn, nameOf, pulse } from "./pulse.js";
 function otherConsoles(overview) {
   const links = overview.members.flatMap((member) => {
     const url = member.client_urls?.find((text) => /^https?:\/\/[^/?#@\\]+\/?$/.test(text));
-    if (member.id === overview.id || !url) return [];
+    if (member.id === overview.id || !url || !member.report?.martlet) return [];
     return [" ", h("a", { href: `${url.replace(/\/$/, "")}/console/${location.hash}` }, nameOf(member))];
   });
   return links.length ? [" Other members:", ...links] : [];

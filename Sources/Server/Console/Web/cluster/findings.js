@@ -19,7 +19,8 @@ function* ofMember(overview, member) {
     const remedy = `Start it, or run \`martletctl member remove ${id}\`.`;
     yield { kind: "warning", text: `${name} was added, but has not started.`, remedy };
   } else if (isDown(member)) {
-    const remedy = `Start it, or check the network. If its data are lost: \`martletctl member replace ${id}\`.`;
+    const replacement = overview.has_leader ? ` If its data are lost: \`martletctl member replace ${id}\`.` : "";
+    const remedy = `Start it, or check the network.${replacement}`;
     yield { kind: "warning", text: `${name} does not answer at its peer URL.`, remedy };
   } else if (report?.quarantine || (id === overview.id && overview.is_quarantined)) {
     const remedy =

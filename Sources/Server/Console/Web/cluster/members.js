@@ -8,6 +8,9 @@ import { nameOf } from "./pulse.js";
 export function leaderOf(overview) {
   const reports = overview.members.flatMap(({ report }) => (report?.leader ? [report] : []));
   const newest = reports.sort((a, b) => Number(BigInt(b.term ?? 0) - BigInt(a.term ?? 0)))[0];
+  // A learner goes on naming a leader that has stepped down.
+  const own = overview.members.find(({ id }) => id === newest?.leader)?.report;
+  if (own?.term && own.leader !== newest.leader) return null;
   return newest?.leader ?? (overview.is_leader ? overview.id : null);
 }
 

@@ -107,7 +107,7 @@ function plots({ quota, size_in_use: used }, samples) {
 export function clusterView(root, signal) {
   const [top, activity, usage] = [h("div", { class: "stack" }), h("div"), h("div")];
   root.append(top, h("div", { class: "columns" }, activity, usage));
-  let hasUsage = false;
+  let [hasActivity, hasUsage] = [false, false];
   function render() {
     const { overview, error, samples } = pulse;
     if (!overview) return update(top, error ? failure(error, "") : loading());
@@ -124,6 +124,10 @@ export function clusterView(root, signal) {
       panel("Members", hint, membersTable(overview)),
       plots(overview, samples),
     );
+    // These two endpoints would also take the browser's certificate for a user.
+    if (!hasActivity && overview.access === "granted") showActivity(activity, signal);
+    hasActivity ||= overview.access === "granted";
+    if (!hasActivity) update(activity, panel("Busiest at this member", null, state("Log in to see this")));
     if (hasUsage) return undefined;
     hasUsage = overview.access === "granted" && overview.has_leader;
     if (hasUsage)
@@ -137,6 +141,5 @@ export function clusterView(root, signal) {
   }
   pulse.addEventListener("change", render, { signal });
   render();
-  showActivity(activity, signal);
   return () => {};
 }

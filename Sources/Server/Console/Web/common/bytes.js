@@ -20,8 +20,10 @@ export function toArray(bytes) {
 }
 
 /** @param {string} text @returns {Bytes} */
-export function fromText(text) {
-  const array = encoder.encode(text);
+export const fromText = (text) => fromArray(encoder.encode(text));
+
+/** @param {Uint8Array} array @returns {Bytes} */
+export function fromArray(array) {
   let bytes = "";
   for (let i = 0; i < array.length; i += 8192) bytes += String.fromCharCode(...array.subarray(i, i + 8192));
   return bytes;

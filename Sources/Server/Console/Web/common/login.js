@@ -12,6 +12,7 @@ function describe(error) {
   if (error.message.startsWith("authentication failed")) return "The name or the password is wrong.";
   if (error.hasNoLeader)
     return "A log-in needs a quorum, and this member has none. The cluster's state is shown anyway.";
+  if (error.message.includes("learner")) return "A learner takes no log-in. Open the console of a voter.";
   return `No log-in: ${error.message}.`;
 }
 
@@ -29,9 +30,12 @@ export async function logIn() {
     cancel: "Not now",
     describe,
     async submit() {
-      const token = await authenticate(name.value, password.value);
+      const token = await authenticate(name.value, password.value).catch((error) => {
+        if (error.message === "authentication is not enabled") return null;
+        throw error;
+      });
       forgetRights();
-      setSession(name.value, token);
+      setSession(token && name.value, token);
     },
   });
   isOpen = false;

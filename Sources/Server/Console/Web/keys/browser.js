@@ -37,6 +37,7 @@ export class Browser {
   constructor(root, action, wake, end) {
     this.#wake = wake;
     root.append(h("div", { class: "toolbar" }, this.#field, action), this.#note, this.#tree.element);
+    this.#tree.element.focus();
     end.addEventListener("abort", () => {
       clearTimeout(this.#timer);
       this.#search?.stop();
@@ -97,13 +98,14 @@ export class Browser {
       this.#wake();
     };
     if ("turn" in row) {
-      const page = this.#levels.open.get(parent)?.page;
+      const { page, starts, error } = this.#levels.open.get(parent) ?? {};
       const left = (page?.keys ?? 0) - (page?.entries.reduce((sum, { keys }) => sum + keys, 0) ?? 0);
       const choose = changing(() => {
         this.#levels.turn(parent, row.turn);
         if (row.turn === "on") this.#tree.moveTo(`back ${parent}`);
       });
-      const label = { back: "Earlier keys", on: "Later keys", wait: "Loading…" }[row.turn];
+      const back = starts?.length === 2 ? "First keys" : "Earlier keys";
+      const label = { back, on: "Later keys", wait: error ?? "Loading…" }[row.turn];
       const note = row.turn === "on" && left > 0 ? count(left) : "";
       return { id: `${row.turn} ${parent}`, depth, kind: `turn ${row.turn}`, label, note, choose };
     }

@@ -75,7 +75,11 @@ export class LevelPane {
 
   /** @param {number} keys */
   #renderBody(keys) {
-    const part = h("div", {}, keys === 0 && (this.#prefix ? state("No keys under this prefix") : firstSteps()));
+    const part = h(
+      "div",
+      {},
+      keys === 0 && (this.#prefix || !covers(rights().readable, under("")) ? state("No keys here") : firstSteps()),
+    );
     this.#body.replaceChildren(part);
     const average = (pulse.overview?.size_in_use ?? 0) / (pulse.overview?.keys || 1);
     if (keys > 0) showUsage(part, this.#prefix, keys, keys <= cheap.keys && keys * average <= cheap.bytes, this.#end);

@@ -1,10 +1,12 @@
 // Which levels of the tree are open, and the page of each.
 /** @import { Bytes } from "../common/bytes.js" */
 /** @import { Entry, Page } from "./store.js" */
+import { CallError } from "../common/api.js";
 import { list } from "./store.js";
 
 /**
- * @typedef {{ starts: Bytes[], page: Page | null }} Level `starts` has the pages up to the shown one.
+ * @typedef {{ starts: Bytes[], page: Page | null, error?: string }} Level
+ *   `starts` has the pages that have led to the shown one.
  * @typedef {{ depth: number, parent: Bytes } & ({ entry: Entry } | { turn: "back" | "on" | "wait" })} Row
  */
 
@@ -79,7 +81,17 @@ export class Levels {
     const isFirst = level.page === null;
     level.page = page;
     if (isFirst) progress();
-    for (const { name, isPrefix } of page.entries) if (isPrefix) await this.refresh(signal, progress, name);
+    for (const { name, isPrefix } of page.entries) {
+      const lower = isPrefix && this.open.get(name);
+      if (!lower) continue;
+      try {
+        await this.refresh(signal, progress, name);
+      } catch (error) {
+        // What the member refuses for one level hides no other.
+        if (!(error instanceof CallError) || error.needsLogin || error.code === -1) throw error;
+        Object.assign(lower, { page: null, error: error.message });
+      }
+    }
     return page.revision;
   }
 

@@ -24,20 +24,21 @@ async function fetchLease(id, signal) {
   return { left: Number(lease.TTL ?? 0), granted: Number(lease.grantedTTL ?? 0), keys: keys.map(fromBase64).sort() };
 }
 
-/** @param {bigint} id @param {number} keys as shown. */
+/** @param {bigint} id @param {string[]} keys as shown. */
 function revoke(id, keys) {
-  let shown = keys;
-  const text = h("p", {}, `This deletes its ${counted(keys, "key")}.`);
+  let shown = new Set(keys);
+  const text = h("p", {}, `This deletes its ${counted(shown.size, "key")}.`);
   return openForm({
     title: `Revoke lease ${leaseName(id)}?`,
     style: "danger",
     body: [text, h("p", {}, "Its holder loses the locks and elections that depend on it.")],
     action: "Revoke",
     async submit() {
-      const present = (await fetchLease(id)).keys.length;
-      if (present > shown) {
-        update(text, `This deletes its ${counted((shown = present), "key")}.`);
-        throw new Objection("The lease has got more keys meanwhile. Nothing was revoked.");
+      const present = (await fetchLease(id)).keys;
+      if (present.some((key) => !shown.has(key))) {
+        shown = new Set(present);
+        update(text, `This deletes its ${counted(shown.size, "key")}.`);
+        throw new Objection("The lease has got other keys meanwhile. Nothing was revoked.");
       }
       await call("lease/revoke", { ID: String(id) });
       toast(`Revoked lease ${leaseName(id)}.`);
@@ -99,7 +100,7 @@ export class LeasePane {
           "div",
           { class: "heading" },
           title,
-          button("Revoke…", () => revoke(this.id, keys.length)),
+          button("Revoke…", () => revoke(this.id, keys)),
         ),
         facts([
           ["Left", duration(left)],

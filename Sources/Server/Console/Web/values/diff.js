@@ -41,6 +41,28 @@ export function diff(before, after) {
   return [...kept(a.slice(0, head)), ...middle, ...kept(a.slice(a.length - tail))];
 }
 
+/** The line that has replaced one, or that it has replaced. @param {Line[]} lines @param {number} index */
+function counterpart(lines, index) {
+  const start = lines.findLastIndex(([mark], i) => i < index && mark === " ") + 1;
+  const end = lines.findIndex(([mark], i) => i >= index && mark === " ");
+  const hunk = lines.slice(start, end < 0 ? undefined : end);
+  const rank = hunk.slice(0, index - start).filter(([mark]) => mark === lines[index][0]).length;
+  return hunk.filter(([mark]) => mark !== lines[index][0])[rank]?.[1] ?? "";
+}
+
+/** Of a long line, the part at its first difference. @param {string} text @param {() => string} other */
+function excerpt(text, other) {
+  let start = 0;
+  if (text.length > shown.columns) {
+    for (const same = other(); start < text.length && text[start] === same[start]; ) start++;
+    start = Math.max(0, start - 100);
+  }
+  /** @param {number} number */
+  const omitted = (number) => number > 0 && h("i", { class: "faint" }, ` … ${counted(number, "character")} … `);
+  const part = text.slice(start, start + shown.columns);
+  return [omitted(start), part.replaceAll("\r", "␍"), omitted(text.length - start - part.length)];
+}
+
 /** The changed lines with a few around them. @param {string} before @param {string} after */
 export function diffView(before, after) {
   const lines = diff(before, after);
@@ -64,9 +86,7 @@ export function diffView(before, after) {
       h(
         mark === "+" ? "ins" : mark === "-" ? "del" : "div",
         {},
-        text.slice(0, shown.columns),
-        text.length > shown.columns &&
-          h("i", { class: "faint" }, ` … ${counted(text.length - shown.columns, "more character")}`),
+        excerpt(text, () => counterpart(lines, i)),
       ),
     );
   }

@@ -9,7 +9,16 @@ import { bytesIn, decodeFields, numberIn } from "./protobuf.js";
 let schema = {};
 const deepest = 32;
 /** Go embeds these messages, so that their fields stand in place of them in JSON. */
-const embedded = new Set(["volumeSource", "persistentVolumeSource", "handler", "localObjectReference", "rule"]);
+const embedded = new Set([
+  "volumeSource",
+  "persistentVolumeSource",
+  "handler",
+  "localObjectReference",
+  "rule",
+  "ruleWithOperations",
+  "ingressRuleValue",
+  "ephemeralContainerCommon",
+]);
 
 /**
  * Gets the names of the fields, when the first value needs them. Without them fields have numbers.
@@ -54,6 +63,7 @@ function decode(value, type, depth) {
   const isText = type === "string" || type === "bytes" || (type === "" && !/[\0-\x1f]/.test(value));
   const fields = isText || depth > deepest ? null : decodeFields(value);
   if (fields === null) return textOf(value);
+  if (type.endsWith(".ExtraValue")) return (fields.get(1) ?? []).map((item) => decode(item, "string", depth));
   return scalars.get(type)?.(fields) ?? message(fields, schema[type] ?? {}, depth + 1);
 }
 
@@ -62,7 +72,7 @@ function message(fields, names, depth) {
   /** @type {Map<string, Tree>} */
   const tree = new Map();
   for (const [number, values] of fields) {
-    const [name, type] = names[number]?.split(" ") ?? [`field ${number}`, ""];
+    const [name, type, isPointer] = names[number]?.split(" ") ?? [`field ${number}`, ""];
     const element = type.replace(/^\W+/, "");
     /** @type {Tree} */
     let value;
@@ -76,7 +86,7 @@ function message(fields, names, depth) {
       value = type.startsWith("[]") || decoded.length > 1 ? decoded : decoded[0];
     }
     // Go writes every string that is no pointer, also an empty one.
-    if (value === "" || (name === "generation" && value === 0n)) continue;
+    if ((value === "" && !isPointer) || (name === "generation" && value === 0n)) continue;
     if (embedded.has(name) && value instanceof Map) for (const [inner, item] of value) tree.set(inner, item);
     else tree.set(name, value);
   }
@@ -90,7 +100,7 @@ export function decodeKubernetes(value) {
   const [apiVersion, kind] = [1, 2].map((number) => textOf(bytesIn(meta, number)));
   if (!kind || !fields) return null;
   const group = apiVersion.includes("/") ? apiVersion.split(/[./]/)[0] : "core";
-  // Only stable versions are known: others may use the same numbers differently.
+  // Another version of a kind may use the same numbers differently.
   const names = schema[`${group}.${apiVersion.split("/").at(-1)}.${kind}`] ?? { 1: "metadata meta.v1.ObjectMeta" };
   /** @type {Map<string, Tree>} */
   const object = new Map([
@@ -101,17 +111,29 @@ export function decodeKubernetes(value) {
   return object;
 }
 
+/** @param {Map<string, Tree> | null} object @returns {Map<string, Tree>[]} a Secret's data and its annotations. */
+function secretParts(object) {
+  const metadata = object?.get("metadata");
+  const parts = [object?.get("data"), metadata instanceof Map && metadata.get("annotations")];
+  return parts.map((part) => (part instanceof Map && object?.get("kind") === "Secret" ? part : new Map()));
+}
+
 /**
  * Leaves out what `kubectl` leaves out, and the contents of a Secret, which a shared screen should not show unasked.
- * @param {Map<string, Tree>} object @returns {string[]} what is hidden.
+ * @param {Map<string, Tree>} object
+ * @param {{ object: Map<string, Tree> | null, word: string }} [other] contents that differ from its get the word.
+ * @returns {string[]} what is hidden.
  */
-export function conceal(object) {
-  const [metadata, data] = [object.get("metadata"), object.get("data")];
+export function conceal(object, other) {
+  const metadata = object.get("metadata");
   const hidden = metadata instanceof Map && metadata.delete("managedFields") ? ["managedFields"] : [];
-  if (object.get("kind") !== "Secret" || !(data instanceof Map)) return hidden;
-  const annotations = metadata instanceof Map ? metadata.get("annotations") : null;
+  const [own, others] = [object, other?.object ?? null].map(secretParts);
   const applied = "kubectl.kubernetes.io/last-applied-configuration";
-  if (annotations instanceof Map && annotations.has(applied)) annotations.set(applied, "hidden");
-  for (const name of data.keys()) data.set(name, "hidden");
-  return ["secret data", ...hidden];
+  own.forEach((part, i) => {
+    for (const [name, value] of part) {
+      const differs = others[i].has(name) && others[i].get(name) !== value;
+      if (i === 0 || name === applied) part.set(name, differs ? `hidden, ${other?.word}` : "hidden");
+    }
+  });
+  return own[0].size > 0 || own[1].has(applied) ? ["secret data", ...hidden] : hidden;
 }

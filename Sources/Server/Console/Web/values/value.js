@@ -64,6 +64,16 @@ export function valueView(text, format) {
 }
 
 /**
+ * A Kubernetes object in which what is hidden shows whether it differs from another's.
+ * @param {Bytes | null} bytes @param {Bytes | null} other @param {string} word
+ */
+function beside(bytes, other, word) {
+  const object = decodeKubernetes(bytes ?? "");
+  if (object) conceal(object, { object: decodeKubernetes(other ?? ""), word });
+  return object ? yaml(object) : "";
+}
+
+/**
  * In the best format that suits both and shows a difference.
  * @param {Bytes | null} before null where the key did not exist. @param {Bytes | null} after
  */
@@ -71,7 +81,10 @@ export function comparison(before, after) {
   const [a, b] = [before, after].map((bytes) => (bytes === null ? null : analyze(bytes)));
   const formats = (a ?? b)?.formats.filter((format) => b?.formats.includes(format) ?? true) ?? [];
   for (const format of formats) {
-    const [old, fresh] = [a, b].map((value) => value?.render(format, false) ?? "");
+    const [old, fresh] =
+      format === "Kubernetes"
+        ? [beside(before, after, "old"), beside(after, before, "new")]
+        : [a, b].map((value) => value?.render(format, false) ?? "");
     if (old !== fresh) return diffView(old, fresh);
     const hidden = b?.hidden.join(" or ");
     if (format === "Kubernetes" && hidden && before !== after)

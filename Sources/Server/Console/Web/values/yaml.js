@@ -1,6 +1,7 @@
 /** @typedef {string | bigint | boolean | any[] | Map<string, any>} Tree its elements are trees. */
 
-const plain = /^(?!(?:true|false|null|yes|no|on|off|[-+.\d][\d._e]*)$)[\w/.](?:[\w/.@+=,()<>' -]|:(?=\S))*(?<! )$/i;
+const plain =
+  /^(?!(?:true|false|null|yes|no|on|off|y|n|0x\w+|[-+.\d][\d._e-]*)$)[\w/.](?:[\w/.@+=,()<>' -]|:(?=\S))*(?<! )$/i;
 
 /** @param {string} text */
 const scalar = (text) => (text.length < 4096 && plain.test(text) ? text : JSON.stringify(text));
@@ -9,7 +10,7 @@ const scalar = (text) => (text.length < 4096 && plain.test(text) ? text : JSON.s
 function linesOf(tree) {
   /** @param {string} line */
   const indented = (line) => `  ${line}`;
-  if (typeof tree === "string" && /\n./s.test(tree) && !/[\0-\x08\x0b-\x1f]/.test(tree)) {
+  if (typeof tree === "string" && /^\S.*\n./s.test(tree) && !/[\0-\x08\x0b-\x1f]/.test(tree)) {
     return [true, [tree.endsWith("\n") ? "|" : "|-", ...tree.replace(/\n$/, "").split("\n")]];
   }
   if (typeof tree !== "object") return [true, [typeof tree === "string" ? scalar(tree) : String(tree)]];

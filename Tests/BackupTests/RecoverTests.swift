@@ -55,6 +55,21 @@ import Testing
     }
 
     /// The last writes are in the log alone, and compare revisions from before the bump.
+    @Test func refusesTheLogOfAnotherCluster() async throws {
+        guard let program = Programs.martlet(for: "recover") else { return }
+        try await withDirectory { directory in
+            for name in ["a", "b"] {
+                let server = try await TestServer.start(program, .init(dataDirectory: "\(directory)/\(name)"))
+                try await withClient([server.endpoint]) { client in
+                    for _ in 0..<(name == "a" ? 1 : 5) { try await client.put(name == "a" ? "a" : "b", "1") }
+                }
+                await server.stop()
+            }
+            let result = try await utl(["recover", directory + "/a", "--wal-dir", directory + "/b/member/wal", "--yes"])
+            #expect(result.status != 0 && result.errorText.contains("does not know"), "\(result.errorText)")
+        }
+    }
+
     @Test(arguments: [true, false]) func aBumpKeepsWhatOnlyTheLogHas(isMartlet: Bool) async throws {
         guard let program = isMartlet ? Programs.martlet(for: "recover") : Programs.etcd35(for: "recover") else {
             return

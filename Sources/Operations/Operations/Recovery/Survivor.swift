@@ -68,6 +68,10 @@ package final class Survivor {
         var replay: MembershipReplay = MembershipReplay(from: cluster)
         for entry in entries { replay.apply(entry) }
         let own: ClusterMember? = replay.cluster.local ?? cluster.local
+        guard own != nil || cluster.removed.contains(owner.memberID) || logDirectory == usual else {
+            throw OperationError(
+                "\(logDirectory) is the log of member \(owner.memberID), which \(database.path) does not know")
+        }
         (memberID, clusterID) = ("\(owner.memberID)", "\(owner.clusterID)")
         (name, peerURLs, isVoter) = (own?.name ?? "", own?.peerURLs ?? [], replay.cluster.local?.isLearner == false)
         (term, index) = (end.term.rawValue, max(end.index, backend.consistentIndex).rawValue)

@@ -66,15 +66,15 @@ enum CodeRules {
             // Text in a literal is as long as it is: messages that have to agree with etcd's, data of tests.
             let width = (line.comment.isEmpty ? line.code : line.text).unicodeScalars.count
             if width > longestLine { report(number, "\(width) columns") }
-            for word in ["TO" + "DO", "FIX" + "ME", "XX" + "X:"] where line.comment.contains(word) {
+            for word in ["TO" + "DO", "FIX" + "ME", "XX" + "X:"] where line.comment.has(word) {
                 report(number, "\(word): do it, or write an issue")
             }
-            for name in ["fatalError(", "try!", "as!", "@testable"] where line.code.contains(name) {
+            for name in ["fatalError(", "try!", "as!", "@testable"] where line.code.has(name) {
                 report(number, "`\(name)`")
             }
             if let path = machinePath(line.text) { report(number, "a path of one machine: \(path)") }
-            let unchecked = uncheckedNames.first { line.code.contains($0) }
-            let pointer = unsafeNames.first { line.code.contains($0) }
+            let unchecked = uncheckedNames.first { line.code.has($0) }
+            let pointer = unsafeNames.first { line.code.has($0) }
             if let name = unchecked ?? pointer, !file.isTest, !hasSafetyLine(file, near: index) {
                 report(number, "`\(name)` without a `// SAFETY:` line within \(safetyAbove) lines above")
             }
@@ -92,7 +92,7 @@ enum CodeRules {
         modulesWithOneUnsafeFile.sorted().compactMap { module in
             let unsafe = files.filter { file in
                 file.target == module
-                    && file.lines.contains { line in unsafeNames.contains { line.code.contains($0) } }
+                    && file.lines.contains { line in unsafeNames.contains { line.code.has($0) } }
             }
             guard unsafe.count > 1 else { return nil }
             let names = unsafe.map(\.path).sorted().joined(separator: ", ")
@@ -110,13 +110,13 @@ enum CodeRules {
 
     private static func hasSafetyLine(_ file: SourceText, near index: Int) -> Bool {
         let range = max(0, index - safetyAbove)...min(file.lines.count - 1, index + safetyBelow)
-        return file.lines[range].contains { $0.comment.contains("SAFETY:") }
+        return file.lines[range].contains { $0.comment.has("SAFETY:") }
     }
 
     /// A path that exists on somebody's machine only.
     static func machinePath(_ text: String) -> String? {
         for root in ["/wo" + "rk/", "/ro" + "ot/", "/ho" + "me/", "/Us" + "ers/"] {
-            guard let at = text.firstRange(of: root) else { continue }
+            guard text.has(root), let at = text.firstRange(of: root) else { continue }
             let before = at.lowerBound == text.startIndex ? " " : text[text.index(before: at.lowerBound)]
             if before.isLetter || before.isNumber || "._-}".contains(before) { continue }
             return root

@@ -139,7 +139,7 @@ enum LayerRules {
                         path: file.path, line: number + 1, message: "\(file.target) may not import \(module)"))
             }
             guard pure.contains(file.target) else { continue }
-            for name in impure where line.code.contains(name) {
+            for name in impure where line.code.has(name) {
                 found.append(
                     Finding(path: file.path, line: number + 1, message: "`\(name)` in \(file.target), which is pure"))
             }
@@ -154,6 +154,7 @@ enum LayerRules {
 
     /// `WAL` for `public import WAL`, `import struct WAL.Record`; nil for other lines.
     static func importedModule(_ code: String) -> String? {
+        guard code.has("import") else { return nil }
         var words = code.split(whereSeparator: { $0 == " " || $0 == "." })
         if words.first == "@preconcurrency" { words.removeFirst() }
         while let first = words.first, ["public", "package", "internal", "fileprivate", "private"].contains(first) {

@@ -1,3 +1,5 @@
+import Glibc
+
 /// A Swift file taken apart into what the compiler reads and what people read, line by line.
 struct SourceText {
     struct Line {
@@ -48,6 +50,7 @@ struct SourceText {
             var rest = Array(text.utf8)[...]
             if case .lineComment = state { state = .code }
             while let first = rest.first {
+                if skipOrdinary(&rest, &code) { continue }
                 switch state {
                 case .code: scanCode(&rest, &code)
                 case .lineComment:
@@ -68,6 +71,21 @@ struct SourceText {
             return Line(
                 text: text, code: String(decoding: code, as: UTF8.self),
                 comment: String(decoding: comment, as: UTF8.self))
+        }
+
+        /// Takes the bytes before the next one that could change the state, all at once.
+        private func skipOrdinary(_ rest: inout ArraySlice<UInt8>, _ code: inout [UInt8]) -> Bool {
+            func count(before stops: String) -> Int { Int(strcspn(String(decoding: rest, as: UTF8.self), stops)) }
+            var length = 0
+            switch state {
+            case .code:
+                length = count(before: "/#\"")
+                code += rest.prefix(length)
+            case .string: length = count(before: "\"\\")
+            case .lineComment, .blockComment: break
+            }
+            rest = rest.dropFirst(length)
+            return length > 0
         }
 
         private mutating func scanCode(_ rest: inout ArraySlice<UInt8>, _ code: inout [UInt8]) {
@@ -121,4 +139,9 @@ struct Finding: CustomStringConvertible, Equatable {
     var message: String
 
     var description: String { line == 0 ? "\(path): \(message)" : "\(path):\(line): \(message)" }
+}
+
+extension String {
+    /// `contains` by bytes, which takes a fraction of its time.
+    func has(_ part: String) -> Bool { strstr(self, part) != nil }
 }

@@ -119,11 +119,12 @@ class ConsoleTest(unittest.TestCase):
     def setUp(self):
         self.directory = self.enterContext(tempfile.TemporaryDirectory())
         self.page = self.enterContext(browser.new_context(ignore_https_errors=True)).new_page()
-        self.faults, self.addresses = [], []
+        self.faults, self.addresses, self.frames = [], [], []
         self.page.on("pageerror", lambda error: self.faults.append(error.stack))
         self.page.on("console", lambda line: "Security Policy" in line.text and self.faults.append(line.text))
         self.page.on("request", lambda request: self.addresses.append(request.url))
         self.page.on("websocket", lambda socket: self.addresses.append(socket.url))
+        self.page.on("websocket", lambda socket: socket.on("framereceived", lambda text: self.frames.append(text)))
         self.dialog = self.page.locator("dialog").last
         self.rows = self.page.locator("[role=treeitem] .label")
         self.value = self.page.locator("pre.value")
@@ -159,6 +160,10 @@ class ConsoleTest(unittest.TestCase):
         self.press("Log in", form)
         if password is None:
             expect(form).to_have_count(0)
+
+    def await_frame(self, word):
+        """Playwright passes on events only while it waits."""
+        wait_for(lambda: self.page.wait_for_timeout(1) or any(word in frame for frame in self.frames))
 
     def shows(self, text, selector="main"):
         expect(self.page.locator(selector).last).to_contain_text(text)

@@ -175,10 +175,12 @@ class OriginTests(ConsoleTest):
             self.assertEqual(response.read(), file.read_bytes(), file)
             self.assertIn("default-src 'none'", response.headers["Content-Security-Policy"])
         for url in ("http://etcd.test:12389", secure):
+            self.page.goto("about:blank")
             member.put("live", "old")
-            with self.page.expect_websocket() as socket:
-                self.page.goto(f"{url}/console#/keys/live")
+            self.frames.clear()
+            self.page.goto(f"{url}/console#/keys/live")
             expect(self.value).to_have_text("old")
-            with socket.value.expect_event("framereceived", lambda text: "events" in text):
-                member.put("live", "new")
+            self.await_frame("created")
+            member.put("live", "new")
+            self.await_frame("events")
             expect(self.value).to_have_text("new")

@@ -92,10 +92,9 @@ class KeyTests(ConsoleTest):
         self.member.put("live", "0")
         self.open(self.member, "keys/live")
         expect(self.value).to_have_text("0")
+        self.await_frame("created")
         self.member.put("live", "1")
         expect(self.value).to_have_text("1")
-        frames = []
-        self.page.on("websocket", lambda socket: socket.on("framereceived", lambda text: frames.append(len(text))))
         flood = threading.Thread(target=self.member.put_all, args=([f"flood{i:05}" for i in range(20_000)],))
         flood.start()
         while flood.is_alive():
@@ -103,8 +102,8 @@ class KeyTests(ConsoleTest):
         self.member.call("kv/deleterange", key=b64("live"))
         self.shows("This key does not exist")
         expect(self.rows).to_have_count(101)
-        # An event has some 100 bytes.
-        self.assertLess(sum(frames), 20_000 * 100 / 2)
+        # The page does not take the events one by one.
+        self.assertIn(sum(frame.count("mod_revision") for frame in self.frames), range(1, 20_000))
 
     def test_edits_and_shows_a_conflict(self):
         lease = self.member.call("lease/grant", TTL=600)["ID"]

@@ -8,7 +8,7 @@ const pause = { quiet: 50, busy: 1000, longest: 5000 };
 /** A watch that a proxy has dropped without a word delays nothing for longer. */
 const longestWatch = 30_000;
 
-/** @param {bigint} revision @param {AbortSignal} signal @returns {Promise<boolean>} whether a change came at once. */
+/** @param {bigint} revision @param {AbortSignal} signal @returns {Promise<boolean>} whether a change came soon. */
 async function awaitChange(revision, signal) {
   const start = performance.now();
   const watches = rights().readable.map((range) => ({ ...bounds(range), start_revision: String(revision + 1n) }));
@@ -16,7 +16,7 @@ async function awaitChange(revision, signal) {
   await watch(watches, (response) => !!(response.events || response.canceled), limit).catch(() =>
     sleep(limit.aborted ? 0 : 2 * pause.busy, signal),
   );
-  return performance.now() - start < 4 * pause.quiet;
+  return performance.now() - start < pause.busy;
 }
 
 /**

@@ -38,6 +38,7 @@ export function keysView(root, end) {
       ? new LevelPane(detail, route.subject, left.signal)
       : new KeyPane(detail, route.subject, route.tab, left.signal);
     shown = { route, pane, end: left };
+    hasFailed = false;
     // A narrow window has room for one side.
     root.classList.toggle("has-subject", route.subject !== "");
     browser.go(route);

@@ -163,7 +163,7 @@ import Testing
         }
         while answered.value == 0 { try await Task.sleep(for: .milliseconds(1)) }
         // Each needs the loop to accept, to read and to answer.
-        let start = ContinuousClock.now
+        let before = answered.value
         for _ in 0..<5 {
             let done = clients.next().makePromise(of: Void.self)
             let client = try await ClientBootstrap(group: clients)
@@ -177,9 +177,8 @@ import Testing
             try await done.futureResult.get()
             try await client.close()
         }
-        let took = ContinuousClock.now - start
-        #expect(answered.value < 80_000)
-        #expect(took < .seconds(2))
+        // Two seconds of the loop's work, however busy the machine is.
+        #expect(answered.value - before < 10_000)
         for client in greedy { try await client.close() }
         try await listening.close()
         try await group.shutdownGracefully()

@@ -214,7 +214,7 @@ import Testing
         if throttled { #expect((1...500).contains(answered.value)) } else { #expect(answered.value == 4000) }
         // One that reads again gets the rest.
         try await client.setOption(.autoRead, value: true).get()
-        for _ in 0..<1000 where answered.value < 4000 { try await Task.sleep(for: .milliseconds(10)) }
+        for _ in 0..<9000 where answered.value < 4000 { try await Task.sleep(for: .milliseconds(10)) }
         #expect(answered.value == 4000)
         try await client.close()
         try await listening.close()

@@ -1,6 +1,6 @@
 import re
 
-from harness import ConsoleTest, expect, wait_for
+from harness import BINARY, ConsoleTest, Member, expect, wait_for
 
 
 class ClusterTests(ConsoleTest):
@@ -63,3 +63,11 @@ class ClusterTests(ConsoleTest):
         self.press("Prefixes")
         self.press("Measure again")
         self.shows("logs/", "[aria-label='Largest prefixes']")
+
+    def test_a_founding_member_claims_no_empty_store(self):
+        member = Member(self.directory, 1, 3, ["--enable-console"], BINARY)
+        self.addCleanup(member.kill)
+        wait_for(lambda: member.get("/version").read())
+        self.open(member, "cluster")
+        self.shows("KeysUnknown")
+        self.shows("The member has not caught up")

@@ -70,6 +70,23 @@ import Testing
         #expect(listing.next != nil && (KeyListing.searchedKeys..<2 * KeyListing.searchedKeys).contains(searched))
     }
 
+    @Test func aSearchInLongKeysEndsItsPageByBytes() {
+        var query = KeyListing.Query()
+        query.contains = [UInt8](repeating: 0x61, count: 255) + [0x62]
+        let keys = (1...3).map { [$0] + [UInt8](repeating: 0x61, count: KeyListing.searchedBytes / 2) }
+        let listing = page(query, of: keys).listing
+        #expect(listing.entries.isEmpty && listing.next == keys[1] + [0])
+    }
+
+    @Test(arguments: 1...20 as ClosedRange<UInt64>) func findsTextsThatOverlapThemselves(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        func text(_ count: Int) -> [UInt8] { (0..<count).map { _ in 0x61 + UInt8(random.next(below: 2)) } }
+        var query = KeyListing.Query()
+        query.contains = text(3 + random.next(below: 4))
+        let keys = Set((0..<90).map { _ in text(20) }).sorted { $0.lexicographicallyPrecedes($1) }
+        #expect(page(query, of: keys).listing.entries.map(\.name) == keys.filter { $0.contains(query.contains) })
+    }
+
     @Test func shortensAReadDownToOneKey() {
         var listing = KeyListing(KeyListing.Query())
         while listing.shorten() {}

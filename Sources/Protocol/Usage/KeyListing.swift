@@ -5,8 +5,9 @@ package import Base
 /// each entry, however many keys there are.
 package struct KeyListing: Sendable {
     package static let path: String = "/martlet/v1/keys"
-    /// A search ends its page after so many keys, and says where to continue.
+    /// A search ends its page after so many keys or so many of their bytes, and says where to continue.
     package static let searchedKeys: Int = 50_000
+    package static let searchedBytes: Int = 4 << 20
     /// A page ends early when its names have so many bytes.
     package static let nameBytes: Int = 1 << 20
     private static let separator: UInt8 = UInt8(ascii: "/")
@@ -68,13 +69,15 @@ package struct KeyListing: Sendable {
     /// The `from` of the next page; nil on the last one.
     package private(set) var next: [UInt8]?
     private let query: Query
+    private let search: SubstringSearch
     private var revision: Int64 = 0
     /// The keys from the page's start to the end of the query's range, and those from the last entry on.
     private var (total, sinceLast): (Int, Int) = (0, 0)
-    private var (searched, listedBytes): (Int, Int) = (0, 0)
+    private var (searched, seenBytes, listedBytes): (Int, Int, Int) = (0, 0, 0)
 
     package init(_ query: Query) {
         self.query = query
+        search = SubstringSearch(query.contains)
         let ends: [[UInt8]] = [Self.end(of: query.prefix) ?? [], query.to].filter { !$0.isEmpty }
         let end: [UInt8]? = ends.min { $0.lexicographicallyPrecedes($1) }
         let start: [UInt8] = [[0], query.prefix, query.from].max { $0.lexicographicallyPrecedes($1) } ?? [0]
@@ -108,9 +111,12 @@ package struct KeyListing: Sendable {
             let entry: Entry = entry(for: row)
             if entry.isPrefix, entry.name == entries.last?.name { continue }
             closeEntry(keysLeft: count - index)
-            if entries.count == query.limit || listedBytes >= Self.nameBytes { return next = resume }
+            if entries.count == query.limit || listedBytes >= Self.nameBytes || seenBytes >= Self.searchedBytes {
+                return next = resume
+            }
             resume = entry.isPrefix ? Self.end(of: entry.name) : entry.name + [0]
-            guard matches(entry.name) else { continue }
+            seenBytes += entry.name.count
+            guard search.isFound(in: entry.name.dropFirst(query.prefix.count)) else { continue }
             entries.append(entry)
             (sinceLast, listedBytes) = (count - index, listedBytes + entry.name.count)
         }
@@ -140,14 +146,6 @@ package struct KeyListing: Sendable {
 
     private mutating func closeEntry(keysLeft: Int) {
         if entries.last?.isPrefix == true { entries[entries.count - 1].keys = sinceLast - keysLeft }
-    }
-
-    private func matches(_ key: [UInt8]) -> Bool {
-        func lower(_ byte: UInt8) -> UInt8 { byte &- UInt8(ascii: "A") < 26 ? byte | 0x20 : byte }
-        let text: [UInt8] = query.contains
-        return stride(from: query.prefix.count, through: key.count - text.count, by: 1).contains { start in
-            text.indices.allSatisfy { lower(key[start + $0]) == lower(text[$0]) }
-        }
     }
 
     /// As in the gateway, keys are in Base64 and revisions are strings.

@@ -21,8 +21,11 @@ struct InspectionEndpoints {
     let survey: Console.Survey?
 
     static func serves(_ request: HTTPRequest, hasConsole: Bool) -> Bool {
-        request.path == KeyUsage.path || request.path == Activity.path
-            || hasConsole && (request.path == KeyListing.path || request.path == ClusterOverview.path)
+        request.path == KeyUsage.path || request.path == Activity.path || hasConsole && isOnlyForConsole(request)
+    }
+
+    private static func isOnlyForConsole(_ request: HTTPRequest) -> Bool {
+        request.path == KeyListing.path || request.path == ClusterOverview.path
     }
 
     /// - Parameter headers: of the response, whatever it is.
@@ -95,7 +98,7 @@ struct InspectionEndpoints {
     /// gateway, so that its page acts as one user.
     private func credentials(of request: HTTPRequest, _ channel: (any Channel)?) -> CallCredentials {
         if let token = CallCredentials(GatewayHeaders(request.headers).metadata, service.logins.tokens) { return token }
-        guard service.logins.takesCertificateNames, Self.serves(request, hasConsole: false),
+        guard service.logins.takesCertificateNames, !Self.isOnlyForConsole(request),
             let name = channel.flatMap(TLSPeer.commonName)
         else {
             return CallCredentials()

@@ -41,7 +41,8 @@ function tiles(overview, findings) {
     ),
     tile(
       "Keys",
-      count(overview.keys),
+      // The empty store of a member that has not caught up is not an empty cluster.
+      overview.access === "undecided" ? "Unknown" : count(overview.keys),
       `${count(overview.watches)} ${overview.watches === 1 ? "watch" : "watches"} at this member`,
     ),
     tile("Revision", overview.revision, compacted > 0n ? `history from ${compacted} on` : "never compacted"),
@@ -124,19 +125,16 @@ export function clusterView(root, signal) {
       panel("Members", hint, membersTable(overview)),
       plots(overview, samples),
     );
+    const obstacle = overview.access === "refused" ? "Log in to see this" : "The member has not caught up";
     // These two endpoints would also take the browser's certificate for a user.
     if (!hasActivity && overview.access === "granted") showActivity(activity, signal);
     hasActivity ||= overview.access === "granted";
-    if (!hasActivity) update(activity, panel("Busiest at this member", null, state("Log in to see this")));
+    if (!hasActivity) update(activity, panel("Busiest at this member", null, state(obstacle)));
     if (hasUsage) return undefined;
     hasUsage = overview.access === "granted" && overview.has_leader;
     if (hasUsage)
       showUsage(usage, "", overview.keys, overview.keys <= cheap.keys && overview.size <= cheap.bytes, signal);
-    else
-      update(
-        usage,
-        panel("Largest prefixes", null, state(overview.has_leader ? "Log in to see this" : "This needs a leader")),
-      );
+    else update(usage, panel("Largest prefixes", null, state(overview.has_leader ? obstacle : "This needs a leader")));
     return undefined;
   }
   pulse.addEventListener("change", render, { signal });

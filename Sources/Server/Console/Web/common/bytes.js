@@ -30,7 +30,7 @@ export function fromArray(array) {
 }
 
 /** Null unless the bytes are UTF-8. @param {Bytes} bytes */
-export function toText(bytes) {
+function toText(bytes) {
   try {
     return decoder.decode(toArray(bytes));
   } catch {

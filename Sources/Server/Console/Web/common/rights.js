@@ -26,7 +26,7 @@ export function rangeOf({ key, range_end }) {
 }
 
 /** In order, and without overlaps. @param {KeyRange[]} ranges */
-export function merged(ranges) {
+function merged(ranges) {
   /** @type {KeyRange[]} */
   const result = [];
   for (const { from, to } of ranges.toSorted((a, b) => Number(a.from > b.from) - Number(a.from < b.from))) {

@@ -5,6 +5,7 @@ import MartletEtcdProto
 import MartletIntegrity
 import MartletMemberCore
 import MartletMemberRuntime
+import MartletTLS
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
@@ -20,12 +21,13 @@ import Testing
 
     private func ask(
         _ target: String, method: String = "GET", host: String? = "localhost:2379", origin: String? = nil,
-        scope: HTTPEndpoints.Scope? = nil, threads: (@Sendable () -> [ThreadUsage])? = nil
+        scope: HTTPEndpoints.Scope? = nil, threads: (@Sendable () -> [ThreadUsage])? = nil,
+        tlsFiles: TLSFileReports = TLSFileReports()
     ) throws -> HTTPResponse {
         let service = makeService(loop, member)
         let endpoints = HTTPEndpoints(
             scope: scope ?? .client(AccessControl(hosts: [], origins: [])), serverVersion: "3.7.1", record: record,
-            processStatistics: { ProcessStatistics() }, threads: threads, logger: silent)
+            processStatistics: { ProcessStatistics() }, threads: threads, tlsFiles: tlsFiles, logger: silent)
         var headers = HTTPHeaders()
         for (name, value) in [("Host", host), ("Origin", origin)] {
             if let value { headers.add(name: name, value: value) }
@@ -157,6 +159,29 @@ import Testing
         let response = try ask(target)
         #expect(response.status == status)
         #expect(response.body == body)
+    }
+
+    @Test(arguments: [ReloadStatus.Kind.certificate, .revocationList]) func aFailedReloadShows(kind: ReloadStatus.Kind)
+        throws
+    {
+        become { _ in }
+        let status = ReloadStatus(kind: kind, file: "a\"b", failures: 2, error: "damaged")
+        var files = TLSFileReports()
+        files.peers = { [status] }
+        #expect(try ask("/readyz", tlsFiles: files).status == 200)
+        files.clients = { [status] }
+        #expect(try ask("/readyz", tlsFiles: files).body.contains("[-]revocation_list") == (kind == .revocationList))
+        #expect(try ask("/livez", tlsFiles: files).status == 200)
+        let page = try ask("/metrics", tlsFiles: files).body
+        #expect(page.contains("\nmartlet_tls_reloads_failing 1\n"))
+        #expect(page.contains(#"martlet_tls_reload_failures_total{kind="\#(kind.rawValue)",file="a\"b"} 4"#))
+    }
+
+    @Test func aMemberWhoseChangesTimeOutIsNotReady() throws {
+        become { $0.isCommitStalled = true }
+        let ready = try ask("/readyz")
+        #expect(ready.status == 503 && ready.body.contains("[-]commit_progress failed"))
+        #expect(try ask("/livez").status == 200)
     }
 
     /// A restart would mend nothing, so the process counts as alive.

@@ -36,6 +36,15 @@ groups:
         annotations:
           summary: Two members applied the same entries with different results.
           description: The log of {{ $labels.instance }} names both members and what to do.
+      - alert: MartletTLSReloadFailing
+        expr: martlet_tls_reloads_failing > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A certificate, a key or a revocation list cannot be reloaded.
+          description: >-
+            The log of {{ $labels.instance }} names the file and the reason. The former certificate stays in use until
+            it expires. Without a readable revocation list new connections are refused.
       - alert: MartletQuotaNearlyUsed
         expr: etcd_mvcc_db_total_size_in_use_in_bytes / etcd_server_quota_backend_bytes > 0.9
         for: 5m

@@ -58,6 +58,7 @@ public final class ClientServer: Sendable {
         public var hasGateway = true
         /// Needs the gateway. With it, pages of other origins are refused unless ``corsOrigins`` names them or `*`.
         package var console: Console?
+        package var tlsFiles: TLSFileReports = TLSFileReports()
         /// Whether other processes may listen on the same ports.
         public var reusesPorts = false
         /// The version of etcd's API, as `/version` and the metrics name it.
@@ -99,7 +100,7 @@ public final class ClientServer: Sendable {
             HTTPEndpoints(
                 scope: scope, hasGateway: configuration.hasGateway, console: configuration.console,
                 serverVersion: configuration.serverVersion, record: record, processStatistics: processStatistics,
-                threads: configuration.threads, logger: logger)
+                threads: configuration.threads, tlsFiles: configuration.tlsFiles, logger: logger)
         }
         let memory = MemoryBudget(limit: configuration.memoryLimit)
         let clientEndpoints = endpoints(.client(access))

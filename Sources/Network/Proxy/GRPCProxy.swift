@@ -8,6 +8,7 @@ package import MartletTLS
 package import NIOCore
 internal import NIOPosix
 internal import SwiftProtobuf
+internal import Synchronization
 
 /// A proxy in front of a cluster, which merges the watches and keep-alives of its clients.
 package final class GRPCProxy: Sendable {
@@ -31,6 +32,7 @@ package final class GRPCProxy: Sendable {
     private let group: any EventLoopGroup
     private let limit: ConnectionLimit
     private let server: GRPCServer
+    private let counters: ProxyCounters
     private let installHTTP: @Sendable (any Channel) throws -> Void
 
     package init(
@@ -39,6 +41,8 @@ package final class GRPCProxy: Sendable {
         self.group = group
         self.limit = limit
         let counters: ProxyCounters = ProxyCounters()
+        self.counters = counters
+        counters.tlsFiles.withLock { $0.append(endpoints.tls.reload) }
         let boxes: [NIOLoopBoundBox<Upstream?>] = group.makeIterator().map { .makeEmptyBox(eventLoop: $0) }
         var client: ClientConfiguration = settings.client
         // Responses that are still arriving are outside the budget, so they get as much again.
@@ -69,12 +73,14 @@ package final class GRPCProxy: Sendable {
     }
 
     package func serve(at url: ServerURL, tls: ServerTLS?) async throws {
+        if let tls { counters.tlsFiles.withLock { $0.append(tls.reload) } }
         let security: GRPCServer.Security = tls.map { tls in .tls { try tls.install(on: $0) } } ?? .plain
         _ = try await server.bind(host: Listener.address(of: url.host), port: url.port, security: security).get()
     }
 
     /// Health and metrics alone.
     package func servePages(at url: ServerURL, tls: ServerTLS?) async throws {
+        if let tls { counters.tlsFiles.withLock { $0.append(tls.reload) } }
         _ = try await Listener(group: group, limit: limit).bind(accepted: { [installHTTP] channel in
             try tls?.install(on: channel)
             try installHTTP(channel)

@@ -2,6 +2,7 @@ internal import Base
 internal import FoundationEssentials
 internal import MartletEtcdProto
 internal import MartletHTTP2
+internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
 internal import SwiftProtobuf
@@ -13,10 +14,14 @@ final class ProxyCounters: Sendable {
 
     private let values: Mutex<[Int]> = Mutex([0, 0, 0, 0])
 
+    /// Each reloads the files of a listener, or those for the members.
+    let tlsFiles: Mutex<[@Sendable () -> [ReloadStatus]]> = Mutex([])
+
     func add(_ amount: Int, to figure: Figure) { values.withLock { $0[figure.rawValue] += amount } }
 
     var page: String {
         let now: [Int] = values.withLock { $0 }
+        let files: [ReloadStatus] = ReloadStatus.merged(tlsFiles.withLock { $0 }.flatMap { $0() })
         func family(_ name: String, _ help: String, _ value: Int, _ type: String) -> String {
             "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n\(name) \(value)\n"
         }
@@ -31,6 +36,9 @@ final class ProxyCounters: Sendable {
             + family(
                 "martlet_grpc_proxy_merged_renewals_total", "Renewals that have shared another one's call.", now[3],
                 "counter")
+            + family(
+                "martlet_tls_reloads_failing", "Certificates and revocation lists that cannot be reloaded now.",
+                files.count { $0.error != nil }, "gauge")
     }
 }
 

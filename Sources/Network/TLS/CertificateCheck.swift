@@ -9,7 +9,7 @@ internal import Synchronization
 struct CertificateCheck: Sendable {
     private let commonNames: [String]
     private let hostNames: [String]
-    private let revoked: Reloading<RevocationList>?
+    let revoked: Reloading<RevocationList>?
     /// Never treated as revoked: serial numbers are only compared for certificates that these have issued.
     private let authorities: [NIOSSLCertificate]
     /// nil when certificates need not match the address of the connection.
@@ -42,7 +42,7 @@ struct CertificateCheck: Sendable {
                     "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
             }
             guard allows(found) else { throw TLSHandshakeError("client certificate authentication failed") }
-            if let serial = revokedSerial([certificate] + chain.filter { !authorities.contains($0) }) {
+            if let serial = try revokedSerial([certificate] + chain.filter { !authorities.contains($0) }) {
                 throw TLSHandshakeError("transport: certificate serial \(serial) revoked")
             }
             guard let names, let host = address?.ipAddress.flatMap(CertificateNames.address), !found.isValidEverywhere
@@ -86,8 +86,9 @@ struct CertificateCheck: Sendable {
     }
 
     /// The serial number, in hexadecimal, of the first of the certificates that the list names.
-    private func revokedSerial(_ certificates: [NIOSSLCertificate]) -> String? {
-        guard let list = revoked?.current(),
+    /// - Throws: while the list cannot be read.
+    private func revokedSerial(_ certificates: [NIOSSLCertificate]) throws(TLSSetupError) -> String? {
+        guard let list = try revoked?.current(),
             let found = certificates.first(where: { list.contains(serial: $0.serialNumber) })
         else { return nil }
         return Hexadecimal.text(found.serialNumber)

@@ -39,7 +39,7 @@ package final class ClientTLS: Sendable {
             // A configured file is read even where it is not used, so that mistakes are reported.
             let authorities =
                 settings.trustsAllServers && settings.trustedCAFile.isEmpty ? [] : try files.authorities(or: system)
-            let context = try Reloading(shown, disk: disk, logger: logger) {
+            let context = try Reloading(.certificate, shown, disk: disk, logger: logger) {
                 () throws(TLSSetupError) in
                 var configuration = TLSConfiguration.makeClientConfiguration()
                 configuration.set(settings, suites)
@@ -82,6 +82,9 @@ package final class ClientTLS: Sendable {
         return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { _ = try self.files() }
     }
 
+    /// Reloads the certificate if it has changed, and reports on it. Blocks on the disk.
+    package func reload() -> [ReloadStatus] { loaded.withLock { $0 }?.context.status().map { [$0] } ?? [] }
+
     /// Puts the handlers first in a channel that is about to connect. Blocks on the disk the first time, unless it is
     /// `ready`.
     /// - Parameter host: name or address for which the server's certificate must be valid, unless the settings say
@@ -95,14 +98,14 @@ package final class ClientTLS: Sendable {
         let (context, verifier) = try files()
         guard verifiesServers else {
             return try pipeline.addHandlers(
-                NIOSSLClientHandler(context: context.current().context, serverHostname: name),
+                NIOSSLClientHandler(context: context.latest().context, serverHostname: name),
                 HandshakeGuard(side: .client, check: check, logger: logger), position: .first)
         }
         check.host = host
         let chain = VerifiedChain(verifier)
         try pipeline.addHandlers(
             NIOSSLClientHandler(
-                context: context.current().context, serverHostname: name, customVerificationCallback: chain.verify),
+                context: context.latest().context, serverHostname: name, customVerificationCallback: chain.verify),
             HandshakeGuard(side: .client, check: check, chain: chain, logger: logger), position: .first)
     }
 }

@@ -1,21 +1,37 @@
 internal import Logging
+internal import NIOCore
 internal import Platform
 internal import Synchronization
 
-/// A value read from files, which are read again when one of them has been replaced.
-///
-/// A replacement that cannot be used is logged once and the former value kept: certificate and key are two files, which
-/// are replaced one after the other.
+/// A value read from files, which are read again when one of them has changed. A reload that has failed is repeated at
+/// once after another change, and otherwise at most once a second.
 final class Reloading<Value: Sendable>: Sendable {
     /// nil for a missing file.
     private typealias Stamps = [FileStamp?]
 
+    private struct Failure {
+        var error: TLSSetupError
+        var nextAttempt: NIODeadline
+        var nextLine: NIODeadline
+    }
+
     private struct State {
         /// Those of the last attempt.
         var stamps: Stamps
+        /// Of the last attempt that succeeded.
         var value: Value
+        var failure: Failure?
+        var failures: UInt64 = 0
+
+        func isDue(_ stamps: Stamps) -> Bool {
+            stamps != self.stamps || failure.map { $0.nextAttempt <= .now() } ?? false
+        }
     }
 
+    private static var retryInterval: TimeAmount { .seconds(1) }
+    private static var logInterval: TimeAmount { .minutes(1) }
+
+    private let kind: ReloadStatus.Kind
     private let paths: [String]
     private let disk: any StampingDisk
     private let logger: Logger
@@ -26,9 +42,10 @@ final class Reloading<Value: Sendable>: Sendable {
 
     /// - Throws: when the files cannot be used as they are now.
     init(
-        _ paths: [String], disk: any StampingDisk, logger: Logger,
+        _ kind: ReloadStatus.Kind, _ paths: [String], disk: any StampingDisk, logger: Logger,
         load: @escaping @Sendable () throws(TLSSetupError) -> Value
     ) throws(TLSSetupError) {
+        self.kind = kind
         self.paths = paths
         self.disk = disk
         self.logger = logger
@@ -38,30 +55,64 @@ final class Reloading<Value: Sendable>: Sendable {
         state = Mutex(State(stamps: stamps, value: try load()))
     }
 
-    /// The newest value; reads the files' stamps from disk. While one caller reads files that have been replaced,
-    /// others get the former value and do not wait.
-    func current() -> Value {
-        let stamps = Self.stamps(paths, disk)
-        let known = state.withLock { $0 }
-        if stamps == known.stamps { return known.value }
-        return reading.withLockIfAvailable { _ in self.reload(stamps) } ?? known.value
+    /// The newest value that could be read: certificate and key are two files, which are replaced one after the other.
+    /// While one caller reads them, others get the former value and do not wait.
+    func latest() -> Value { refreshed(waits: false).value }
+
+    /// What the files hold now, never a former value. Waits for a caller that reads them.
+    func current() throws(TLSSetupError) -> Value {
+        let known = refreshed(waits: true)
+        if let failure = known.failure { throw failure.error }
+        return known.value
     }
 
-    private func reload(_ stamps: Stamps) -> Value {
+    /// Reloads first, so that a bad file shows before a client meets it. Nil if there are no files.
+    func status() -> ReloadStatus? {
+        let known = refreshed(waits: false)
+        return paths.first.map {
+            ReloadStatus(kind: kind, file: $0, failures: known.failures, error: known.failure?.error.description)
+        }
+    }
+
+    private func refreshed(waits: Bool) -> State {
+        let stamps = Self.stamps(paths, disk)
+        let known = state.withLock { $0 }
+        guard known.isDue(stamps) else { return known }
+        if waits { return reading.withLock { _ in self.reload() } }
+        return reading.withLockIfAvailable { _ in self.reload() } ?? known
+    }
+
+    private func reload() -> State {
+        let stamps = Self.stamps(paths, disk)
         var known = state.withLock { $0 }
         // Another caller has just done it.
-        if stamps == known.stamps { return known.value }
+        guard known.isDue(stamps) else { return known }
         known.stamps = stamps
+        let files: Logger.MetadataValue = .array(paths.map { .string($0) })
         do throws(TLSSetupError) {
             known.value = try load()
-            logger.info("reloaded TLS files", metadata: ["files": .array(paths.map { .string($0) })])
+            known.failure = nil
+            logger.info("reloaded TLS files", metadata: ["files": files])
         } catch {
-            logger.warning(
-                "cannot reload TLS files; the former ones stay in use",
-                metadata: ["files": .array(paths.map { .string($0) }), "error": "\(error)"])
+            let now = NIODeadline.now()
+            var nextLine = known.failure.flatMap { $0.error == error ? $0.nextLine : nil } ?? now
+            if nextLine <= now {
+                nextLine = now + Self.logInterval
+                log(["files": files, "error": "\(error)"])
+            }
+            known.failure = Failure(error: error, nextAttempt: now + Self.retryInterval, nextLine: nextLine)
+            known.failures += 1
         }
         state.withLock { $0 = known }
-        return known.value
+        return known
+    }
+
+    private func log(_ failure: Logger.Metadata) {
+        switch kind {
+        case .certificate: logger.warning("cannot reload TLS files; the former ones stay in use", metadata: failure)
+        case .revocationList:
+            logger.error("cannot reload the revocation list; new connections are refused", metadata: failure)
+        }
     }
 
     private static func stamps(_ paths: [String], _ disk: any StampingDisk) -> Stamps {

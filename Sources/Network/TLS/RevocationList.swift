@@ -1,32 +1,37 @@
 internal import SwiftASN1
 
-/// The serial numbers in a certificate revocation list: RFC 5280 section 5. As in etcd, only serial numbers are
-/// compared, not the issuers of list and certificate.
+/// The serial numbers in a file of certificate revocation lists: RFC 5280 section 5. As in etcd, only serial numbers
+/// are compared, not the issuers of list and certificate.
 package struct RevocationList: Equatable {
     /// Big-endian, without leading zeros.
     private var serials: Set<[UInt8]> = []
 
-    /// - Parameter bytes: DER, or PEM with the label `X509 CRL`.
-    /// - Throws: when they are neither.
+    /// - Parameter bytes: one or more lists in DER or PEM; see ``RevocationFile``.
+    /// - Throws: when any part is or may be a list that cannot be read.
     package init(_ bytes: [UInt8]) throws {
-        var der = bytes
-        if bytes.starts(with: Array("-----BEGIN".utf8)) {
-            der = try PEMDocument(pemString: String(decoding: bytes, as: UTF8.self)).derBytes
+        for list in try RevocationFile.lists(in: bytes) { try add(list) }
+    }
+
+    /// Checks every field, because a certificate or a request has nearly the form of an empty list.
+    private mutating func add(_ list: DERTree) throws {
+        let parts: [DERTree] = list.children
+        guard parts.map(\.identifier) == [.sequence, .sequence, .bitString] else { throw Malformed() }
+        var fields: ArraySlice<DERTree> = parts[0].children[...]
+        func take(_ identifiers: ASN1Identifier...) -> DERTree? {
+            fields.first.map { identifiers.contains($0.identifier) } == true ? fields.removeFirst() : nil
         }
-        guard let body = try DERTree(der).children.first, !body.children.isEmpty else { throw Malformed() }
-        var fields = body.children[...]
-        // Version, if any; algorithm; issuer; this update.
-        if fields.first?.identifier == .integer { fields.removeFirst() }
-        guard fields.count >= 3 else { throw Malformed() }
-        fields.removeFirst(3)
-        if fields.first?.identifier == .utcTime || fields.first?.identifier == .generalizedTime {
-            fields.removeFirst()
+        // Version, if any; algorithm; issuer; this update; next update, if any.
+        _ = take(.integer)
+        guard take(.sequence) != nil, take(.sequence) != nil, take(.utcTime, .generalizedTime) != nil else {
+            throw Malformed()
         }
-        guard let revoked = fields.first, revoked.identifier == .sequence else { return }
-        for entry in revoked.children {
+        _ = take(.utcTime, .generalizedTime)
+        for entry in take(.sequence)?.children ?? [] {
             guard let serial = entry.children.first, serial.identifier == .integer else { throw Malformed() }
             serials.insert(Self.canonical(serial.bytes))
         }
+        _ = take(ASN1Identifier(tagWithNumber: 0, tagClass: .contextSpecific))
+        guard fields.isEmpty else { throw Malformed() }
     }
 
     package var count: Int { serials.count }
@@ -37,6 +42,6 @@ package struct RevocationList: Equatable {
     private static func canonical(_ serial: some Sequence<UInt8>) -> [UInt8] { Array(serial.drop { $0 == 0 }) }
 
     struct Malformed: Error, CustomStringConvertible {
-        var description: String { "no certificate revocation list" }
+        var description: String = "it holds other DER than a revocation list"
     }
 }

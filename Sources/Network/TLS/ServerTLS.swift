@@ -49,8 +49,9 @@ package final class ServerTLS: Sendable {
                 metadata: ["cipher-suites": .array(suites.missing.map { .string($0) })])
         }
         verifier = ChainVerifier(authorities, for: .client, now: now)
-        prepared = try Reloading([settings.certificateFile, settings.keyFile], disk: disk, logger: logger) {
-            () throws(TLSSetupError) in
+        prepared = try Reloading(
+            .certificate, [settings.certificateFile, settings.keyFile], disk: disk, logger: logger
+        ) { () throws(TLSSetupError) in
             let pair = try files.serverKeyPair()
             var configuration = TLSConfiguration.makeServerConfiguration(
                 certificateChain: pair.chain.map { .certificate($0) }, privateKey: .privateKey(pair.key))
@@ -68,7 +69,7 @@ package final class ServerTLS: Sendable {
             let list =
                 settings.revocationListFile.isEmpty
                 ? nil
-                : try Reloading([settings.revocationListFile], disk: disk, logger: logger) {
+                : try Reloading(.revocationList, [settings.revocationListFile], disk: disk, logger: logger) {
                     () throws(TLSSetupError) in try files.revocationList()
                 }
             check = CertificateCheck(
@@ -83,7 +84,7 @@ package final class ServerTLS: Sendable {
     /// before the peer has passed the checks.
     package func install(on channel: any Channel) throws {
         let pipeline = channel.pipeline.syncOperations
-        let prepared = prepared.current()
+        let prepared = prepared.latest()
         guard let check else {
             try pipeline.addHandler(NIOSSLServerHandler(context: prepared.context))
             return try pipeline.addHandler(HandshakeGuard(side: side, check: nil, logger: logger))
@@ -102,6 +103,9 @@ package final class ServerTLS: Sendable {
         try pipeline.addHandler(reader)
         try pipeline.addHandler(HandshakeGuard(side: side, check: check, chain: chain, logger: logger))
     }
+
+    /// Reloads the files that have changed, and reports on each. Blocks on the disk.
+    package func reload() -> [ReloadStatus] { [prepared.status(), check?.revoked?.status()].compactMap { $0 } }
 
     /// Whether clients need a certificate issued by a trusted authority.
     package var verifiesClients: Bool { check != nil }

@@ -9,7 +9,7 @@ package struct TLSSettings: Sendable, Equatable {
     /// PEM file of authorities; empty: the system's. If set, clients need certificates, as in etcd.
     package var trustedCAFile = ""
     package var demandsClientCertificates = false
-    /// DER or PEM; empty: nothing is revoked.
+    /// One or more lists in DER or PEM; empty: nothing is revoked.
     package var revocationListFile = ""
     /// Common names of which the other side's certificate must have one; empty: any.
     package var allowedCommonNames: [String] = []

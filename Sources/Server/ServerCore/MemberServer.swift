@@ -166,6 +166,7 @@ package struct MemberServer: Sendable {
         var clientServer: ClientServer.Configuration = configuration.clientServer
         clientServer.tracer = parts.tracer
         clientServer.audit = audit
+        clientServer.tlsFiles = tls.reports
         if configuration.enablesConsole {
             clientServer.console = Console(files: ConsoleFiles.all) { member.transport.survey($0) }
         }

@@ -43,6 +43,13 @@ struct MemberTLS {
         Self.warnOfOpenPeerURLs(configuration, isVerified: peers?.verifiesClients == true, logger)
     }
 
+    var reports: TLSFileReports {
+        var reports = TLSFileReports()
+        reports.clients = { [clients, plain] in (clients?.reload() ?? []) + (plain?.reload() ?? []) }
+        reports.peers = { [peers, dialling] in (peers?.reload() ?? []) + dialling.reload() }
+        return reports
+    }
+
     /// Any host that can connect to such a URL can write to the cluster like a member, or stop it with a single
     /// message.
     private static func warnOfOpenPeerURLs(

@@ -4,6 +4,8 @@ public struct FileStamp: Hashable, Sendable {
     public var size: Int64
     /// The time of the last change of the content, in nanoseconds since 1970-01-01 UTC.
     public var modified: Int64
+    /// The same for the content, the owner or the permissions. No program can set it. Zero if it is not known.
+    public var changed: Int64 = 0
 
     public init(inode: UInt64, size: Int64, modified: Int64) {
         self.inode = inode

@@ -25,6 +25,7 @@ package struct HTTPEndpoints: Sendable {
     private let record: HealthRecord
     private let processStatistics: @Sendable () -> ProcessStatistics
     private let threads: (@Sendable () -> [ThreadUsage])?
+    private let tlsFiles: TLSFileReports
     private let logger: Logger
 
     /// - Parameters:
@@ -33,8 +34,9 @@ package struct HTTPEndpoints: Sendable {
     package init(
         scope: Scope, hasGateway: Bool = false, console: Console? = nil, serverVersion: String, record: HealthRecord,
         processStatistics: @escaping @Sendable () -> ProcessStatistics,
-        threads: (@Sendable () -> [ThreadUsage])? = nil, logger: Logger
+        threads: (@Sendable () -> [ThreadUsage])? = nil, tlsFiles: TLSFileReports = TLSFileReports(), logger: Logger
     ) {
+        self.tlsFiles = tlsFiles
         self.threads = threads
         self.scope = scope
         self.hasGateway = hasGateway
@@ -101,7 +103,9 @@ package struct HTTPEndpoints: Sendable {
         guard isVersion || path == "/health" || checks != nil else { return immediately(.notFound) }
         guard request.method == "GET" else { return immediately(.methodNotAllowed) }
         if isVersion { return version(probe) }
-        if let checks { return HealthChecks.run(checks.checks, kind: checks.kind, request, probe, record) }
+        if let checks {
+            return HealthChecks(probe: probe, tlsFiles: tlsFiles).run(checks.checks, kind: checks.kind, request, record)
+        }
         return health(request, probe)
     }
 
@@ -183,9 +187,10 @@ package struct HTTPEndpoints: Sendable {
             }
             let health = record.counters
             record.scrape(passed: true)
-            let page = MetricsPage(
+            var page = MetricsPage(
                 member: statistics, calls: calls, health: health, process: processStatistics(),
                 serverVersion: serverVersion)
+            page.tlsFiles = tlsFiles.all
             return HTTPResponse(200, ["Content-Type": Self.metricsType], page.text)
         }
     }

@@ -3,20 +3,26 @@ internal import MartletMemberCore
 internal import NIOCore
 
 /// `/livez` and `/readyz`: named checks, each alone below the path, all together at the path itself.
-enum HealthChecks {
+struct HealthChecks {
     enum Check: String, Sendable {
         case serializableRead = "serializable_read"
         case linearizableRead = "linearizable_read"
         case dataCorruption = "data_corruption"
         case nonLearner = "non_learner"
-        /// Not one of etcd's, which ends on a full disk: listed only when it fails.
         case diskSpace = "disk_space"
+        case revocationList = "revocation_list"
+
+        /// The others are listed only when they fail.
+        var isOfEtcd: Bool { [.serializableRead, .linearizableRead, .dataCorruption, .nonLearner].contains(self) }
     }
+
+    let probe: any MemberProbe
+    let tlsFiles: TLSFileReports
 
     /// By path.
     static let kinds: [(path: String, checks: [Check])] = [
         ("/livez", [.serializableRead]),
-        ("/readyz", [.dataCorruption, .serializableRead, .linearizableRead, .nonLearner, .diskSpace]),
+        ("/readyz", [.dataCorruption, .serializableRead, .linearizableRead, .nonLearner, .diskSpace, .revocationList]),
     ]
 
     /// The checks that a path names; nil for an unknown path.
@@ -31,16 +37,16 @@ enum HealthChecks {
         return nil
     }
 
-    static func run(
-        _ checks: [Check], kind: String, _ request: HTTPRequest, _ probe: any MemberProbe, _ record: HealthRecord
+    func run(
+        _ checks: [Check], kind: String, _ request: HTTPRequest, _ record: HealthRecord
     ) -> EventLoopFuture<HTTPResponse> {
         let excluded = Set(request.values(of: "exclude"))
         let isVerbose = request.query.contains { $0.key == "verbose" }
         let wanted = checks.filter { checks.count == 1 || !excluded.contains($0.rawValue) }
-        return EventLoopFuture.whenAllSucceed(wanted.map { run($0, probe) }, on: probe.eventLoop).map { failures in
+        return EventLoopFuture.whenAllSucceed(wanted.map { run($0) }, on: probe.eventLoop).map { failures in
             var lines = ""
             var passed = true
-            for (check, failure) in zip(wanted, failures) where check != .diskSpace || failure != nil {
+            for (check, failure) in zip(wanted, failures) where check.isOfEtcd || failure != nil {
                 record.check(kind, check.rawValue, passed: failure == nil)
                 if let failure {
                     passed = false
@@ -55,7 +61,7 @@ enum HealthChecks {
     }
 
     /// Why the check fails, or nil.
-    private static func run(_ check: Check, _ probe: any MemberProbe) -> EventLoopFuture<String?> {
+    private func run(_ check: Check) -> EventLoopFuture<String?> {
         switch check {
         case .serializableRead: probe.probe(linearizable: false).map { $0?.message }
         case .linearizableRead: probe.probe(linearizable: true).map { $0?.message }
@@ -66,6 +72,8 @@ enum HealthChecks {
                 return statistics.quarantine.map { _ in "alarm activated: CORRUPT; \(EtcdError.quarantined.message)" }
             }
         case .diskSpace: probe.statistics().map { $0?.isDiskFull == true ? "the disk is full" : nil }
+        case .revocationList:
+            probe.eventLoop.makeSucceededFuture(tlsFiles.refusesClients ? "--client-crl-file cannot be read" : nil)
         case .nonLearner:
             probe.statistics().map { statistics in
                 guard let statistics else { return EtcdError.timeout.message }

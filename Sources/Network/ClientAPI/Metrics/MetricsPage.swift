@@ -1,6 +1,7 @@
 internal import Base
 internal import MartletEtcdProto
 package import MartletMemberCore
+package import MartletTLS
 package import Platform
 
 /// `/metrics`: the names, types, labels and buckets of etcd's, for all that has a counterpart here.
@@ -11,6 +12,7 @@ package struct MetricsPage: Sendable {
     package var process: ProcessStatistics
     /// The version of etcd's API that is served.
     package var serverVersion: String
+    package var tlsFiles: [ReloadStatus] = []
 
     package init(
         member: MemberStatistics, calls: CallCounters, health: HealthCounters, process: ProcessStatistics,
@@ -36,6 +38,7 @@ package struct MetricsPage: Sendable {
         addBoundedReads(to: &out)
         addPeers(to: &out)
         addHealth(to: &out)
+        addTLS(to: &out)
         addCalls(to: &out)
         addCallDurations(to: &out)
         addProcess(to: &out)

@@ -1,0 +1,15 @@
+package import MartletTLS
+
+/// Reloads the member's certificates and revocation lists that have changed, for metrics and health checks.
+package struct TLSFileReports: Sendable {
+    /// Those of the listeners for clients.
+    package var clients: @Sendable () -> [ReloadStatus] = { [] }
+    package var peers: @Sendable () -> [ReloadStatus] = { [] }
+
+    package init() {}
+
+    var all: [ReloadStatus] { ReloadStatus.merged(clients() + peers()) }
+
+    /// Whether new clients are refused because the revocation list cannot be read.
+    var refusesClients: Bool { clients().contains { $0.kind == .revocationList && $0.error != nil } }
+}

@@ -1,0 +1,30 @@
+/// How the reloads of a certificate with its key, or of a revocation list, have gone.
+package struct ReloadStatus: Sendable, Equatable {
+    package enum Kind: String, Sendable {
+        case certificate
+        case revocationList = "revocation_list"
+    }
+
+    package var kind: Kind
+    /// The path of the certificate or the list.
+    package var file: String
+    /// Attempts that have failed since the start.
+    package var failures: UInt64
+    /// Why the last attempt has failed; nil if what the file holds is in use.
+    package var error: String?
+
+    package init(kind: Kind, file: String, failures: UInt64, error: String?) {
+        (self.kind, self.file, self.failures, self.error) = (kind, file, failures, error)
+    }
+
+    /// One status for each file, although several listeners read it.
+    package static func merged(_ all: [ReloadStatus]) -> [ReloadStatus] {
+        all.reduce(into: []) { merged, next in
+            guard let known = merged.firstIndex(where: { $0.kind == next.kind && $0.file == next.file }) else {
+                return merged.append(next)
+            }
+            merged[known].failures += next.failures
+            merged[known].error = merged[known].error ?? next.error
+        }
+    }
+}

@@ -1,0 +1,99 @@
+import Foundation
+import MartletTLS
+import TestSupport
+import Testing
+
+/// Files that are replaced badly, or in forms that jobs produce.
+@Suite(.serialized) struct ReloadTests {
+    private func read(_ path: String) throws -> Data { try Data(contentsOf: URL(fileURLWithPath: path)) }
+
+    private func replace(_ path: String, by content: Data) throws {
+        try content.write(to: URL(fileURLWithPath: path), options: .atomic)
+    }
+
+    private func isServed(_ client: ClientTLS, by server: EchoServer) async -> Bool {
+        (try? await talk(to: server.port, client)) == "hello"
+    }
+
+    @Test func everyListOfAFileCounts() async throws {
+        try await TLSFiles.with("several revocation lists") { files in
+            let pair = try await files.authority.issue("revoked", commonName: "revoked")
+            let (revoked, good) = (try client(files.settings(pair)), try client(files.settings()))
+            let other = try await files.authority.intermediate("other")
+            let der = try read(await files.authority.revoke([pair], file: "der", isPEM: false))
+            let pem = try read(await files.authority.revoke([pair], file: "pem"))
+            let emptyDER = try read(await other.revoke([], file: "empty-der", isPEM: false))
+            let emptyPEM = try read(await other.revoke([], file: "empty-pem"))
+            let text = try await Subprocess.run("/usr/bin/openssl", ["crl", "-text"], input: Array(pem)).text
+            let lines = String(decoding: pem, as: UTF8.self)
+            let forms: [String: Data] = [
+                "two in DER": emptyDER + der, "two in PEM": emptyPEM + pem, "PEM and DER": emptyPEM + der,
+                "DER and PEM": emptyDER + pem, "first of two": pem + emptyPEM, "text and PEM": Data(text.utf8),
+                "no line between": emptyPEM.dropLast() + pem, "byte order mark": Data([0xEF, 0xBB, 0xBF]) + pem,
+                "behind its authority": try read(files.authority.certificate) + pem,
+                "indented, CRLF": emptyPEM + Data(("  " + lines.replacing("\n", with: "\r\n  ")).utf8),
+            ]
+            let path = files.directory + "/list"
+            try replace(path, by: emptyDER)
+            let server = try await echoServer(files.settings { $0.revocationListFile = path })
+            for (name, content) in forms {
+                try replace(path, by: emptyDER)
+                #expect(await isServed(revoked, by: server), "before \(name)")
+                try replace(path, by: content)
+                #expect(await !isServed(revoked, by: server), "\(name)")
+                #expect(await isServed(good, by: server), "\(name)")
+            }
+            await server.close()
+        }
+    }
+
+    @Test func aListThatCannotBeReadRefusesAllClients() async throws {
+        try await TLSFiles.with("unreadable revocation lists") { files in
+            let path = try await files.authority.revoke([], file: "list")
+            let (whole, good) = (try read(path), try client(files.settings()))
+            let certificate = try await Subprocess.run(
+                "/usr/bin/openssl",
+                ["x509", "-in", files.authority.certificate, "-outform", "DER", "-out", path + ".der"])
+            try #require(certificate.status == 0)
+            let server = try await echoServer(files.settings { $0.revocationListFile = path })
+            let contents: [String: Data?] = [
+                "missing": nil, "empty": Data(), "cut short": whole.dropLast(40),
+                "second cut short": whole + whole.dropLast(40), "a web page": Data("<html>404</html>\n".utf8),
+                "a certificate": try read(files.authority.certificate), "one in DER": try read(path + ".der"),
+                "text of a second": whole + Data("Certificate Revocation List (CRL):\n  Version 2\n".utf8),
+            ]
+            for (name, content) in contents {
+                if let content {
+                    try replace(path, by: content)
+                } else {
+                    try FileManager.default.removeItem(atPath: path)
+                }
+                #expect(await !isServed(good, by: server), "\(name)")
+                try replace(path, by: whole)
+                #expect(await isServed(good, by: server), "after \(name)")
+            }
+            await server.close()
+        }
+    }
+
+    /// As `cp -p` or `rsync --inplace` leave it.
+    @Test func aChangeThatKeepsSizeAndTimeIsNoticed() async throws {
+        try await TLSFiles.with("files that change in place") { files in
+            let pair = try await files.authority.issue("revoked", commonName: "revoked")
+            let revoked = try client(files.settings(pair))
+            let path = files.directory + "/list"
+            func overwrite(with list: String) throws {
+                let content = try read(list)
+                try (content + Data(repeating: 10, count: 1_000 - content.count)).write(to: URL(fileURLWithPath: path))
+                try FileManager.default.setAttributes(
+                    [.modificationDate: Date(timeIntervalSince1970: 1)], ofItemAtPath: path)
+            }
+            try overwrite(with: await files.authority.revoke([], file: "empty"))
+            let server = try await echoServer(files.settings { $0.revocationListFile = path })
+            #expect(await isServed(revoked, by: server))
+            try overwrite(with: await files.authority.revoke([pair], file: "full"))
+            #expect(await !isServed(revoked, by: server))
+            await server.close()
+        }
+    }
+}

@@ -88,6 +88,8 @@ import Testing
         #expect(ApplyChecksum(after: LogIndex(600), stored: stored).encoded(at: LogIndex(600)) == nil)
         #expect(ApplyChecksum(after: LogIndex(500), stored: nil).encoded(at: LogIndex(500)) == nil)
         #expect(ApplyChecksum(after: LogIndex(500), stored: [1, 2]).encoded(at: LogIndex(500)) == nil)
+        // Of version 1, which covered more.
+        #expect(ApplyChecksum(after: LogIndex(500), stored: stored.dropLast()).encoded(at: LogIndex(500)) == nil)
         // A window can always be begun.
         #expect(ApplyChecksum(after: LogIndex(2000), stored: nil).encoded(at: LogIndex(2000)) == nil)
         #expect(ApplyChecksum(after: LogIndex(2000), stored: nil).encoded(at: LogIndex(2001)) != nil)

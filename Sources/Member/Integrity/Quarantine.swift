@@ -8,8 +8,8 @@ package struct Quarantine: Sendable, Equatable {
     package enum Evidence: String, Sendable {
         /// The rows of bucket `key`: the quarantine ends as soon as a quorum has the same rows.
         case rows
-        /// The apply checksums: the difference may be outside of those rows, and ends only when the data are replaced.
-        case effects
+        /// The apply checksums: the cause may be outside of those rows, and ends only when the data are replaced.
+        case effects = "checksums"
     }
 
     package var reason: String
@@ -23,7 +23,8 @@ package struct Quarantine: Sendable, Equatable {
         self.healthy = healthy
     }
 
-    /// Decodes a mark. Unknown evidence counts as `rows`.
+    /// Decodes a mark. Unknown evidence counts as `rows`. So does `effects`, the mark of version 1 of the checksums,
+    /// which covered data that may differ.
     package init(mark: [UInt8]) {
         let parts = mark.split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
             .map { String(decoding: $0, as: UTF8.self) }

@@ -46,6 +46,8 @@ package final class SimulatedCluster {
     package var cutLinks: Set<[Int]> = []
     /// Members whose disk does not finish what the log's thread writes.
     package var stalled: Set<Int> = []
+    /// Members that get no processor time.
+    package var paused: Set<Int> = []
     /// Members whose backend's thread is busy with something else.
     package var busyBackends: Set<Int> = []
     /// Members that do not read what others stream to them.
@@ -189,7 +191,7 @@ package final class SimulatedCluster {
 
     /// One step of 10 ms: everybody does everything once, then the messages arrive.
     package func step() throws {
-        for member in members { member?.iterate() }
+        for (i, member) in members.enumerated() where !paused.contains(i) { member?.iterate() }
         for (i, member) in members.enumerated() where !stalled.contains(i) { member?.writeLog() }
         for (i, member) in members.enumerated() where !busyBackends.contains(i) { member?.writeBackend() }
         for i in members.indices { try sendOutput(of: i) }

@@ -4,10 +4,11 @@ public import Base
 /// checksums to detect state divergence without reading their data: the same entries must have the same effects on
 /// every member.
 ///
-/// Window w holds the entries w·1000+1 … (w+1)·1000. Its hash is the CRC-32C of every row and every other change that
-/// those entries wrote, in order, followed by the store's revision, compaction revision and number of keys, so that a
-/// divergence in an earlier window remains visible. Not included are changes that each member makes at its own time
-/// (the removal of compacted rows, the storage version), configuration changes, and leases, which depend on flags.
+/// Window w holds the entries w·1000+1 … (w+1)·1000. Its hash is the CRC-32C of the rows that those entries added to
+/// bucket `key`, in order, followed by the store's revision, compaction revision and number of keys, so that a
+/// divergence in an earlier window remains visible. The other buckets prove nothing: leases depend on flags, and older
+/// programs have left salts, permissions and the users' revision different between members. Where such a difference
+/// changes what an entry does to keys, the rows show it.
 ///
 /// The current window is stored in the backend, in the same commit as its entries. A member that does not have the
 /// beginning of a window, because etcd has written the file in between or it received a snapshot, has no hash of that
@@ -15,7 +16,7 @@ public import Base
 public struct ApplyChecksum: Sendable, Equatable {
     /// The version of the checksum's definition. Members only compare checksums of the same version: a release that
     /// changes the effects of an entry must increase it.
-    public static let version = 1
+    public static let version = 2
     /// Entries in a window.
     public static let window: UInt64 = 1000
     /// Number of finished windows that are kept.
@@ -62,21 +63,22 @@ public struct ApplyChecksum: Sendable, Equatable {
             isWhole = true
             return
         }
-        guard let stored, stored.count == 12 else { return }
+        guard let stored, stored.count == 13, Int(stored[12]) == Self.version else { return }
         let bytes = stored.span.bytes
         guard bytes.bigEndian64(at: 0) == index.rawValue else { return }
-        crc = CRC32C(UInt32(bigEndianBytes: stored[8...]))
+        crc = CRC32C(UInt32(bigEndianBytes: stored[8..<12]))
         isWhole = true
     }
 
-    /// The current window as of the entry at `index`: the index, then the checksum, big endian. Nil if its beginning is
-    /// missing.
+    /// The current window as of the entry at `index`: the index, then the checksum, big endian, then the version. Nil
+    /// if its beginning is missing.
     package func encoded(at index: LogIndex) -> [UInt8]? {
         // A configuration change may already belong to the next window.
         guard isWhole, !endsBefore(index) else { return nil }
         var out: [UInt8] = []
         out.append(bigEndian: index.rawValue)
         out.append(bigEndian: crc.value)
+        out.append(UInt8(Self.version))
         assert(
             index.rawValue % Self.window == 0 || ApplyChecksum(after: index, stored: out).crc == crc,
             "the window at entry \(index) cannot be read back")

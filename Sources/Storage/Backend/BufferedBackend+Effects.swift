@@ -22,14 +22,4 @@ extension BufferedBackend {
         let span = bytes.span
         effects.add(span.extracting(effectsStart..<bytes.count).bytes)
     }
-
-    /// A change of a bucket other than `key`. Leases are left out: their minimum duration and the storing of
-    /// checkpoints depend on each member's flags. The rows show what leases do to keys.
-    func recordEffect(_ key: [UInt8], _ value: [UInt8]?, in bucket: BackendBucket) {
-        guard recordsEffects, bucket != .lease else { return }
-        let kind: UInt8 = value == nil ? 0 : 1
-        effects.add([UInt8(truncatingIfNeeded: bucket.rawValue), kind].span.bytes)
-        effects.add(key.span.bytes)
-        if let value { effects.add(value.span.bytes) }
-    }
 }

@@ -79,13 +79,11 @@ public final class BufferedBackend {
         precondition(bucket != .key, "rows of bucket key are appended by the store")
         precondition(!key.isEmpty, "an empty key in bucket \(bucket.name)")
         pending.set(.put(value), for: key, in: bucket)
-        recordEffect(key, value, in: bucket)
     }
 
     public func delete(_ key: [UInt8], in bucket: BackendBucket) {
         precondition(bucket != .key, "rows of bucket key are removed by the store")
         pending.set(.delete, for: key, in: bucket)
-        recordEffect(key, nil, in: bucket)
     }
 
     public func get(_ key: [UInt8], in bucket: BackendBucket) throws(BackendError) -> [UInt8]? {

@@ -15,8 +15,11 @@ import Testing
 /// A member whose data are proven to differ takes another's database, at any moment of which it may crash.
 @Suite struct ResyncTests {
     /// A cluster of three, one follower of which has other data and runs.
-    private func diverged(seed: UInt64 = 1, resyncs: Bool = true) throws -> (cluster: SimulatedCluster, wrong: Int) {
+    private func diverged(
+        seed: UInt64 = 1, resyncs: Bool = true, configure: (inout MemberConfiguration) -> Void = { _ in }
+    ) throws -> (cluster: SimulatedCluster, wrong: Int) {
         let cluster = try SimulatedCluster(3, seed: seed) {
+            configure(&$0)
             $0.corruptionCheckInterval = .seconds(1)
             $0.resyncsCorruptMember = resyncs
         }
@@ -47,6 +50,18 @@ import Testing
 
     private func isHealed(_ cluster: SimulatedCluster, _ i: Int) -> Bool {
         cluster[i].core.quarantine == nil && cluster[i].isReady && cluster.databasesFetched > 0
+    }
+
+    @Test func theLogInMemoryMayBeginBehindTheFetchedDatabase() throws {
+        let (cluster, wrong) = try diverged { ($0.snapshotCount, $0.keptLogBytes) = (100_000, 1) }
+        let leader = try #require(cluster.leader)
+        // The files of the others fall behind.
+        cluster.busyBackends = Set(0..<3).subtracting([wrong])
+        for _ in 0..<500 where cluster.databasesFetched == 0 { try put("k", "v", at: leader, cluster) }
+        try cluster.pass(.seconds(1))
+        cluster.busyBackends = []
+        #expect(try cluster.run { isHealed($0, wrong) })
+        try expectEqual(cluster, "after the resynchronisation")
     }
 
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func aMemberTakesTheDatabaseOfAnother(seed: UInt64) throws {

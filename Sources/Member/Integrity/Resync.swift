@@ -42,7 +42,7 @@ package struct FileUse: Sendable {
     package var isReceivingSnapshot: Bool
     package var isTakingSnapshot: Bool
     package var isCommitting: Bool
-    /// The last own snapshot: the log begins behind its entry.
+    /// The log on disk and the log in memory both hold all entries behind this one.
     package var snapshotIndex: LogIndex
 
     package init(

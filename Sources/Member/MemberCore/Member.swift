@@ -186,7 +186,9 @@ package final class Member {
         releasePublications()
         compaction.proposeDue(context)
         if contact.takeDueComparison(context) { integrity.compareWithPeers(context) }
-        if mayShortenLog { snapshots.trimLog(context, bytes: &entries.bytesSinceTrim) }
+        // Another member's database is a little older than this one's state.
+        let awaitsDatabase = context.quarantine != nil && context.configuration.resyncsCorruptMember
+        if mayShortenLog, !awaitsDatabase { snapshots.trimLog(context, bytes: &entries.bytesSinceTrim) }
     }
 
     private func runBackgroundWork(_ output: inout MemberOutput) {

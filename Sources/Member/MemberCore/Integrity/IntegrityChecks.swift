@@ -182,7 +182,8 @@ extension IntegrityChecks {
     mutating func resynchronise(_ snapshots: SnapshotCoordinator, _ context: MemberContext) {
         let files = FileUse(
             isReceivingSnapshot: snapshots.isReceiving, isTakingSnapshot: snapshots.isTaking,
-            isCommitting: context.applier.backend.isCommitting, snapshotIndex: snapshots.index)
+            isCommitting: context.applier.backend.isCommitting,
+            snapshotIndex: max(snapshots.index, LogIndex(context.node.firstIndex.rawValue - 1)))
         handle(context) { $0.resynchronise(files, &$1) }
     }
 

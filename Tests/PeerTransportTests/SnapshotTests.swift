@@ -100,6 +100,25 @@ import Testing
         await b.stop()
     }
 
+    @Test func aReceiverThatHangsIsGivenUp() async throws {
+        let hanging = try await RoguePeer { _ in .silence }
+        let a = try await TestPeer(1, snapshotSilence: .milliseconds(300))
+        var options = BackendFile.Options()
+        options.mapCapacity = 1 << 24
+        let file = try BackendFile.open("\(a.directory)/source", on: LinuxDisk(), options: options)
+        var work = PeerWork()
+        work.changes = [.add(MemberID(2), peerURLs: ["http://127.0.0.1:\(hanging.port)"])]
+        let message = Message(
+            type: .snapshot, to: MemberID(2), from: a.id, term: Term(1),
+            snapshot: Snapshot(data: [], metadata: SnapshotMetadata(index: LogIndex(1), term: Term(1))))
+        work.snapshots = [OutgoingSnapshot(message: message, database: try file.beginCopy(named: "test"))]
+        a.transport.send(work)
+        #expect(await eventually { a.host.contains { if case .snapshotSent(_, true) = $0 { true } else { false } } })
+        #expect(hanging.count("/raft/snapshot") == 1)
+        await a.stop()
+        try await hanging.stop()
+    }
+
     /// Nobody is there: the failure is told, and counted once on either side of nothing.
     @Test func failuresAreCounted() async throws {
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))

@@ -133,7 +133,7 @@ final class TestPeer {
         _ id: UInt64, clusterID: ClusterID = TestPeer.clusterID, version: String = "3.7.1",
         snapshotBytesPerSecond: UInt64 = 0, clock: any Clock = LinuxClock(), security: TLSSettings? = nil,
         dialling: ClientTLS? = nil, source: SocketAddress? = nil, servesDatabaseInsecurely: Bool = false,
-        checkDatabase: @escaping DatabaseCheck = { _, _ in }
+        snapshotSilence: Duration = .seconds(60), checkDatabase: @escaping DatabaseCheck = { _, _ in }
     ) async throws {
         scheme = security == nil ? "http" : "https"
         self.id = MemberID(id)
@@ -146,17 +146,17 @@ final class TestPeer {
         directory = try PackageFiles.temporaryDirectory("peer")
         let handler = log
         let logger = Logger(label: "test") { _ in handler }
-        transport = RaftTransport(
-            .init(
-                disk: LinuxDisk(), clock: clock, snapshotDirectory: directory, checkDatabase: checkDatabase,
-                diskThreads: Self.diskThreads,
-                snapshotBytesPerSecond: snapshotBytesPerSecond,
-                listenTLS: try security.map {
-                    try ServerTLS($0, offering: [], disk: LinuxDisk(), names: LinuxHostNames(), logger: logger)
-                }, dialTLS: try dialling ?? security.map { try ClientTLS($0, disk: LinuxDisk(), logger: logger) },
-                source: source,
-                servesDatabaseInsecurely: servesDatabaseInsecurely),
-            eventLoop: Self.group.next(), logger: logger)
+        var settings = RaftTransport.Settings(
+            disk: LinuxDisk(), clock: clock, snapshotDirectory: directory, checkDatabase: checkDatabase,
+            diskThreads: Self.diskThreads,
+            snapshotBytesPerSecond: snapshotBytesPerSecond,
+            listenTLS: try security.map {
+                try ServerTLS($0, offering: [], disk: LinuxDisk(), names: LinuxHostNames(), logger: logger)
+            }, dialTLS: try dialling ?? security.map { try ClientTLS($0, disk: LinuxDisk(), logger: logger) },
+            source: source,
+            servesDatabaseInsecurely: servesDatabaseInsecurely)
+        settings.snapshotSilence = snapshotSilence
+        transport = RaftTransport(settings, eventLoop: Self.group.next(), logger: logger)
         let identity = PeerIdentity(
             localID: self.id, clusterID: clusterID, peerURLs: ["\(scheme)://127.0.0.1:\(port)"],
             version: try #require(SemanticVersion(ofPeer: version)))

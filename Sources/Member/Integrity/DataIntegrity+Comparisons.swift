@@ -18,8 +18,6 @@ extension DataIntegrity {
         checkAlarms(step)
         clearOwnAlarm(&step)
         if let round = schedule.round { return checkProgress(of: round, &step) }
-        // While history is being removed, hashes of a store without keys depend on the progress of that.
-        if step.isCompacting { return }
         let isChecking = step.isLeader && step.quarantine == nil
         if let due = schedule.nextOwn, step.now >= due {
             schedule.nextOwn = nil
@@ -86,7 +84,6 @@ extension DataIntegrity {
         guard let hash else { return endRound(&step) }
         guard var round = schedule.round else { return }
         assert(round.stage == .hashing || round.stage == .hashingAgain, "a hash that was not requested")
-        if step.isCompacting { return endRound(&step) }
         let own = CorruptionCheck.Own(step.localID, hash, applied: round.applied)
         if round.stage == .hashingAgain { return judge(round, later: own, &step) }
         round.own = own

@@ -16,8 +16,6 @@ package struct IntegrityStep: Sendable {
     package var storeIndex = LogIndex.zero
     /// The last entry that raft knows to be applied. It follows `storeIndex` in batches.
     package var applied = LogIndex.zero
-    /// Whether history is being removed from the store.
-    package var isCompacting = false
     /// The hashes that the last compactions recorded, ascending by revision.
     package var compactionHashes: [KeyValueHash] = []
     /// Whether a CORRUPT alarm of any member is raised.

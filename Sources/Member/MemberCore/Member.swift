@@ -85,7 +85,8 @@ package final class Member {
             rounds.begin(context)
             // 4. Raft: messages, log work, committed entries.
             runRaft(&output)
-            context.startup.applied(context.appliedIndex, context.applier.cluster)
+            context.startup.applied(
+                context.appliedIndex, context.applier.cluster, mayCommit: !space.isDiskFull(at: context.now))
             // 5. Responses.
             answerConfirmedReads()
             if hasTicked { runTick() }
@@ -194,7 +195,8 @@ package final class Member {
     private func runBackgroundWork(_ output: inout MemberOutput) {
         // The rows of changes that are not published yet are needed.
         if !hasUnpublishedEvents {
-            compaction.removeHistory(context) { ranges.needsHistory(before: $0, at: context.now) }
+            compaction.removeHistory(
+                behind: &ranges, isUrgent: defragmentation.isRequested || space.isScarce(context), context)
         }
         integrity.computeHashes(context)
         refuseClientsInQuarantine()
@@ -284,7 +286,7 @@ package final class Member {
         // A commit to a file that is about to be replaced would be lost.
         guard !snapshots.isInstalling, !integrity.state.resync.isReplacingDatabase else { return }
         let backend = context.applier.backend
-        let isAwaited = snapshots.awaitsCommit || compaction.awaitsCommit || commits.awaitsCommit
+        let isAwaited = snapshots.awaitsCommit || compaction.awaitsCommit(context) || commits.awaitsCommit
         if isDue || backend.needsCommit || isAwaited, let batch = backend.freeze() {
             output.commit = batch
             if let work = context.node.releaseHeldState() { output.log.append(work) }

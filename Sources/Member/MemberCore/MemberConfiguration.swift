@@ -205,6 +205,10 @@ public enum MemberLimits {
     public static let appliedBytesPerReady: UInt64 = 64 << 20
     /// The NOSPACE alarm is cleared when live bytes have fallen to this percentage of the quota.
     public static let clearedQuotaPercent: Int64 = 90
+    /// From this percentage of the quota on, space counts as scarce.
+    package static let scarceQuotaPercent: Int64 = 80
+    /// The most bytes of applied entries that stay in memory for the receiver of a snapshot.
+    package static let logBytesForSnapshots: Int = 1 << 30
     /// Bytes of the backend file that one reader may keep from being reused before it is logged.
     public static let reportedReaderBytes: Int64 = 256 << 20
     /// The interval between these log lines.
@@ -221,6 +225,8 @@ public enum MemberLimits {
     public static let keptRangeBytes = 16 << 20
     /// How long compactions wait for a client that takes such a response.
     package static let pinDuration: Duration = .seconds(300)
+    /// The same if a client waits for the compaction or for a defragmentation, or if space is scarce.
+    package static let urgentPinDuration: Duration = .seconds(5)
     /// Ranges that other threads read at a time, and the bytes of each. The member reads the others itself.
     package static let rangePlans: Int = 16
     package static let plannedRangeBytes: Int = keptRangeBytes

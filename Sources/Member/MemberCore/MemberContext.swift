@@ -61,7 +61,7 @@ final class MemberContext {
         applier = restored.applier
         appliedIndex = node.applied
         leader = LeaderRecord(expectedUntil: now + configuration.electionTimeout)
-        startup = .replaying(through: node.committed)
+        startup = .replaying(through: node.committed, last: node.lastIndex)
         startup.applied(appliedIndex, applier.cluster)
         peers = PeerRecords(startedAt: now)
         metrics.clusterID = restored.clusterID

@@ -4,8 +4,9 @@ internal import MartletMembership
 
 /// How much of the cluster's state a member has had since its start.
 enum Startup {
-    /// The entries that its own log holds as committed are not all applied.
-    case replaying(through: LogIndex)
+    /// The entries that its own log holds as committed are not all applied. The commit index is written late, but the
+    /// only voter commits all of its log, up to `last`.
+    case replaying(through: LogIndex, last: LogIndex)
     case founding
     case joining
     case returning
@@ -25,8 +26,10 @@ enum Startup {
     var isCaughtUp: Bool { if case .caughtUp = self { true } else { false } }
 
     /// Ends the replay once its last entry is applied.
-    mutating func applied(_ index: LogIndex, _ cluster: RaftCluster) {
-        guard case .replaying(let last) = self, index >= last else { return }
+    /// - Parameter mayCommit: false if the member cannot store the term that it needs for that.
+    mutating func applied(_ index: LogIndex, _ cluster: RaftCluster, mayCommit: Bool = true) {
+        guard case .replaying(let committed, let last) = self, index >= committed else { return }
+        if index < last, mayCommit, cluster.voters.map(\.id) == [cluster.localID] { return }
         guard let local = cluster.local, !local.name.isEmpty else { return self = .joining }
         // Only the member itself publishes its client URLs, through the log: a store that has them has every entry
         // that was committed before the member first ran. A founder's name is there from the first entry on.

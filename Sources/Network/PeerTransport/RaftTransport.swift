@@ -43,6 +43,8 @@ package final class RaftTransport: PeerNetwork {
         package var source: SocketAddress?
         /// Whether members without a verified certificate may fetch the database.
         package var servesDatabaseInsecurely: Bool
+        /// How long the receiver of a snapshot may take none of it, and after its end again for each GiB.
+        package var snapshotSilence: Duration = .seconds(60)
 
         package init(
             disk: any Disk, clock: any Clock, snapshotDirectory: String, checkDatabase: @escaping DatabaseCheck,

@@ -22,6 +22,7 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
     private let size: Int64
     private var status: Int?
     private var responseBody: [UInt8] = []
+    private var hasWrittenAll: Bool = false
     private var deadline: Scheduled<Void>?
     private var progress: SnapshotProgress
 
@@ -82,6 +83,22 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
         let database = core.readAhead(of: snapshot.database, into: self)
         self.database = database
         database.resume()
+        expire(in: core.snapshotSilence)
+    }
+
+    /// A receiver that hangs must not keep the log and the file's pages for good.
+    private func expire(in timeout: TimeAmount) {
+        guard finish != nil else { return }
+        deadline?.cancel()
+        let bound = NIOLoopBound(self, eventLoop: core.eventLoop)
+        deadline = core.eventLoop.scheduleTask(in: timeout) { bound.value.end(PeerFailure.timeout) }
+    }
+
+    /// The socket has taken a piece.
+    private func progressed() {
+        guard status == nil else { return }
+        // The receiver syncs and checks all of the database before it responds.
+        expire(in: core.snapshotSilence * (hasWrittenAll ? 1 + size >> 30 : 1))
     }
 
     // MARK: The database
@@ -93,6 +110,7 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
     func write(_ piece: ByteBuffer, done: EventLoopPromise<Void>) {
         guard let channel, let database else { return done.fail(PeerFailure.closed) }
         record.value.sentBytes += UInt64(piece.readableBytes)
+        done.futureResult.assumeIsolated().whenSuccess { self.progressed() }
         channel.writeAndFlush(HTTPClientRequestPart.body(.byteBuffer(piece)), promise: done)
         if let line = progress.line(sent: database.offset, at: core.now()) {
             var fields = fields
@@ -101,7 +119,11 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
         }
     }
 
-    func wroteAll() { channel?.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil) }
+    func wroteAll() {
+        hasWrittenAll = true
+        progressed()
+        channel?.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
+    }
 
     func readingFailed(_ error: any Error) { end(error) }
 
@@ -110,8 +132,7 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
     func received(_ head: HTTPResponseHead) {
         status = Int(head.status.code)
         // The rest of the response must arrive soon.
-        let bound = NIOLoopBound(self, eventLoop: core.eventLoop)
-        deadline = core.eventLoop.scheduleTask(in: PeerLimits.postTimeout) { bound.value.end(PeerFailure.timeout) }
+        expire(in: PeerLimits.postTimeout)
     }
 
     func received(_ body: inout ByteBuffer) {

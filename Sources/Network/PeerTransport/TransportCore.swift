@@ -22,6 +22,7 @@ final class TransportCore {
     /// Reads and writes databases: the loop must not wait for a disk.
     let diskThreads: NIOThreadPool
     let requestTimeout: TimeAmount
+    let snapshotSilence: TimeAmount
     private(set) var host: (any PeerHost)?
     private(set) var peers: [Peer] = []
     private var remotes: [(id: MemberID, remote: Remote)] = []
@@ -63,6 +64,7 @@ final class TransportCore {
         diskThreads = settings.diskThreads
         snapshotRateLimiter = SnapshotRateLimiter(bytesPerSecond: settings.snapshotBytesPerSecond)
         requestTimeout = TimeAmount(settings.requestTimeout)
+        snapshotSilence = TimeAmount(settings.snapshotSilence)
         connector = PeerConnector(
             eventLoop: eventLoop, dialTimeout: .seconds(1) + TimeAmount(settings.electionTimeout),
             tls: settings.dialTLS, source: settings.source)

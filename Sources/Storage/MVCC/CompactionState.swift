@@ -36,10 +36,15 @@ struct CompactionState: Sendable {
     private(set) var waiting: CompactionTask?
     /// Ascending by revision.
     private(set) var hashes: [KeyValueHash] = []
+    /// The revision of the compaction that has finished last, while another one runs.
+    private var finished: Int64 = -1
+    /// The commits that may still have to take finished compactions to the file, each with the revision that was
+    /// finished before them. Ascending; at most two.
+    private var unwritten: [(commit: Int, before: Int64)] = []
 
     mutating func start(_ task: CompactionTask) {
         precondition(task.previous < task.revision, "compaction at \(task.revision) after \(task.previous)")
-        if running == nil { running = task } else { waiting = task }
+        if running == nil { (running, finished) = (task, task.previous) } else { waiting = task }
     }
 
     mutating func update(_ task: CompactionTask) {
@@ -47,10 +52,23 @@ struct CompactionState: Sendable {
         running = task
     }
 
-    mutating func finish() {
-        precondition(running != nil, "no compaction runs")
+    /// - Parameters:
+    ///   - commit: the number of the commit that takes its last removal to the file.
+    ///   - commits: those that are done.
+    mutating func finish(in commit: Int, after commits: Int) {
+        guard let task = running else { preconditionFailure("no compaction runs") }
+        unwritten.removeAll { $0.commit <= commits }
+        if unwritten.last?.commit != commit { unwritten.append((commit, finished)) }
+        finished = task.revision
         running = waiting
         waiting = nil
+    }
+
+    func hasUnwrittenRemoval(after commits: Int) -> Bool { unwritten.contains { $0.commit > commits } }
+
+    /// - Returns: nil if all compactions are in the file.
+    func removedRevision(after commits: Int) -> Int64? {
+        unwritten.first { $0.commit > commits }?.before ?? (running == nil ? nil : finished)
     }
 
     mutating func record(_ hash: KeyValueHash) {

@@ -26,6 +26,12 @@ extension KeyValueStore {
     /// before its first step.
     public var compactingRevision: Int64? { compaction.running?.revision }
 
+    /// The newest compaction whose history is gone from the backend file; −1 for none.
+    public var removedRevision: Int64 { compaction.removedRevision(after: backend.commits) ?? compactRevision }
+
+    /// Whether a compaction has finished, and ``removedRevision`` waits for a commit.
+    public var hasUnwrittenRemoval: Bool { compaction.hasUnwrittenRemoval(after: backend.commits) }
+
     /// Default size of a slice: about 0.1 ms of work, less than 1 ms even on slow machines.
     public static let compactionSlice = 100
 
@@ -103,7 +109,7 @@ extension KeyValueStore {
         }
         backend.put(MetaKey.finishedCompactRevision, RowKey(Revision(main: task.revision)).encoded, in: .meta)
         counters.compactions += 1
-        compaction.finish()
+        compaction.finish(in: backend.nextCommit, after: backend.commits)
     }
 }
 

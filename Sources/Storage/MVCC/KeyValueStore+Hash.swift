@@ -62,7 +62,10 @@ extension KeyValueStore {
                 }
                 left -= 1 + value.count >> 10
                 var isKept = true
-                if row.revision.main <= compactRevision {
+                if row.revision.main <= compactRevision, !keepsAny {
+                    // All rows count, so those that a compaction has still to remove must not.
+                    guard try index.keeps(row, value, compactedAt: compactRevision) else { return true }
+                } else if row.revision.main <= compactRevision {
                     // Unlike in a compaction, a tombstone is never kept here.
                     let newest = try index.newest(of: row, value, through: last)
                     isKept = !row.isTombstone && newest == row

@@ -52,7 +52,6 @@ struct IntegrityChecks {
         step.memberCount = context.applier.cluster.members.count
         step.storeIndex = context.appliedIndex
         step.applied = context.node.applied
-        step.isCompacting = context.applier.store.isCompacting
         step.compactionHashes = context.applier.store.compactionHashes
         step.isAlarmRaised = context.applier.alarms.contains(.corrupt)
         event(&state, &step)

@@ -192,7 +192,7 @@ extension Member {
         switch applied.outcome {
         case .response(let range):
             if applied.waitsForCompaction {
-                compaction.applied(.init(address: address, message: Array(context.scratch[range])), context)
+                compaction.applied(answering: address, with: Array(context.scratch[range]), context)
             } else {
                 context.responses.answer(address, with: context.scratch[range])
             }

@@ -252,6 +252,15 @@ struct RangeReads {
         assert(queue.count == 0, "a read waits that was to be refused")
     }
 
+    /// Clients that take their ranges slowly no longer keep the history from before `revision`.
+    mutating func abandonSlowClients(before revision: Int64, _ context: MemberContext) {
+        let count: Int = pinnedRevisions.remove(before: revision)
+        guard count > 0 else { return }
+        context.log(
+            .warn, "a compaction no longer waits for slow clients; their ranges fail",
+            ["compact-revision": "\(revision)", "ranges": "\(count)"])
+    }
+
     /// Whether a read needs history from before `revision`.
     mutating func needsHistory(before revision: Int64, at now: Instant) -> Bool {
         queue.needsHistory(before: revision) || pinnedRevisions.isNeeded(before: revision, at: now)

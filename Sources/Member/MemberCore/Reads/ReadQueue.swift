@@ -180,6 +180,13 @@ struct RevisionPins {
 
     func contains(_ pin: RevisionPin?) -> Bool { pin != nil && entries.contains { $0.pin === pin } }
 
+    /// - Returns: how many ranges needed history from before `revision`.
+    mutating func remove(before revision: Int64) -> Int {
+        let former: Int = count
+        entries.removeAll { $0.pin.map { $0.revision < revision } ?? true }
+        return max(0, former - entries.count)
+    }
+
     /// Whether any range needs history from before `revision`. Removes expired holds.
     mutating func isNeeded(before revision: Int64, at now: Instant) -> Bool {
         entries.removeAll { $0.pin == nil || $0.end <= now }

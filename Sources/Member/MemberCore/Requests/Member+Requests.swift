@@ -88,7 +88,7 @@ extension Member {
             try propose(.alarm, bytes, request, address, deadline)
         case .snapshot: try commits.requestCopy(for: address, toHash: false, context)
         case .hash: try commits.requestCopy(for: address, toHash: true, context)
-        case .defragment: try defragmentation.accept(address)
+        case .defragment: try defragmentation.accept(address, context)
         case .hashKV(let bytes): try integrity.acceptHash(bytes, for: address, until: deadline, context)
         case .downgrade(let message):
             try VersionAgreement.checkDowngrade(message, context)

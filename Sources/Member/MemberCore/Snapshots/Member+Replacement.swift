@@ -92,7 +92,7 @@ extension Member {
             context.responses.report(.ended(.leaderChanged), to: sink)
         }
         integrity.restartHashes(context)
-        defragmentation.storeReplaced()
+        defragmentation.storeReplaced(context)
         compaction.refuseAll(.timeout, context)
         membershipReplaced(former)
         integrity.storeReplaced(origin: installed.index, context)

@@ -89,13 +89,15 @@ struct SnapshotCoordinator {
         // A snapshot of the leader, installed meanwhile, is newer.
         guard completion.index > index else { return }
         index = completion.index
-        // A follower that gets a snapshot now needs the entries behind it.
+        // A follower that gets a snapshot now needs the entries behind it. If they are more than the database, the
+        // next snapshot is cheaper.
         let keepsLog = keepsLog(context)
+        let database = keepsLog ? min(context.applier.backend.sizeInUse, MemberLimits.logBytesForSnapshots) : 0
         do {
             try context.node.compact(
                 at: completion.index, confState: snapshot.metadata.confState,
                 catchUp: keepsLog ? .max : context.configuration.snapshotCatchUpEntries,
-                bytes: keepsLog ? .max : context.configuration.snapshotLogBytes)
+                bytes: max(database, context.configuration.snapshotLogBytes))
         } catch {
             return context.fail(
                 MemberError(.corruption, "the raft log cannot be compacted at \(completion.index): \(error)"))

@@ -8,8 +8,11 @@ internal import Platform
 /// Removes the history of compacted revisions, a slice in each iteration, and proposes the compactions that the
 /// operator's retention demands.
 struct Compaction {
-    /// Responses to physical compactions, which wait until the history is gone from the backend file.
-    private var waiting = WaitingCompactions()
+    /// Responses to physical compactions, ascending by revision. They wait until the history is gone from the backend
+    /// file: before that a crash would restore it, and a backup would hold it.
+    private var waiting: [(revision: Int64, address: RequestToken, message: [UInt8])] = []
+    /// When the current removal of history began.
+    private var begun: Instant?
     private var automatic: AutoCompactor?
     private var nextSlice: Instant
 
@@ -19,31 +22,34 @@ struct Compaction {
     }
 
     /// Whether a response waits for the next commit to the backend file.
-    var awaitsCommit: Bool { waiting.awaitCommit }
+    func awaitsCommit(_ context: MemberContext) -> Bool {
+        !waiting.isEmpty && context.applier.store.hasUnwrittenRemoval
+    }
 
     /// When the next slice is due; nil while no history is being removed.
     func due(_ context: MemberContext) -> Instant? { context.applier.store.isCompacting ? nextSlice : nil }
 
     /// A client's compaction has been applied: it is answered when the history is gone from the file.
-    mutating func applied(_ answer: WaitingCompactions.Answer, _ context: MemberContext) {
-        assert(!answer.message.isEmpty, "the response to a compaction lacks its header")
-        waiting.append(answer)
-        if !context.applier.store.isCompacting {
-            waiting.historyRemoved(before: context.applier.backend.nextCommit)
-        }
+    mutating func applied(answering address: RequestToken, with message: [UInt8], _ context: MemberContext) {
+        assert(!message.isEmpty, "the response to a compaction lacks its header")
+        waiting.append((context.applier.store.compactRevision, address, message))
     }
 
     /// Removes a slice of history.
-    /// - Parameter isNeeded: whether a read needs history from before a revision. Such reads end soon: each has a
-    ///   deadline, and none that begins now needs it.
-    mutating func removeHistory(_ context: MemberContext, isNeeded: (Int64) -> Bool) {
+    /// - Parameters:
+    ///   - ranges: those that need the history delay its removal. Each has a deadline, and no new one needs it.
+    ///   - isUrgent: whether the space is needed, so that slow clients get less time.
+    mutating func removeHistory(behind ranges: inout RangeReads, isUrgent: Bool, _ context: MemberContext) {
         let store = context.applier.store
         guard store.isCompacting, context.now >= nextSlice else { return }
         nextSlice = context.now + context.configuration.compactionPause
-        let begun = waiting.begun ?? context.now
-        waiting.begun = begun
-        if let revision = store.compactingRevision, isNeeded(revision), !context.configuration.has(.compactPastReader) {
-            return
+        let begun = begun ?? context.now
+        self.begun = begun
+        if let revision = store.compactingRevision, !context.configuration.has(.compactPastReader) {
+            if isUrgent || !waiting.isEmpty, context.now - begun >= MemberLimits.urgentPinDuration {
+                ranges.abandonSlowClients(before: revision, context)
+            }
+            if ranges.needsHistory(before: revision, at: context.now) { return }
         }
         do throws(StoreError) {
             guard case .finished(let revision) = try store.compactStep(limit: context.configuration.compactionSlice)
@@ -51,7 +57,7 @@ struct Compaction {
             context.log(.info, "finished scheduled compaction", ["compact-revision": "\(revision)"])
             context.metrics.compactionTotal.observe((context.now - begun).inSeconds * 1e3)
             context.metrics.lastCompaction = Double(context.time.unixMilliseconds) / 1e3
-            waiting.historyRemoved(before: context.applier.backend.nextCommit)
+            self.begun = nil
         } catch {
             _ = context.clientError(error)
         }
@@ -72,12 +78,14 @@ struct Compaction {
 
     /// The backend file has got another commit.
     mutating func committed(_ context: MemberContext) {
-        for answer in waiting.takeCommitted(context.applier.backend.commits) {
-            context.responses.answer(answer.address, with: answer.message[...])
-        }
+        let removed = context.applier.store.removedRevision
+        let done = waiting.prefix { $0.revision <= removed }
+        for answer in done { context.responses.answer(answer.address, with: answer.message[...]) }
+        waiting.removeFirst(done.count)
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for answer in waiting.removeAll() { context.responses.refuse(answer.address, error) }
+        for answer in waiting { context.responses.refuse(answer.address, error) }
+        (waiting, begun) = ([], nil)
     }
 }

@@ -18,7 +18,7 @@ package enum DefragmentationProgress: Sendable {
 struct Defragmentation {
     private enum Stage {
         case idle
-        /// The file still holds compacted history, until the commit with this number.
+        /// The file lacks changes from before the request, until the commit with this number.
         case awaitingCommit(Int)
         case copying(since: Instant, hasStep: Bool)
     }
@@ -27,20 +27,24 @@ struct Defragmentation {
     /// Those that the present run answers.
     private var served: [RequestToken] = []
     /// Those that came later: the present copy may hold values that have been compacted since.
-    private var waiting: [RequestToken] = []
+    /// Each waits until the history that was compacted at its arrival is gone; ascending by that revision.
+    private var waiting: [(address: RequestToken, revision: Int64)] = []
 
-    mutating func accept(_ address: RequestToken) throws(EtcdError) {
+    var isRequested: Bool { !waiting.isEmpty }
+
+    mutating func accept(_ address: RequestToken, _ context: MemberContext) throws(EtcdError) {
         guard waiting.count < MemberLimits.awaitedCopies else { throw .tooManyRequests }
-        waiting.append(address)
+        waiting.append((address, context.applier.store.compactRevision))
     }
 
     /// Whether the backend thread is to take the next step now. Not to be called while the file is being replaced.
     mutating func takeStep(_ context: MemberContext) -> Bool {
         if served.isEmpty, waiting.isEmpty { return false }
         let backend: BufferedBackend = context.applier.backend
-        if case .idle = stage, !context.applier.store.isCompacting {
-            served += waiting
-            waiting = []
+        let removed: Int64 = context.applier.store.removedRevision
+        if case .idle = stage, let first = waiting.first, first.revision <= removed {
+            served = waiting.prefix { $0.revision <= removed }.map(\.address)
+            waiting.removeFirst(served.count)
             stage = .awaitingCommit(backend.nextCommit)
         }
         if case .awaitingCommit(let number) = stage,
@@ -75,13 +79,14 @@ struct Defragmentation {
     }
 
     /// The run starts over with the new store's file.
-    mutating func storeReplaced() {
+    mutating func storeReplaced(_ context: MemberContext) {
         if case .copying(_, hasStep: true) = stage { preconditionFailure("a step has followed the file's replacement") }
-        stage = .idle
+        waiting = (served + waiting.map(\.address)).map { ($0, context.applier.store.compactRevision) }
+        (stage, served) = (.idle, [])
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for address in served + waiting { context.responses.refuse(address, error) }
+        for address in served + waiting.map(\.address) { context.responses.refuse(address, error) }
         (served, waiting) = ([], [])
     }
 

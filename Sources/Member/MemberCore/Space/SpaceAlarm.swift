@@ -2,6 +2,7 @@ internal import Base
 internal import MartletApply
 internal import MartletBackend
 internal import MartletEtcdProto
+internal import MartletMVCC
 internal import Platform
 
 /// The space for the member's data: its quota with the NOSPACE alarm, and the disk.
@@ -11,6 +12,13 @@ struct SpaceAlarm {
     private var isChanging = false
 
     func isDiskFull(at now: Instant) -> Bool { disk.isFull(at: now) }
+
+    /// Whether the disk is full, or the quota nearly used up.
+    func isScarce(_ context: MemberContext) -> Bool {
+        let quota: Int64 = context.configuration.quotaBytes ?? .max
+        return disk.isFull(at: context.now)
+            || context.applier.backend.liveBytes >= quota / 100 * MemberLimits.scarceQuotaPercent
+    }
 
     /// Refuses what would take the backend over its quota, and raises the alarm that makes every member refuse it. On a
     /// full disk it refuses whatever needs space, for this member alone: others may have some.
@@ -33,7 +41,10 @@ struct SpaceAlarm {
         throw .noSpace
     }
 
+    /// The alarm stops all members. So one that still holds compacted history, because it is slow, catches up or
+    /// cannot write, raises none: the others may have room.
     mutating func raise(_ context: MemberContext) {
+        guard context.applier.store.removedRevision == context.applier.store.compactRevision else { return }
         guard !isChanging, !context.applier.alarms.contains(.noSpace, of: context.localID) else { return }
         context.log(.warn, "raising the NOSPACE alarm", Self.fields(context))
         propose(raised: true, context)

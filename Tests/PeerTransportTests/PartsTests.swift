@@ -87,22 +87,22 @@ import Testing
             ]))
 
     @Test func roundTrip() {
-        #expect(note.text == "1 da3057c806f95c7e 8e9e05c5 2741 3000=f5a2b3c 4000=ffffffff")
+        #expect(note.text == "2 da3057c806f95c7e 8e9e05c5 2741 3000=f5a2b3c 4000=ffffffff")
         #expect(ChecksumHeader(note.text) == note)
         let empty = ChecksumHeader(cluster: ClusterID(1), member: MemberID(2))
         #expect(ChecksumHeader(empty.text) == empty)
         var quarantined = note
         quarantined.checksums.isQuarantined = true
-        #expect(quarantined.text == "1 da3057c806f95c7e 8e9e05c5 2741 quarantine 3000=f5a2b3c 4000=ffffffff")
+        #expect(quarantined.text == "2 da3057c806f95c7e 8e9e05c5 2741 quarantine 3000=f5a2b3c 4000=ffffffff")
         #expect(ChecksumHeader(quarantined.text) == quarantined)
     }
 
     @Test(arguments: [
-        "", "1", "1 2", "1 1 2", "2 1 2 0", "1 x 2 0", "1 1 2 x", "1 1 2 -1", "1 1 2 3000=1", "1 1 2 0 ",
-        "1 1 2 0 3000", "1 1 2 0 3000=", "1 1 2 0 3000=1=2", "1 1 2 0 3001=5", "1 1 2 0 0=5", "1 1 2 0 -1000=5",
-        "1 1 2 0 4000=1 3000=1", "1 1 2 0 3000=1 3000=1", "1 1 2 0 3000=100000000",
-        "1 1 2 0 99999999999999999999=1", "1 1 2 0 1000=1 quarantine",
-        "1 1 2 0 quarantine quarantine", "1 1 2 0" + (1...17).map { " \($0 * 1000)=1" }.joined(),
+        "", "2", "2 2", "2 1 2", "1 1 2 0", "2 x 2 0", "2 1 2 x", "2 1 2 -1", "2 1 2 3000=1", "2 1 2 0 ",
+        "2 1 2 0 3000", "2 1 2 0 3000=", "2 1 2 0 3000=1=2", "2 1 2 0 3001=5", "2 1 2 0 0=5", "2 1 2 0 -1000=5",
+        "2 1 2 0 4000=1 3000=1", "2 1 2 0 3000=1 3000=1", "2 1 2 0 3000=100000000",
+        "2 1 2 0 99999999999999999999=1", "2 1 2 0 1000=1 quarantine",
+        "2 1 2 0 quarantine quarantine", "2 1 2 0" + (1...17).map { " \($0 * 1000)=1" }.joined(),
     ]) func whatIsNoNote(_ text: String) {
         #expect(ChecksumHeader(text) == nil)
     }

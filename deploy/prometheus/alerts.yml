@@ -22,6 +22,36 @@ groups:
         annotations:
           summary: One in a hundred syncs of the log takes more than 10 ms.
           description: The disk of {{ $labels.instance }} is too slow, or other programs use it.
+      - alert: MartletDiskStalled
+        expr: martlet_disk_stall_seconds > 5 and martlet_disk_full == 0
+        labels: {severity: warning}
+        annotations:
+          summary: A member's disk does not finish a write. The member counts for no quorum while its log hangs.
+          description: Check the disk of {{ $labels.instance }}, and the programs that use it.
+      - alert: MartletDiskFull
+        expr: martlet_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: A member's disk is full.
+          description: Free space on {{ $labels.instance }}, or delete keys and compact.
+      - alert: MartletMemberRefusesClients
+        expr: martlet_disk_refusing_clients == 1
+        labels: {severity: critical}
+        annotations:
+          summary: A member refuses clients, because its disk is stalled or full.
+          description: Repair the disk of {{ $labels.instance }}. The member recovers without a restart.
+      - alert: MartletCommitsStalled
+        expr: martlet_server_commit_stalled == 1
+        labels: {severity: critical}
+        annotations:
+          summary: There is a leader, but no quorum stores its entries. Changes time out.
+          description: Check the disks of all members of the cluster of {{ $labels.instance }}.
+      - alert: MartletSlowLeader
+        expr: increase(martlet_server_slow_leader_transfers_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A member gave up leadership, because it was much slower than the others.
+          description: The log of {{ $labels.instance }} names the cause, its processor or its disk.
       - alert: MartletMemberQuarantined
         expr: martlet_server_quarantined == 1
         labels: {severity: critical}

@@ -259,7 +259,7 @@ public final class Applier {
     /// which only changes the response.
     func checkSpace(_ cost: Int, _ applied: inout AppliedEntry) throws(StoreError) {
         if alarms.contains(.noSpace) { throw .rejected(.noSpace) }
-        if !QuotaCost.isAvailable(cost, size: backend.liveBytes, quota: limits.quotaBytes) {
+        if !QuotaCost.isAvailable(cost, size: store.bytesForQuota, quota: limits.quotaBytes) {
             applied.exceedsQuota = true
         }
     }

@@ -38,6 +38,7 @@ package final class Member {
     var space = SpaceAlarm()
     var messages: PeerMessages
     var log: LogHealth
+    var health: OwnHealth
     private var firstElection = FirstElection()
     private var nextTick: Instant
     var applyDurations = ApplyDurations()
@@ -54,6 +55,7 @@ package final class Member {
         commits = BackendCommits(configuration, now: now)
         messages = PeerMessages(configuration)
         log = LogHealth(file: restored.logFile, now: now)
+        health = OwnHealth(configuration)
         nextTick = now + configuration.heartbeatInterval
         addInitialPeers()
         integrity.restoreQuarantine(context)
@@ -70,6 +72,7 @@ package final class Member {
         if context.failure == nil {
             // 1. Requests, peers' messages and completed work.
             ranges.beginIteration()
+            limitBacklog()
             releaseHeld(in: state)
             acceptAwaitingTokens()
             for event in events { handle(event, &output) }
@@ -141,6 +144,7 @@ package final class Member {
     /// run cannot have missed a heartbeat.
     private func advanceRaftClock() -> Bool {
         guard context.now >= nextTick else { return false }
+        checkHealth(late: context.now - nextTick)
         if log.allowsTick(context) { context.node.tick() }
         let interval = context.configuration.heartbeatInterval
         nextTick = nextTick + interval
@@ -188,7 +192,9 @@ package final class Member {
         compaction.proposeDue(context)
         if contact.takeDueComparison(context) { integrity.compareWithPeers(context) }
         // Another member's database is a little older than this one's state.
-        let awaitsDatabase = context.quarantine != nil && context.configuration.resyncsCorruptMember
+        let awaitsDatabase =
+            context.quarantine != nil && context.configuration.resyncsCorruptMember
+            && !context.configuration.has(.trimBehindFetchedDatabase)
         if mayShortenLog, !awaitsDatabase { snapshots.trimLog(context, bytes: &entries.bytesSinceTrim) }
     }
 
@@ -215,8 +221,7 @@ package final class Member {
         output.install = snapshots.takeInstallation(context)
         output.replace = integrity.replacement.take()
         precondition(
-            output.commit == nil || output.install == nil && output.replace == nil,
-            "the commit would go to a file that is about to be replaced")
+            output.commit == nil || output.replace == nil, "the commit would go to a file that is about to be replaced")
         precondition(output.install == nil || output.replace == nil, "two databases replace the member's")
         swap(&output.unwantedDatabases, &integrity.unwantedDatabases)
     }
@@ -238,7 +243,7 @@ package final class Member {
     /// When the next iteration is due even if no event arrives.
     private var nextIteration: Instant {
         let hasWork =
-            hasWorkForWatches || !entries.isEmpty || hasReleasableRequests
+            hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests
             || awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
         if hasWork { return context.now }
         var next = min(nextTick, commits.nextCommit)
@@ -283,21 +288,25 @@ package final class Member {
         // The changes of an entry that could not be applied may be incomplete.
         guard context.failure == nil else { return }
         let isDue = commits.isDue(context)
+        // A leader's snapshot is durable after the entries of a held batch, so that goes to the former file.
+        defer { commits.release(into: &output, context) }
         // A commit to a file that is about to be replaced would be lost.
         guard !snapshots.isInstalling, !integrity.state.resync.isReplacingDatabase else { return }
         let backend = context.applier.backend
         let isAwaited = snapshots.awaitsCommit || compaction.awaitsCommit(context) || commits.awaitsCommit
-        if isDue || backend.needsCommit || isAwaited, let batch = backend.freeze() {
-            output.commit = batch
+        let hasBegun = (isDue || backend.needsCommit || isAwaited) && commits.begin(context)
+        if hasBegun {
+            entries.bytesSinceFreeze = 0
             if let work = context.node.releaseHeldState() { output.log.append(work) }
         }
         output.defragments = defragmentation.takeStep(context)
-        output.copiesDatabase = snapshots.copiesDatabase(isCommitting: output.commit != nil, context)
+        if snapshots.copiesDatabase(isCommitting: hasBegun, context) { commits.copiesDatabase = true }
     }
 
-    /// What log and backend file do not hold yet, for a clean stop. The member must not be used afterwards.
+    /// What log and backend file do not hold yet, for a clean stop. The commit must not be written before all of the
+    /// log is durable. After ``backendCommitted(_:)`` there may be another one. No iteration may follow.
     package func lastWork() -> (log: WALWork?, commit: CommitBatch?) {
-        (context.node.releaseHeldState(), context.applier.backend.freeze())
+        (context.node.releaseHeldState(), commits.takeHeld() ?? context.applier.backend.freeze())
     }
 
     /// The backend thread has written a batch after the last iteration.

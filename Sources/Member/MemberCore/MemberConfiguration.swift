@@ -52,6 +52,11 @@ public struct MemberConfiguration: Sendable {
     package var snapshotLogBytes = 128 << 20
     /// Bytes of applied entries that stay in memory though no follower is known to need them. Tests make it smaller.
     package var keptLogBytes = 32 << 20
+    /// Bytes of entries that may wait for the log's disk while the member applies and asks for further ones. Tests
+    /// make it smaller.
+    package var logBacklogBytes = 64 << 20
+    /// Bytes of changes that may wait behind a commit of the backend.
+    var backendBacklogBytes: Int { 2 * logBacklogBytes }
     /// Bytes of entries in a message to a follower, if there is more than one entry. Tests make it smaller.
     package var appendMessageBytes: UInt64 = 1 << 20
     /// What a read, or the reads of an entry, may do before other work has its turn, in units of `ReadBudget`. Tests
@@ -201,6 +206,8 @@ public enum MemberLimits {
     public static let unappliedEntries = 5000
     /// Bytes of proposals that may be in the log and not committed.
     public static let uncommittedLogBytes: UInt64 = 256 << 20
+    /// Bytes of entries that a leader sends to a follower beyond what that has acknowledged or has in memory.
+    package static let inflightBytes: UInt64 = 64 << 20
     /// Bytes of committed entries that are applied in one batch.
     public static let appliedBytesPerReady: UInt64 = 64 << 20
     /// The NOSPACE alarm is cleared when live bytes have fallen to this percentage of the quota.

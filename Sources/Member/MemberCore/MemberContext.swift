@@ -32,6 +32,7 @@ final class MemberContext {
     /// Why the member serves no clients; nil while it does. Stored in the backend, too.
     var quarantine: Quarantine?
     var peers: PeerRecords
+    var health = ClusterHealth()
     var proposals = Proposals()
 
     var responses = ResponseBuffer()

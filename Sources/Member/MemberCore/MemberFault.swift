@@ -32,6 +32,18 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case reuseRemovedID
     /// Judges requests by its own store from the start on, even if that is empty.
     case serveBeforeState
+    /// Applies no entry before its own copy is durable.
+    case waitForOwnDisk
+    /// Commits the backend although the log lacks entries that are applied.
+    case commitAheadOfLog
+    /// Keeps all that its disk does not take in memory.
+    case bufferWithoutBound
+    /// Raises the NOSPACE alarm for history that only this member still holds.
+    case alarmForOwnBacklog
+    /// Stays the leader however slow it is.
+    case leadWhileSlow
+    /// Trims the log that a fetched database needs.
+    case trimBehindFetchedDatabase
 
     /// The corresponding fault of the applier, if it is one.
     package var inApplier: ApplyFault? {

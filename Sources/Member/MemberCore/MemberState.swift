@@ -21,6 +21,8 @@ package struct MemberState: Sendable, Equatable {
         case returning
         /// The member's data are wrong.
         case quarantined
+        /// The disk hangs or is full, and what waits for it in memory is near its bound.
+        case diskStalled
         case learner
         /// A leader's snapshot is about to replace the store, which is far behind.
         case installingSnapshot
@@ -48,7 +50,7 @@ package struct MemberState: Sendable, Equatable {
     }
 
     private static let unfit: MemberState = MemberState(
-        .stopping, .removed, .replaying, .founding, .joining, .returning, .quarantined)
+        .stopping, .removed, .replaying, .founding, .joining, .returning, .quarantined, .diskStalled)
 
     package func admission(of request: ClientRequest) -> Admission {
         let kind: RequestKind = RequestKind(request)
@@ -58,6 +60,7 @@ package struct MemberState: Sendable, Equatable {
         }
         for condition in Condition.allCases where contains(condition) {
             let admission: Admission = condition.admission(of: kind, requiresLeader: request.requiresLeader)
+            if admission == .refuse(.diskStalled), request.body.isChange { return .refuse(.changeNotTaken) }
             if admission != .serve { return admission }
         }
         return .serve
@@ -98,6 +101,11 @@ extension MemberState.Condition {
         case (.quarantined, .readiness), (.quarantined, .serializableRange), (.quarantined, .otherStaleRead),
             (.quarantined, .data), (.quarantined, .watch), (.quarantined, .backup):
             .refuse(.quarantined)
+
+        case (.diskStalled, .status): .serve
+        case (.diskStalled, .readiness), (.diskStalled, .serializableRange), (.diskStalled, .otherStaleRead),
+            (.diskStalled, .data), (.diskStalled, .watch), (.diskStalled, .backup), (.diskStalled, .administration):
+            .refuse(.diskStalled)
 
         case (.learner, .readiness), (.learner, .status), (.learner, .serializableRange), (.learner, .backup): .serve
         case (.learner, .otherStaleRead), (.learner, .data), (.learner, .watch), (.learner, .administration):

@@ -193,6 +193,7 @@ package struct Bootstrapper {
         config.maxCommittedSizePerReady = MemberLimits.appliedBytesPerReady
         config.maxUncommittedSize = MemberLimits.uncommittedLogBytes
         config.maxInflightMessages = 512
+        config.maxInflightBytes = MemberLimits.inflightBytes
         config.checkQuorum = true
         config.checksQuorumEachTick = true
         config.ordersCampaigns = true

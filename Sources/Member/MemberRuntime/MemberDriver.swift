@@ -1,12 +1,13 @@
 internal import Base
 internal import Logging
-internal import MartletBackend
+package import MartletBackend
 internal import MartletEtcdProto
 internal import MartletIntegrity
-internal import MartletMemberCore
+package import MartletMemberCore
 internal import MartletWAL
 internal import Platform
 internal import RaftCore
+internal import Synchronization
 
 /// Drives a `Member`: passes events to it, and processes its output. Owned by the thread that runs the current
 /// iteration.
@@ -112,7 +113,9 @@ final class MemberDriver {
         let start = clock.now()
         var effects = core.iterate(&events, now: start)
         serving.set(core.state.servesClients)
-        if effects.hasApplied { core.applied(in: clock.now() - start) }
+        let duration = clock.now() - start
+        core.worked(for: duration)
+        if effects.hasApplied { core.applied(in: duration) }
         let next = effects.wakeAt
         if isLeaving && (effects.hasLeft || effects.failure != nil || hasFailed) {
             isLeaving = false
@@ -143,9 +146,7 @@ final class MemberDriver {
             network.send(work)
         }
         if !effects.log.isEmpty {
-            // If the sync alone commits the entries and there are watches, the WAL thread does it: it wakes their loops
-            // and the writer's at once, and no event follows the response.
-            let helps = load == .idle && fsyncLatency.isQuick && !core.publishesAfterSync
+            let helps = load == .idle && fsyncLatency.isQuick && core.maySyncOnEventLoop
             logThread.post(contentsOf: effects.log, at: helps ? .deferred : .thread)
         }
         if let batch = effects.commit {
@@ -190,25 +191,35 @@ final class MemberDriver {
 
     /// Writes everything that is not yet in the log and the backend file, and closes them.
     func finish() {
-        var last = hasFailed ? (log: nil, commit: nil) : core.lastWork()
+        let last = hasFailed ? (log: nil, commit: nil) : core.lastWork()
         if let work = last.log { logThread.post(work, at: .deferred) }
+        let isLogComplete = Atomic(false)
         logThread.stop(quiesce: { _ in }) { [hasFailed, logger] log in
             if hasFailed { return }
-            do throws(MemberError) { try log.close() } catch {
+            do throws(MemberError) {
+                try log.close()
+                isLogComplete.store(!log.isWaiting, ordering: .sequentiallyConsistent)
+            } catch {
                 logger.error("failed to close the log", metadata: ["error": "\(error)"])
             }
         }
         if hasFailed { return }
         do {
-            if let batch = lateCommit {
-                core.backendCommitted(BackendCompletion(result: try batch.write(to: backendFile.file), seconds: 0))
-                last.commit = core.lastWork().commit
+            if isLogComplete.load(ordering: .sequentiallyConsistent), let batch = lateCommit ?? last.commit {
+                try core.writeLastCommits(from: batch, to: backendFile.file)
             }
-            if let batch = last.commit { _ = try batch.write(to: backendFile.file) }
             try backendFile.file.close()
         } catch {
             logger.error("failed to close the backend", metadata: ["error": "\(error)"])
         }
+    }
+}
+
+extension Member {
+    /// Writes a batch that was begun before a stop, and then all that was applied since.
+    package func writeLastCommits(from batch: CommitBatch, to file: BackendFile) throws(BackendError) {
+        backendCommitted(BackendCompletion(result: try batch.write(to: file), seconds: 0))
+        _ = try lastWork().commit?.write(to: file)
     }
 }
 

@@ -169,8 +169,7 @@ public final class MemberLoop: PeerHost {
     public var servesClients: Bool { serving.isSet }
 
     /// Accepts a report of the network from or about the other members.
-    /// - Parameter isIdle: the caller has no other work. If the disk is fast, the call then also writes and syncs the
-    ///   log, so that a follower responds without waking a thread.
+    /// - Parameter isIdle: the caller has no other work, and sends the iteration's messages at once.
     /// - Returns: false when the mailbox is full or the member has stopped; only for reports that may be dropped.
     @discardableResult
     public func report(_ report: PeerReport, isIdle: Bool) -> Bool {

@@ -134,6 +134,7 @@ extension Examination {
                     remedy: "Use the alerts of deploy/prometheus.")
             ]
         }
+        if let sickness = sickness(of: subject.name, metrics) { return [sickness] }
         guard let syncs = metrics.observations(of: "etcd_disk_wal_fsync_duration_seconds", above: "0.016"),
             syncs.all >= 100, syncs.above > syncs.all / 100
         else { return [] }
@@ -143,6 +144,22 @@ extension Examination {
                 text: "\(Int(syncs.above)) of \(Int(syncs.all)) syncs of its log since its start took over 16 ms",
                 remedy: "Give --wal-dir or the data directory an SSD that no other program keeps busy.")
         ]
+    }
+
+    private func sickness(of name: String, _ metrics: MetricSamples) -> Finding? {
+        let isFull: Bool = metrics["martlet_disk_full"] == 1
+        let stall: Double = min(metrics["martlet_disk_stall_seconds"] ?? 0, 1e9)
+        let refuses: Bool = metrics["martlet_disk_refusing_clients"] == 1
+        guard isFull || stall >= 1 || refuses else { return nil }
+        let cause: String =
+            isFull ? "is full" : stall >= 1 ? "has not finished a write for \(Int(stall)) s" : "is behind"
+        let isFailing: Bool = isFull || refuses || metrics["martlet_server_commit_stalled"] == 1
+        return Finding(
+            severity: isFailing ? .error : .warning, check: "disk", subject: name,
+            text: "its disk \(cause)" + (refuses ? ", so it refuses clients" : ""),
+            remedy: isFull
+                ? "Free space on it, or delete keys and compact. The member recovers without a restart."
+                : "Check the disk and the programs that use it. The member recovers without a restart.")
     }
 
     /// Keys that were written once are no history, and a recent compaction shows that somebody takes care.

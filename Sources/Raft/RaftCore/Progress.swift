@@ -33,6 +33,8 @@ public struct Progress: Sendable {
     public internal(set) var flowPaused = false
     /// Whether the peer is a learner.
     public internal(set) var isLearner: Bool
+    /// The last entry that the peer has reported to have in memory; zero if it reports none. A crash may lose it.
+    var received: LogIndex = .zero
     /// The highest commit index sent to the peer.
     var sentCommit: LogIndex = .zero
     var inflights: Inflights
@@ -80,19 +82,34 @@ public struct Progress: Sendable {
             next = max(match.next(), pending.next())
         } else {
             enter(.probe)
-            next = match.next()
+            next = max(match, received).next()
         }
         sentCommit = min(sentCommit, next.previous())
     }
 
     mutating func becomeReplicate() {
         enter(.replicate)
-        next = match.next()
+        next = max(match, received).next()
+    }
+
+    /// The peer has the entries up to `index` in memory.
+    /// - Parameter hasGap: whether later ones were lost.
+    mutating func noteReceived(_ index: LogIndex, hasGap: Bool) {
+        received = index
+        if state == .probe || hasGap {
+            becomeReplicate()
+            sentCommit = min(sentCommit, index)
+        } else {
+            inflights.free(through: index)
+            next = max(next, index.next())
+            flowPaused = false
+        }
     }
 
     mutating func becomeSnapshot(_ index: LogIndex) {
         assert(index > match, "the peer already has the entries of the snapshot at \(index)")
         enter(.snapshot)
+        received = .zero
         pendingSnapshot = index
         next = index.next()
         sentCommit = index
@@ -134,12 +151,14 @@ public struct Progress: Sendable {
     mutating func reject(_ rejected: LogIndex, hint: LogIndex) -> Bool {
         if state == .replicate {
             if rejected <= match { return false }
+            received = .zero
             next = match.next()
             sentCommit = min(sentCommit, next.previous())
             return true
         }
         // The response to a probe names exactly the probed index.
         if next.previous() != rejected { return false }
+        received = .zero
         next = max(min(rejected, hint.next()), match.next())
         sentCommit = min(sentCommit, next.previous())
         flowPaused = false

@@ -256,6 +256,7 @@ extension Raft {
 
     mutating func handleHeartbeatResponse(_ m: Message, _ p: Int) {
         tracker.progress[at: p].noteResponse()
+        handleReceived(m, p)
         if config.repeatsProbesEmpty && tracker.progress[at: p].state == .probe && tracker.progress[at: p].isPaused {
             repeatProbe(p)
             return confirmReads(m)
@@ -340,6 +341,7 @@ extension Raft {
         assert(role == .follower && m.term == term, "only a follower takes an append, and only of its own term")
         if m.index < log.committed { return acknowledgeAppend(log.committed, to: m.from) }
         let matches = log.matches(EntryID(term: m.logTerm, index: m.index))
+        hasRejectedAppend = !matches
         guard matches || (has(.skipPreviousCheck) && m.index <= log.lastIndex) else { return rejectAppend(m) }
         let last = m.index + m.entries.count
         let conflict = m.entries.firstIndex { entry in
@@ -381,7 +383,9 @@ extension Raft {
         assert(role == .follower && m.term == term, "only a follower takes a heartbeat, and only of its own term")
         if m.commit > log.lastIndex { throw .commitOutOfRange(commit: m.commit, lastIndex: log.lastIndex) }
         commit(to: m.commit)
-        send(Message(type: .heartbeatResponse, to: m.from, context: m.context))
+        var response = Message(type: .heartbeatResponse, to: m.from, context: m.context)
+        if reportsReceivedEntries { reportReceived(in: &response) }
+        send(response)
     }
 
     private mutating func commit(to index: LogIndex) {

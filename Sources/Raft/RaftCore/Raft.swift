@@ -59,6 +59,9 @@ public struct ReadState: Sendable, Hashable {
     /// Ticks for which this node does not campaign because another node does.
     var backoffTicks = 0
     var random: SeededGenerator
+    /// See `Raft+Received.swift`.
+    var reportsReceivedEntries = false
+    var hasRejectedAppend = false
 
     var tracker: Tracker
     var readOnly = ReadOnly()

@@ -19,6 +19,9 @@ public struct RawNode<S: Storage>: Sendable {
     private var appendsDone: UInt64 = 0
     private var applySequence: UInt64 = 0
     private var appliesDone: UInt64 = 0
+    /// Whether committed entries are handed out for applying before this node's own copy is durable, also with
+    /// `Config.asyncStorageWrites`. The application must not store their effects before the entries.
+    public var appliesUnstableEntries = false
     @usableFromInline var raft: Raft<S>
 
     /// Creates a node that continues from the state in `storage`. With an empty storage it waits until a leader adds
@@ -38,6 +41,13 @@ public struct RawNode<S: Storage>: Sendable {
     public var storage: S {
         _read { yield raft.log.storage }
         _modify { yield &raft.log.storage }
+    }
+
+    /// Whether this follower asks its leader for further entries although it has not acknowledged earlier ones. It does
+    /// so with its heartbeat responses, which etcd's raft ignores. The application must bound the entries that wait.
+    public var reportsReceivedEntries: Bool {
+        @_specialize(where S == MemoryStorage) get { raft.reportsReceivedEntries }
+        @_specialize(where S == MemoryStorage) set { raft.reportsReceivedEntries = newValue }
     }
 
     // MARK: Events
@@ -223,7 +233,7 @@ public struct RawNode<S: Storage>: Sendable {
 
     // MARK: Ready
 
-    private var applyUnstable: Bool { !raft.config.asyncStorageWrites }
+    private var applyUnstable: Bool { appliesUnstableEntries || !raft.config.asyncStorageWrites }
 
     /// Whether `ready()` would return any work. O(1).
     public var hasReady: Bool {
@@ -293,7 +303,7 @@ public struct RawNode<S: Storage>: Sendable {
                 receipt: receipt(for: ready, sequence: appendSequence))
         }
         if let last = ready.committedEntries.last {
-            assert(last.index < raft.log.unstable.offset, "entry \(last.index) is applied before it is durable")
+            assert(applyUnstable || last.index <= stableIndex, "entry \(last.index) is applied before it is durable")
             applySequence += 1
             ready.apply = ApplyWork(
                 entries: ready.committedEntries,
@@ -406,6 +416,8 @@ public struct RawNode<S: Storage>: Sendable {
     @inlinable public var applied: LogIndex { raft.log.applied }
     /// The last index of the log, durable or not.
     public var lastIndex: LogIndex { raft.log.lastIndex }
+    /// Entries behind this one are not known to be durable.
+    public var stableIndex: LogIndex { raft.log.unstable.offset.previous() }
     /// The membership that this node currently uses.
     public var configuration: MembershipConfig { raft.tracker.configuration }
     /// The number of append works that were handed out and not reported yet.
@@ -423,6 +435,13 @@ public struct RawNode<S: Storage>: Sendable {
         Status(
             basic: basicStatus, configuration: raft.tracker.configuration,
             progress: raft.role == .leader ? raft.tracker.progress : ProgressMap())
+    }
+
+    /// The term of an entry in memory, durable or not.
+    package func term(at index: LogIndex) throws(StorageError) -> Term {
+        // The storage has the entries before a leader's snapshot until that is installed.
+        if let term = raft.log.unstable.term(at: index) { return term }
+        return try storage.term(at: index)
     }
 
     /// Replaces the random election timeout, in ticks, until the next one is chosen: for tests that script an election.

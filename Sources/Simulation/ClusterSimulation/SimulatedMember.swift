@@ -209,7 +209,11 @@ package final class SimulatedMember {
         writeLog()
         if let failure { throw failure }
         for case .failed(let error) in events { throw error }
-        if let batch = last.commit { _ = try batch.write(to: backend.slot.file) }
+        var lateCommit: CommitBatch?
+        for case .commit(let batch) in backendWork { lateCommit = batch }
+        if !writer.isWaiting, let batch = lateCommit ?? last.commit {
+            try core.writeLastCommits(from: batch, to: backend.slot.file)
+        }
         try writer.close()
         try backend.slot.file.close()
     }

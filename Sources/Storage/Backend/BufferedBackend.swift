@@ -6,13 +6,10 @@ public struct BackendLimits: Sendable {
     public var batchOperations: Int
     /// Bytes after which a commit is due.
     public var batchBytes: Int
-    /// Bytes after which no entry may be applied until the running commit has ended.
-    public var bufferedBytes: Int
 
-    public init(batchOperations: Int = 10_000, batchBytes: Int = 32 << 20, bufferedBytes: Int = 256 << 20) {
+    public init(batchOperations: Int = 10_000, batchBytes: Int = 32 << 20) {
         self.batchOperations = batchOperations
         self.batchBytes = batchBytes
-        self.bufferedBytes = bufferedBytes
     }
 }
 
@@ -130,8 +127,6 @@ public final class BufferedBackend {
     public var needsCommit: Bool {
         pending.operations >= limits.batchOperations || pending.byteCount >= limits.batchBytes
     }
-    /// Back-pressure: whether the owner must stop applying entries until the running commit has ended.
-    public var isFull: Bool { isCommitting && pending.byteCount >= limits.bufferedBytes }
 
     /// Moves all changes so far into the next commit. Nil when there are none, or a commit is running. O(1) for rows of
     /// `key`, O(n log n) for the rest.

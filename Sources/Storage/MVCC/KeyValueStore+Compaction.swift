@@ -29,6 +29,10 @@ extension KeyValueStore {
     /// The newest compaction whose history is gone from the backend file; −1 for none.
     public var removedRevision: Int64 { compaction.removedRevision(after: backend.commits) ?? compactRevision }
 
+    /// The bytes that count towards the quota. Changes that wait for the disk count only while the file lacks no
+    /// compaction, because most of them may be history that is removed already.
+    public var bytesForQuota: Int { removedRevision == compactRevision ? backend.liveBytes : backend.sizeInUse }
+
     /// Whether a compaction has finished, and ``removedRevision`` waits for a commit.
     public var hasUnwrittenRemoval: Bool { compaction.hasUnwrittenRemoval(after: backend.commits) }
 

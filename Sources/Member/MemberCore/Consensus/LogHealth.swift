@@ -16,6 +16,9 @@ struct LogHealth {
 
     mutating func handedOut(_ work: WALWork, at now: Instant) { stalls.handedOut(work.sequence, at: now) }
 
+    /// How long the WAL thread has been busy with its current work.
+    func stall(at now: Instant) -> Duration { stalls.stall(at: now) }
+
     /// The WAL thread has finished work: counts it, and logs slow syncs.
     mutating func finished(_ completion: WALCompletion, _ context: MemberContext) {
         stalls.finished(through: completion.sequence, at: context.now)

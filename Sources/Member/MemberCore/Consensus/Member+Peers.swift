@@ -27,8 +27,13 @@ extension Member {
     func handle(_ report: PeerReport) {
         switch report {
         case .messages(let received):
+            let dropsAppends = dropsAppends
             for message in received {
-                if message.type == .snapshot { refuseBareSnapshot(message) } else { messages.receive(message, context) }
+                if message.type == .snapshot {
+                    refuseBareSnapshot(message)
+                } else {
+                    messages.receive(message, dropsAppends: dropsAppends, context)
+                }
             }
         case .snapshot(let message): messages.receive(message, context)
         case .unreachable(let id): context.node.reportUnreachable(id)

@@ -25,6 +25,8 @@ struct PeerMessages {
         assert(message.type != .snapshot, "a snapshot would leave without its database")
         assert(message.to != context.localID, "the network cannot deliver a member's message to itself")
         if message.type == .heartbeat { checkHeartbeat(to: message.to, context) }
+        var message = message
+        context.health.stamp(&message)
         context.outgoing.messages.append(message)
     }
 
@@ -71,7 +73,8 @@ struct PeerMessages {
     // MARK: From peers
 
     /// Checks a message and hands it to raft.
-    mutating func receive(_ message: Message, _ context: MemberContext) {
+    /// - Parameter dropsAppends: whether the member has no memory for them; the leader sends them again.
+    mutating func receive(_ message: Message, dropsAppends: Bool = false, _ context: MemberContext) {
         if context.applier.cluster.isRemoved(message.from) {
             return context.log(
                 .warn, "rejected Raft message from removed member",
@@ -81,6 +84,9 @@ struct PeerMessages {
             return context.log(
                 .warn, "rejected Raft message to mismatch member",
                 ["local-member-id": "\(context.localID)", "mismatch-member-id": "\(message.to)"])
+        }
+        if dropsAppends, message.type == .append {
+            return context.health.received(message, in: context.node.term, at: context.now)
         }
         let readable: [Entry]?
         do throws(MessageRefusal) { readable = try Self.admit(message, context) } catch {
@@ -94,6 +100,7 @@ struct PeerMessages {
         if let readable { message.entries = readable }
         do throws(StepError) {
             try context.node.step(message)
+            context.health.received(message, in: context.node.term, at: context.now)
             if message.type == .heartbeat { lostLog.heartbeatAccepted() }
         } catch {
             switch error {

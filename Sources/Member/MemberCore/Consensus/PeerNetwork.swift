@@ -134,7 +134,7 @@ public struct PeerVersions: Sendable, Equatable {
 /// The network's interface to the local member.
 public protocol PeerHost: AnyObject, Sendable {
     /// May be called on any thread.
-    /// - Parameter isIdle: the caller has no other work, and accepts a short write to the disk.
+    /// - Parameter isIdle: the caller has no other work.
     /// - Returns: false when the member accepts no more messages now: they are dropped. Other reports are always
     ///   accepted.
     @discardableResult

@@ -20,11 +20,19 @@ package struct RaftNode {
     /// commit to the backend file, instead of costing a write for each batch. It is a hint: after a restart the commit
     /// index is determined again.
     private var heldState: HardState?
+    /// About the memory of `appending`.
+    private(set) var backlogBytes = 0
+    /// The entries that were handed out for applying are in this member's log once this work is durable.
+    private(set) var sequenceOfApplied: UInt64 = 0
 
     private struct Appending {
         var sequence: UInt64
         var work: AppendWork
+        var bytes: Int
     }
+
+    /// Counted for each work besides its entries: its response, and its records in raft and in the WAL thread.
+    private static let workBytes = 512
 
     /// The work that raft requires, in the order of its execution.
     package struct Output {
@@ -47,8 +55,22 @@ package struct RaftNode {
     package var applied: LogIndex { raw.applied }
     package var firstIndex: LogIndex { raw.storage.firstIndex }
     package var lastIndex: LogIndex { raw.lastIndex }
+    var stableIndex: LogIndex { raw.stableIndex }
     package var configuration: MembershipConfig { raw.configuration }
     package var status: Status { raw.status }
+
+    /// Whether the WAL thread has finished the work with this number.
+    func isDurable(_ sequence: UInt64) -> Bool { sequence <= durable }
+
+    var appliesUnstableEntries: Bool {
+        get { raw.appliesUnstableEntries }
+        set { raw.appliesUnstableEntries = newValue }
+    }
+
+    var reportsReceivedEntries: Bool {
+        get { raw.reportsReceivedEntries }
+        set { raw.reportsReceivedEntries = newValue }
+    }
 
     // MARK: Events
 
@@ -93,12 +115,17 @@ package struct RaftNode {
         let ready = raw.ready()
         var output = Output(
             softState: ready.softState, readStates: ready.readStates, messages: ready.messages, committed: ready.apply)
+        defer {
+            if let last = ready.apply?.receipt.index, !appending.isEmpty, last > raw.stableIndex {
+                sequenceOfApplied = lastSequence
+            }
+        }
         guard let work = ready.append else { return output }
         if work.isCommitOnly, let state = work.hardState, !(appending.isEmpty && work.reportsEntries) {
             precondition(heldState.map { $0.commit <= state.commit } ?? true, "the held commit index falls")
             heldState = state
             if let last = appending.last {
-                appending.append(Appending(sequence: last.sequence, work: work))
+                enqueue(work, as: last.sequence)
             } else {
                 raw.storage.setHardState(state)
                 raw.appended(work.receipt)
@@ -116,10 +143,17 @@ package struct RaftNode {
                         sync: work.mustSync)
                 }
             heldState = nil
-            appending.append(Appending(sequence: lastSequence, work: work))
+            enqueue(work, as: lastSequence)
         }
         checkInvariants()
         return output
+    }
+
+    private mutating func enqueue(_ work: AppendWork, as sequence: UInt64) {
+        let bytes = work.entries.reduce(Self.workBytes) { $0 + $1.memoryBytes }
+        assert(appending.last.map { $0.sequence <= sequence } ?? true, "append work is acknowledged out of order")
+        appending.append(Appending(sequence: sequence, work: work, bytes: bytes))
+        backlogBytes += bytes
     }
 
     /// Work that writes the held commit index, if there is one. It is written with each commit to the backend file, and
@@ -161,6 +195,7 @@ package struct RaftNode {
             raw.storage.append(item.work.entries)
             messages.append(contentsOf: item.work.responses)
             raw.appended(item.work.receipt)
+            backlogBytes -= item.bytes
             done += 1
         }
         appending.removeFirst(done)
@@ -215,8 +250,8 @@ package struct RaftNode {
     ) throws(StorageError) -> Bool {
         let base = LogIndex(raw.storage.firstIndex.rawValue - 1)
         // Entries may be applied before they are in the storage.
-        let applied = min(raw.applied, raw.storage.lastIndex)
-        guard limit > base, applied == raw.applied, applied > base else { return false }
+        let applied = min(raw.applied, raw.stableIndex)
+        guard limit > base, applied > base else { return false }
         let target = try lastEntry(before: bytes, in: base...applied)
         guard target > base else { return true }
         try markSnapshot(at: applied, confState: confState)
@@ -240,7 +275,7 @@ package struct RaftNode {
         return range.lowerBound
     }
 
-    /// Entries that are still in memory.
+    /// Durable entries that are still in memory.
     package func entries(after index: LogIndex, through last: LogIndex) throws(StorageError) -> [Entry] {
         guard last > index else { return [] }
         let entries = try raw.storage.entries(from: index.next(), to: last.next(), maxSize: .max)
@@ -249,12 +284,10 @@ package struct RaftNode {
     }
 
     /// The term of an entry that is still in memory.
-    package func term(at index: LogIndex) throws(StorageError) -> Term { try raw.storage.term(at: index) }
+    package func term(at index: LogIndex) throws(StorageError) -> Term { try raw.term(at: index) }
 
     private func checkInvariants() {
-        assert(
-            zip(appending, appending.dropFirst()).allSatisfy { $0.sequence <= $1.sequence },
-            "append work is acknowledged out of order")
+        assert(appending.isEmpty == (backlogBytes == 0), "\(backlogBytes) bytes for \(appending.count) works")
         assert(appending.last.map { $0.sequence <= lastSequence } ?? true, "append work has a number of the future")
         precondition(
             raw.storage.initialState.hardState.commit <= raw.storage.lastIndex,
@@ -266,4 +299,9 @@ package struct RaftNode {
                 return held.term == last.term && held.vote == last.vote
             } ?? true, "a new term or vote is held back from the log")
     }
+}
+
+extension Entry {
+    /// About what it takes in memory.
+    var memoryBytes: Int { data.count + 96 }
 }

@@ -179,10 +179,11 @@ extension IntegrityChecks {
 
     /// Takes the next step to the right data for a member in quarantine.
     mutating func resynchronise(_ snapshots: SnapshotCoordinator, _ context: MemberContext) {
+        let trimmed = context.configuration.has(.trimBehindFetchedDatabase) ? 0 : context.node.firstIndex.rawValue - 1
         let files = FileUse(
             isReceivingSnapshot: snapshots.isReceiving, isTakingSnapshot: snapshots.isTaking,
-            isCommitting: context.applier.backend.isCommitting,
-            snapshotIndex: max(snapshots.index, LogIndex(context.node.firstIndex.rawValue - 1)))
+            isCommitting: context.applier.backend.isCommitting || context.node.applied > context.node.stableIndex,
+            snapshotIndex: max(snapshots.index, LogIndex(trimmed)))
         handle(context) { $0.resynchronise(files, &$1) }
     }
 

@@ -16,6 +16,10 @@ struct CommittedEntries {
     var bytesSinceSnapshot = 0
     /// Bytes of entries applied since the log in memory was last trimmed.
     var bytesSinceTrim = 0
+    /// Memory of the entries applied since the backend's last commit was begun.
+    var bytesSinceFreeze = 0
+    /// Memory of those that are not applied yet.
+    private(set) var waitingBytes = 0
     /// When the latest entries passed each stage.
     var timeline = EntryTimeline()
 
@@ -27,6 +31,7 @@ struct CommittedEntries {
             batches.last.map { $0.entries.last?.index.next() == work.entries.first?.index } ?? true,
             "the batch does not continue the one before")
         batches.append(work)
+        for entry in work.entries { waitingBytes += entry.memoryBytes }
     }
 
     /// The entry that is applied next.
@@ -38,6 +43,9 @@ struct CommittedEntries {
         guard let work = batches.first else { preconditionFailure("no entry is being applied") }
         bytesSinceSnapshot += work.entries[applied].data.count
         bytesSinceTrim += work.entries[applied].data.count
+        let bytes = work.entries[applied].memoryBytes
+        bytesSinceFreeze += bytes
+        waitingBytes -= bytes
         applied += 1
         guard applied == work.entries.count else { return nil }
         applied = 0

@@ -13,6 +13,7 @@ extension Member {
     func runRaft(_ output: inout MemberOutput) {
         entries.budget = ReadBudget(units: context.configuration.applySlice)
         applyCommitted()
+        limitBacklog()
         while context.failure == nil, let ready = context.node.next() {
             if let softState = ready.softState { leadershipChanged(softState) }
             for state in ready.readStates {
@@ -51,6 +52,7 @@ extension Member {
         context.leader.id = state.leader
         context.leader.term = term
         messages.leaderChanged()
+        context.health.leaderChanged()
         leases.leadershipChanged(context)
         if state.leader != .none {
             context.metrics.leaderChanges += 1
@@ -91,6 +93,7 @@ extension Member {
     func logged(_ completion: WALCompletion) {
         precondition(completion.snapshot == nil || completion.received == nil, "an own snapshot is also a leader's")
         log.finished(completion, context)
+        if let seconds = completion.syncSeconds { health.slowness.synced(in: .seconds(seconds), at: context.now) }
         entries.timeline.synced(through: completion.sequence, at: context.now)
         send(context.node.appended(through: completion.sequence))
         if let snapshot = completion.snapshot {
@@ -102,8 +105,8 @@ extension Member {
 
     // MARK: - Entries
 
-    private func applyCommitted() {
-        while context.failure == nil, let entry = entries.next {
+    private func applyCommitted(isBounded: Bool = true) {
+        while context.failure == nil, let entry = entries.next, !(isBounded && isBackendAtBound) {
             precondition(
                 entry.index == context.appliedIndex.next(),
                 "entry \(entry.index) is applied after entry \(context.appliedIndex)")
@@ -125,7 +128,7 @@ extension Member {
     func finishApplying() {
         guard !entries.isEmpty else { return }
         entries.budget = ReadBudget(units: .max)
-        applyCommitted()
+        applyCommitted(isBounded: false)
         precondition(entries.isEmpty || context.failure != nil, "an entry would be applied to the new store alone")
     }
 

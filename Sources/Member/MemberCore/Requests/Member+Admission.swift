@@ -16,6 +16,7 @@ extension Member {
         if reconfiguration.isRemoved { state.insert(.removed) }
         if !context.hasLeader { state.insert(context.leader.isExpected(at: context.now) ? .electing : .cutOff) }
         if context.quarantine != nil { state.insert(.quarantined) }
+        if health.backlog.refusesClients { state.insert(.diskStalled) }
         if context.applier.cluster.local?.isLearner == true { state.insert(.learner) }
         if snapshots.isInstalling { state.insert(.installingSnapshot) }
         if space.isDiskFull(at: context.now) { state.insert(.diskFull) }

@@ -234,7 +234,7 @@ extension Member {
         assert(deadline > context.now, "a request that has expired is proposed")
         guard context.proposals.pending.count < MemberLimits.pendingRequests,
             context.node.committed - context.node.applied <= MemberLimits.unappliedEntries,
-            !context.applier.backend.isFull
+            !isApplyQueueFull
         else { throw .tooManyRequests }
         try space.check(kind, message, context)
         let isNested = kind == .txn ? try context.mustNest(message) : false
@@ -261,7 +261,7 @@ extension ClientRequest {
 
 extension ClientRequest.Body {
     /// Whether it goes through raft, or changes the membership or the leader.
-    fileprivate var isChange: Bool {
+    var isChange: Bool {
         switch self {
         case .put, .deleteRange, .txn(_, .write), .compaction, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove,
             .memberUpdate, .memberPromote, .moveLeader, .auth(.change):

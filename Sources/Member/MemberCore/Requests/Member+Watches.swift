@@ -67,8 +67,9 @@ extension Member {
     /// Called once a tick, and before the store is replaced.
     func releasePublications() { for sink in quietSinks.waiting { releasePublications(to: sink) } }
 
-    /// Whether events wait for this member's own sync alone: there are watches, and no other members.
-    package var publishesAfterSync: Bool { watches.hasSubscribers && context.applier.cluster.members.count == 1 }
+    /// Whether an event loop may sync the log. Not with other members, which could go on if the disk hangs. Not with
+    /// watches: the WAL thread wakes their loops and the writer's at once, so that no event trails the response.
+    package var maySyncOnEventLoop: Bool { !watches.hasSubscribers && context.applier.cluster.members.count == 1 }
 
     /// Whether changes are left that one slice could not publish.
     var hasUnpublishedEvents: Bool { watches.isBehind(context.applier.store) }

@@ -39,6 +39,12 @@ struct BackendCommits {
     private var copiesUnderWay = 0
     private(set) var nextCommit: Instant
     private var nextReaderReport: Instant
+    /// A batch that waits until the log has its entries: the backend file must not be ahead of the log.
+    private var held: (batch: CommitBatch, sequence: UInt64)?
+    /// The file is to be copied for peers, behind that batch if there is one.
+    var copiesDatabase = false
+    /// When the backend thread got the commit under way, and after how long that is logged again.
+    private var running: (since: Instant, nextReport: Duration)?
 
     init(_ configuration: MemberConfiguration, now: Instant) {
         precondition(configuration.backendBatchInterval > .zero, "without an interval the member would never be idle")
@@ -53,7 +59,41 @@ struct BackendCommits {
         return true
     }
 
+    /// Begins a commit of all that is applied.
+    /// - Returns: false if nothing has changed, or a commit is under way.
+    mutating func begin(_ context: MemberContext) -> Bool {
+        guard let batch = context.applier.backend.freeze() else { return false }
+        held = (batch, context.configuration.has(.commitAheadOfLog) ? 0 : context.node.sequenceOfApplied)
+        return true
+    }
+
+    /// Hands the backend thread what the log allows.
+    mutating func release(into output: inout MemberOutput, _ context: MemberContext) {
+        if let (batch, sequence) = held {
+            guard context.node.isDurable(sequence) else { return }
+            (output.commit, held, running) = (batch, nil, (context.now, WALStallDetector.slow))
+        }
+        output.copiesDatabase = exchange(&copiesDatabase, with: false)
+    }
+
+    /// For a stop, which completes the log first.
+    mutating func takeHeld() -> CommitBatch? { held.take()?.batch }
+
+    /// How long the backend thread has had its commit; zero without one.
+    func stall(at now: Instant) -> Duration { running.map { now - $0.since } ?? .zero }
+
+    /// Logs a commit that hangs: after a second, then each time the stall has doubled.
+    mutating func reportStall(_ context: MemberContext) {
+        let stall = stall(at: context.now)
+        guard let next = running?.nextReport, stall >= next else { return }
+        running?.nextReport = stall * 2
+        context.log(
+            .warn, "the disk does not finish a commit of the backend",
+            ["path": context.configuration.backendPath, "stalled-for": "\(stall.inSeconds)s"])
+    }
+
     mutating func committed(_ completion: BackendCompletion, _ context: MemberContext) {
+        running = nil
         assert(completion.longReaders.count <= completion.openReaders, "a reader that has closed the file holds pages")
         context.metrics.backendCommit.observe(completion.seconds)
         context.metrics.openReadTransactions = completion.openReaders

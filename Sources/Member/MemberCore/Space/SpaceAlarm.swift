@@ -3,6 +3,7 @@ internal import MartletApply
 internal import MartletBackend
 internal import MartletEtcdProto
 internal import MartletMVCC
+internal import MartletMembership
 internal import Platform
 
 /// The space for the member's data: its quota with the NOSPACE alarm, and the disk.
@@ -21,17 +22,17 @@ struct SpaceAlarm {
     }
 
     /// Refuses what would take the backend over its quota, and raises the alarm that makes every member refuse it. On a
-    /// full disk it refuses whatever needs space, for this member alone: others may have some.
+    /// full disk it refuses whatever needs space, unless a quorum has some: what is left must serve deletions.
     mutating func check(
         _ kind: ProposalKind, _ message: [UInt8], _ context: MemberContext
     ) throws(EtcdError) {
         guard let bound = kind.costBound(message) else { return }
-        if disk.isFull(at: context.now) {
+        if disk.isFull(at: context.now), !context.health.quorum.hasSpace || context.applier.cluster.voters.count < 3 {
             let cost = try context.decode { () throws(WireError) in try kind.cost(message) }
             if cost > 0 { throw .noSpace }
         }
         guard let quota = context.configuration.quotaBytes else { return }
-        let size = Int64(context.applier.backend.liveBytes)
+        let size = Int64(context.applier.store.bytesForQuota)
         // Most of the time there is room for the upper bound, and the exact cost is not needed.
         if size + bound < quota { return }
         let cost = try context.decode { () throws(WireError) in try kind.cost(message) }
@@ -44,7 +45,10 @@ struct SpaceAlarm {
     /// The alarm stops all members. So one that still holds compacted history, because it is slow, catches up or
     /// cannot write, raises none: the others may have room.
     mutating func raise(_ context: MemberContext) {
-        guard context.applier.store.removedRevision == context.applier.store.compactRevision else { return }
+        let store = context.applier.store
+        guard store.removedRevision == store.compactRevision || context.configuration.has(.alarmForOwnBacklog) else {
+            return
+        }
         guard !isChanging, !context.applier.alarms.contains(.noSpace, of: context.localID) else { return }
         context.log(.warn, "raising the NOSPACE alarm", Self.fields(context))
         propose(raised: true, context)
@@ -87,7 +91,7 @@ struct SpaceAlarm {
         assert(error.kind == .noSpace, "more space does not help: \(error)")
         guard disk.refused(at: context.now) else { return }
         context.log(
-            .error, "the disk is full: reads go on, puts are refused until there is space",
+            .error, "the disk is full: reads go on, puts are refused unless a quorum has space",
             ["data-dir": context.configuration.dataDirectory, "error": "\(error)"])
     }
 

@@ -36,6 +36,7 @@ extension Member {
         if let quarantine = context.quarantine {
             response.errors.append("\(EtcdError.quarantined.message): \(quarantine.reason)")
         }
+        if health.backlog.refusesClients { response.errors.append(EtcdError.diskStalled.message) }
         context.answer(response, to: address)
     }
 
@@ -99,6 +100,7 @@ extension Member {
         metrics.proposalsPending = context.proposals.pending.count
         metrics.isInstallingSnapshot = snapshots.isInstalling
         metrics.isDiskFull = space.isDiskFull(at: context.now)
+        addHealth(to: &metrics)
         metrics.readIndexesSlow = rounds.slowRounds
         metrics.effects = backend.effects.finished
         metrics.effectsAgreed = integrity.state.checksums.agreed

@@ -11,6 +11,8 @@ extension MemberStatistics {
             .init("committed", .string("\(committedIndex.rawValue)")),
             .init("applied", .string("\(appliedIndex.rawValue)")), .init("matches", .object(stored)),
             .init("size_in_use", .number("\(databaseSizeInUse)")), .init("is_disk_full", .bool(isDiskFull)),
+            .init("disk_stall_seconds", .number("\(diskStall.components.seconds)")),
+            .init("refuses_for_disk", .bool(refusesForDisk)),
             .init("is_installing_snapshot", .bool(isInstallingSnapshot)),
             .init("quarantine", quarantine.map(JSON.string) ?? .null),
         ])

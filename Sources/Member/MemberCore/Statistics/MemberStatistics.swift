@@ -59,8 +59,18 @@ public struct MemberStatistics: Sendable {
     public var refusedPromotions: [(reason: String, count: UInt64)] = []
     /// Whether a leader's snapshot is being installed.
     public var isInstallingSnapshot = false
-    /// Puts are refused for lack of space on the disk.
+    /// A write waits for space on the disk.
     public var isDiskFull = false
+    /// How long the current write of the log or of the backend has run, whichever is longer.
+    public var diskStall: Duration = .zero
+    /// Bytes of entries and changes that wait in memory for the disk.
+    public var diskBacklogBytes = 0
+    /// Whether clients are refused because the disk is stalled or full.
+    public var refusesForDisk = false
+    /// Whether entries have waited for a quorum for three election timeouts, although a leader is known.
+    public var isCommitStalled = false
+    /// Leadership transfers begun because this member was slow.
+    public var slowLeaderTransfers: UInt64 = 0
 
     // MARK: Network
 

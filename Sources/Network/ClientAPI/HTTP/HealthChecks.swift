@@ -10,6 +10,7 @@ struct HealthChecks {
         case dataCorruption = "data_corruption"
         case nonLearner = "non_learner"
         case diskSpace = "disk_space"
+        case commitProgress = "commit_progress"
         case revocationList = "revocation_list"
 
         /// The others are listed only when they fail.
@@ -22,7 +23,13 @@ struct HealthChecks {
     /// By path.
     static let kinds: [(path: String, checks: [Check])] = [
         ("/livez", [.serializableRead]),
-        ("/readyz", [.dataCorruption, .serializableRead, .linearizableRead, .nonLearner, .diskSpace, .revocationList]),
+        (
+            "/readyz",
+            [
+                .dataCorruption, .serializableRead, .linearizableRead, .nonLearner, .diskSpace, .commitProgress,
+                .revocationList,
+            ]
+        ),
     ]
 
     /// The checks that a path names; nil for an unknown path.
@@ -72,6 +79,8 @@ struct HealthChecks {
                 return statistics.quarantine.map { _ in "alarm activated: CORRUPT; \(EtcdError.quarantined.message)" }
             }
         case .diskSpace: probe.statistics().map { $0?.isDiskFull == true ? "the disk is full" : nil }
+        case .commitProgress:
+            probe.statistics().map { $0?.isCommitStalled == true ? "no quorum stores the leader's entries" : nil }
         case .revocationList:
             probe.eventLoop.makeSucceededFuture(tlsFiles.refusesClients ? "--client-crl-file cannot be read" : nil)
         case .nonLearner:

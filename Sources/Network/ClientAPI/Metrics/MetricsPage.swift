@@ -38,6 +38,7 @@ package struct MetricsPage: Sendable {
         addBoundedReads(to: &out)
         addPeers(to: &out)
         addHealth(to: &out)
+        addSickness(to: &out)
         addTLS(to: &out)
         addCalls(to: &out)
         addCallDurations(to: &out)

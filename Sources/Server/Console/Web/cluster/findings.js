@@ -33,6 +33,11 @@ function* ofMember(overview, member) {
       text: `The disk of ${name} is full.`,
       remedy: "Free space on it, or delete keys and compact.",
     };
+  } else if (report?.refuses_for_disk || report?.disk_stall_seconds) {
+    const remedy = "Check the disk and the programs that use it. The member recovers without a restart.";
+    yield report.refuses_for_disk
+      ? { kind: "error", text: `${name} refuses clients: its disk is stalled.`, remedy }
+      : { kind: "warning", text: `The disk of ${name} has hung for ${report.disk_stall_seconds} s.`, remedy };
   } else if (report?.is_installing_snapshot) {
     yield { kind: "warning", text: `${name} is installing a snapshot.`, remedy: "Wait: it is catching up." };
   } else if ((lagOf(overview, member) ?? 0) > laggingEntries) {

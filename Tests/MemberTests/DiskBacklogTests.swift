@@ -1,0 +1,101 @@
+import Base
+import ClusterSimulation
+import MartletApply
+import MartletBackend
+import MartletEtcdProto
+import MartletMemberCore
+import Platform
+import RaftCore
+import Simulation
+import Testing
+
+/// A disk that is sick for longer than the member's memory lasts.
+@Suite struct DiskBacklogTests {
+    enum Sickness: CaseIterable { case log, backend, fullBackend }
+
+    private static let bound = 300_000
+
+    private func begin(_ sickness: Sickness, _ i: Int, _ cluster: SimulatedCluster) {
+        switch sickness {
+        case .log: cluster.stalled.insert(i)
+        case .backend: cluster.busyBackends.insert(i)
+        case .fullBackend: cluster.fillDisk(at: "snap/db", of: i)
+        }
+    }
+
+    @Test(arguments: Sickness.allCases, [false, true]) func refusesAtOnceAndRecovers(sickness: Sickness, leads: Bool)
+        throws
+    {
+        let cluster = try SimulatedCluster.ready { ($0.logBacklogBytes, $0.snapshotCount) = (Self.bound, 500) }
+        let sick = (try #require(cluster.leader) + (leads ? 0 : 1)) % 3
+        begin(sickness, sick, cluster)
+        var load = SteadyLoad(at: (sick + 1) % 3, cluster, valueBytes: 2_000)
+        try load.run(for: .seconds(4))
+        load.reset()
+        try load.run(for: .seconds(6))
+        #expect(load.errors.isEmpty && load.longestWait < .milliseconds(100))
+        let full = cluster[sick].core.statistics()
+        #expect(full.refusesForDisk && full.diskStall > .seconds(9) && full.diskBacklogBytes < 3 * Self.bound)
+        #expect(!cluster[sick].core.state.servesClients && cluster.leader != sick)
+        #expect(try ask(KV.put("k", "v"), at: sick, cluster) == .failure(.changeNotTaken))
+        #expect(try ask(KV.get("k"), at: sick, cluster) == .failure(.diskStalled))
+        #expect(try ask(.probe(linearizable: false), at: sick, cluster) == .success([]))
+        try load.run(for: .seconds(2))
+        #expect(cluster[sick].core.statistics().diskBacklogBytes < full.diskBacklogBytes + 10_000)
+        #expect(cluster[sick].lines.count { $0.message.hasPrefix("the disk is stalled or full") } == 1)
+
+        (cluster.stalled, cluster.busyBackends) = ([], [])
+        _ = cluster.healDisk(sick)
+        #expect(try cluster.run(upTo: .seconds(60)) { $0[sick].core.state == .serving })
+        try put("k", "v", at: sick, cluster)
+    }
+
+    /// etcd's raft ignores what a follower has in memory.
+    @Test func behindALeaderThatSendsNoMoreItRefuses() throws {
+        let cluster = try SimulatedCluster.ready { $0.snapshotCount = 100_000 }
+        let leader = try #require(cluster.leader)
+        let sick = (leader + 1) % 3
+        cluster.transport = { transmission in
+            guard case .message(var message) = transmission.content, message.type == .heartbeatResponse else {
+                return try transmission.arrive()
+            }
+            message.index = .zero
+            cluster[transmission.to].receive(.messages([message]))
+        }
+        defer { cluster.transport = nil }
+        cluster.stalled = [sick]
+        var load = SteadyLoad(at: leader, cluster)
+        try load.run(for: .seconds(7))
+        #expect(try ask(KV.get("k"), at: sick, cluster) == .failure(.diskStalled))
+        cluster.stalled = []
+        try load.run(for: .seconds(2))
+        #expect(cluster[sick].core.state == .serving)
+    }
+
+    @Test(arguments: [1, 3]) func ifAllAreBehindNoneRefusesReads(count: Int) throws {
+        let cluster = try SimulatedCluster.ready(count) { $0.logBacklogBytes = Self.bound }
+        cluster.busyBackends = Set(0..<count)
+        let leader = try #require(cluster.leader)
+        var load = SteadyLoad(at: leader, cluster, valueBytes: 2_000)
+        try load.run(for: .seconds(6))
+        #expect(Set(load.errors.map(\.message)) == [EtcdError.tooManyRequests.message])
+        for i in 0..<count {
+            #expect(cluster[i].core.state == .serving && cluster[i].core.statistics().diskBacklogBytes < 3 * Self.bound)
+        }
+        cluster.busyBackends = []
+        try cluster.pass(.seconds(1))
+        try put("k", "v", at: leader, cluster)
+    }
+
+    @Test(arguments: [1, 3]) func commitsThatStallShow(count: Int) throws {
+        let cluster = try SimulatedCluster.ready(count)
+        let leader = try #require(cluster.leader)
+        cluster.stalled = count == 1 ? [0] : Set(0..<count).subtracting([leader])
+        var load = SteadyLoad(at: leader, cluster)
+        try load.run(for: .seconds(4))
+        #expect(cluster.members.allSatisfy { $0?.core.statistics().isCommitStalled == true })
+        cluster.stalled = []
+        try load.run(for: .seconds(1))
+        #expect(cluster.members.allSatisfy { $0?.core.statistics().isCommitStalled == false })
+    }
+}

@@ -1,0 +1,54 @@
+import Base
+import ClusterSimulation
+import MartletMemberCore
+import Testing
+
+/// Members that run for 50 ms and stand for 400, as under a limit on processor time.
+@Suite struct StarvedLeaderTests {
+    private func starve(_ members: Set<Int>, _ cluster: SimulatedCluster) -> (Int) -> Void {
+        { cluster.paused = $0 % 45 < 40 ? members : [] }
+    }
+
+    @Test(arguments: [3, 5]) func handsOver(count: Int) throws {
+        let cluster = try SimulatedCluster.ready(count)
+        let leader = try #require(cluster.leader)
+        var load = SteadyLoad(at: (leader + 1) % count, cluster)
+        try load.run(for: .milliseconds(2_250), eachStep: starve([leader], cluster))
+        load.reset()
+        try load.run(for: .seconds(2), eachStep: starve([leader], cluster))
+        #expect(load.errors.isEmpty && load.longestWait < .milliseconds(100))
+    }
+
+    @Test(arguments: [2, 3]) func staysIfNoQuorumIsFaster(starved: Int) throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        let term = cluster[leader].core.term
+        let schedule = starve(Set((0..<starved).map { (leader + $0) % 3 }), cluster)
+        for step in 0..<3_000 {
+            schedule(step)
+            try cluster.step()
+        }
+        #expect(cluster[leader].core.term == term && cluster.leader == leader)
+    }
+
+    /// A load that slows whichever member leads.
+    @Test func leadershipDoesNotGoRound() throws {
+        let cluster = try SimulatedCluster.ready()
+        let term = cluster[0].core.term.rawValue
+        for step in 0..<5_000 {
+            starve(Set([cluster.leader].compactMap { $0 }), cluster)(step)
+            try cluster.step()
+        }
+        #expect(cluster[0].core.term.rawValue == term + 2, "each member has led once")
+    }
+
+    @Test func onePauseMovesNothing() throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        for step in 0..<1_000 {
+            cluster.paused = step % 200 < 70 ? [leader] : []
+            try cluster.step()
+        }
+        #expect(cluster.leader == leader && cluster[leader].core.statistics().leaderChanges == 1)
+    }
+}

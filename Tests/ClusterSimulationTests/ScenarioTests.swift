@@ -31,6 +31,7 @@ import Testing
             "crashInSnapshot", "crashInRestore", "crashInLogCut", "crashInReclaim", "crashInStart", "bulk reads",
         ],
         "corruptions": ["wrong values", "databases fetched"],
+        "sicknesses": ["sicknesses", "calls refused for the disk"],
         "leases": ["locks taken", "leases renewed"],
         "permissions": ["permitted puts", "refused puts"],
         "replacements": [
@@ -54,10 +55,11 @@ import Testing
     }
 
     @Test(arguments: names) func newSeed(name: String) throws {
-        // Written at once: a process that traps says no more.
-        let text = "simulation: scenario \(name) with SIMULATION_SEED=\(Self.newSeed)\n"
-        FileHandle.standardError.write(Data(text.utf8))
-        try expectSuccess(name, seed: Self.newSeed)
+        let seeds = Self.newSeed...(Self.newSeed + 2)
+        // Written at once: a process that traps says no more. `Tests/run` repeats the line.
+        let text = "new seeds: \(seeds) for every scenario; SIMULATION_SEED=\(Self.newSeed) repeats them\n"
+        FileHandle.standardError.write(Data((text + "simulation: scenario \(name)\n").utf8))
+        for seed in seeds { try expectSuccess(name, seed: seed) }
     }
 
     /// Runs that have failed once.

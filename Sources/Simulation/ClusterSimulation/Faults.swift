@@ -165,7 +165,7 @@ package final class Faults {
         defer { for (i, other) in separated { world.reconnect(i, other) } }
         for sender in 0..<count {
             for receiver in 0..<count { world.network[from: sender, to: receiver] = .init() }
-            world.machines[sender].isStalled = false
+            world.machines[sender].stalled = []
             world.machines[sender].logLatency = World.usualLogLatency
             world.machines[sender].backendLatency = World.usualBackendLatency
         }
@@ -198,7 +198,7 @@ package final class Faults {
             case .slowDisk:
                 world.machines[i].logLatency = .milliseconds(5)...(.milliseconds(150))
                 world.machines[i].backendLatency = .milliseconds(50)...(.milliseconds(800))
-            case .stalledDisk: world.machines[i].isStalled = true
+            case .stalledDisk: world.machines[i].stalled = [.log, .backend]
             default: break
             }
         }

@@ -8,6 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
+    case sicknesses
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -24,6 +25,8 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .bulk: "Large values are written, deleted, and read while they are compacted; the number has no meaning."
         case .recoveries: "All members but one are lost, which forces a new cluster; the number has no meaning."
         case .corruptions: "One member gets a wrong value, and the cluster repairs it; the number has no meaning."
+        case .sicknesses:
+            "One member is sick for minutes: the others stay quick, and it is quick or refuses; the number has no meaning."
         case .versionChanges:
             "The cluster's version is lowered, and raised by rolling restarts; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
@@ -84,6 +87,9 @@ package struct Scenario: Codable, Sendable {
         }
         try check((1...7).contains(members), .members, "there can be 1 to 7 members")
         try check(workloads[.corruptions] == nil || members > 2, .members, "only a majority can repair corruptions")
+        try check(
+            workloads[.sicknesses] == nil || members > 2 && faults.isEmpty, .workloads,
+            "`sicknesses` needs three members, and no other faults")
         try check(seconds > 0 && seconds <= 3_600, .seconds, "a run takes more than 0 and at most 3600 s")
         try check(workloads.values.allSatisfy { (1...100).contains($0) }, .workloads, "1 to 100 clients of a kind")
         try check(
@@ -142,6 +148,10 @@ package struct Scenario: Codable, Sendable {
             configuration.corruptionCheckInterval = .seconds(1)
             configuration.resyncsCorruptMember = true
         }
+        if workloads[.sicknesses] != nil {
+            configuration.logBacklogBytes = Sicknesses.backlogBounds[Int(seed % 2)]
+            configuration.quotaBytes = Sicknesses.quota
+        }
     }
 
     private func vary(_ configuration: inout MemberConfiguration, seed: UInt64) {
@@ -169,6 +179,7 @@ package struct Scenario: Codable, Sendable {
         configuration.strictReconfigurationCheck = any([true, false])
         configuration.defragmentationStepBytes = 20_000
         configuration.keptLogBytes = any([500, configuration.keptLogBytes])
+        configuration.logBacklogBytes = any([20_000, configuration.logBacklogBytes])
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {
@@ -191,6 +202,7 @@ package struct Scenario: Codable, Sendable {
             case .bulk: return Bulk(group(.seconds(1)))
             case .recoveries: return Recoveries(group(.seconds(6)), world)
             case .corruptions: return Corruptions(group(.seconds(1)), world)
+            case .sicknesses: return Sicknesses(group(), world)
             case .versionChanges: return VersionChanges(group(.seconds(1)), world)
             case .replacements: return Replacements(group(.milliseconds(500)), world)
             }

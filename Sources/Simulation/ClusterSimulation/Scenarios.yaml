@@ -31,6 +31,12 @@
   workloads: {registers: 5, bank: 2, lists: 2, watches: 6}
   faults: {slowDisk: 4, stalledDisk: 4, failedSync: 8, fullDisk: 6, powerLoss: 9, bitRot: 9}
 
+- name: sicknesses
+  about: One member at a time has a slow, hanging or full disk, or little processor time, for up to two minutes.
+  settings: defaults
+  seconds: 150
+  workloads: {sicknesses: 1, registers: 2, lists: 1, watches: 3}
+
 - name: space
   about: Disks are full again and again while the backend file grows and shrinks, and members restart.
   settings: dense

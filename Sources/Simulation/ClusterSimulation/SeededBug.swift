@@ -42,6 +42,10 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
         case .member(.forgetRenewals), .member(.revokeAsFormerLeader): ["leases"]
         case .member(.compactPastReader), .member(.installHalfSnapshot): ["interruptions"]
         case .member(.recordOlderSnapshotLast), .member(.installOneSnapshotOnly): ["snapshots"]
+        case .member(.waitForOwnDisk), .member(.commitAheadOfLog), .member(.bufferWithoutBound),
+            .member(.alarmForOwnBacklog), .member(.leadWhileSlow):
+            ["sicknesses"]
+        case .member(.trimBehindFetchedDatabase): ["corruptions"]
         case .member: ["crashes", "disks", "snapshots"]
         case .watch: ["networks", "snapshots", "partitions"]
         }

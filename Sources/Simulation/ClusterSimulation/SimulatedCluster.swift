@@ -186,6 +186,8 @@ package final class SimulatedCluster {
         members[i] = try make(i)
     }
 
+    func configuration(of i: Int) -> MemberConfiguration { configurations[i] }
+
     /// Changes what a member is started with from now on.
     package func configure(_ i: Int, _ change: (inout MemberConfiguration) -> Void) { change(&configurations[i]) }
 

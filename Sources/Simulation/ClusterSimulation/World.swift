@@ -25,11 +25,13 @@ package final class World {
         var nextIteration: Instant?
         var logIsBusy = false
         var backendIsBusy = false
+        /// A write has found no space, and is tried again.
+        var awaitsRetry = false
         /// How long a write and sync of the log takes, and a commit of the backend.
         var logLatency = World.usualLogLatency
         var backendLatency = World.usualBackendLatency
-        /// The disk finishes nothing.
-        var isStalled = false
+        /// The threads whose disk finishes nothing.
+        var stalled: Set<DiskThread> = []
         /// An error of the disk has been injected, and may end the process.
         var expectsDiskError = false
         /// What survives of unsynced data when the machine loses power during a sync.
@@ -40,6 +42,8 @@ package final class World {
         var wasLeader = false
         var reportedCommit: UInt64 = 0
     }
+
+    enum DiskThread { case log, backend }
 
     static let usualLogLatency: ClosedRange<Duration> = .microseconds(100)...(.microseconds(1_500))
     static let usualBackendLatency: ClosedRange<Duration> = .microseconds(500)...(.milliseconds(8))
@@ -168,7 +172,7 @@ package final class World {
     private func startThreads(_ i: Int, _ member: SimulatedMember) {
         if member.waitingLogWork > 0, !machines[i].logIsBusy {
             machines[i].logIsBusy = true
-            finishLater(i, machines[i].logLatency) { [unowned self] in
+            finishLater(i, .log, machines[i].logLatency) { [unowned self] in
                 machines[i].logIsBusy = false
                 let cuts = member.cuts
                 member.writeLog()
@@ -178,7 +182,7 @@ package final class World {
         }
         if member.hasBackendWork, !machines[i].backendIsBusy {
             machines[i].backendIsBusy = true
-            finishLater(i, machines[i].backendLatency) { [unowned self] in
+            finishLater(i, .backend, machines[i].backendLatency) { [unowned self] in
                 machines[i].backendIsBusy = false
                 member.writeBackend()
                 retryWhenFull(i, member)
@@ -187,12 +191,14 @@ package final class World {
     }
 
     /// Lets a thread finish its work after a time, once the disk responds.
-    private func finishLater(_ i: Int, _ latency: ClosedRange<Duration>, _ finish: @escaping () -> Void) {
+    private func finishLater(
+        _ i: Int, _ thread: DiskThread, _ latency: ClosedRange<Duration>, _ finish: @escaping () -> Void
+    ) {
         let process = machines[i].process
         scheduler.schedule(after: draw(latency)) { [unowned self] in
             guard machines[i].process == process else { return }
-            if machines[i].isStalled || machines[i].isPaused {
-                return finishLater(i, .milliseconds(5)...(.milliseconds(10)), finish)
+            if machines[i].stalled.contains(thread) || machines[i].isPaused {
+                return finishLater(i, thread, .milliseconds(5)...(.milliseconds(10)), finish)
             }
             finish()
             wake(i)
@@ -200,14 +206,12 @@ package final class World {
     }
 
     private func retryWhenFull(_ i: Int, _ member: SimulatedMember) {
-        guard member.waitsForSpace, !machines[i].backendIsBusy, !machines[i].logIsBusy else { return }
-        machines[i].backendIsBusy = true
-        machines[i].logIsBusy = true
-        finishLater(i, .seconds(1)...(.seconds(1))) { [unowned self] in
-            machines[i].backendIsBusy = false
-            machines[i].logIsBusy = false
-            member.writeLog()
-            member.writeBackend()
+        guard member.waitsForSpace, !machines[i].awaitsRetry else { return }
+        machines[i].awaitsRetry = true
+        finishLater(i, .backend, .seconds(1)...(.seconds(1))) { [unowned self] in
+            machines[i].awaitsRetry = false
+            if !machines[i].logIsBusy { member.writeLog() }
+            if !machines[i].backendIsBusy { member.writeBackend() }
             retryWhenFull(i, member)
         }
     }
@@ -321,7 +325,7 @@ package final class World {
         machines[i].process = former.process + 1
         machines[i].isRetired = former.isRetired
         machines[i].isPaused = former.isPaused
-        machines[i].isStalled = former.isStalled
+        machines[i].stalled = former.stalled
         machines[i].logLatency = former.logLatency
         machines[i].backendLatency = former.backendLatency
         log.add(.ended(i))

@@ -1,0 +1,178 @@
+internal import Base
+internal import Checkers
+internal import MartletApply
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMemberCore
+internal import Platform
+internal import PlatformSim
+internal import Simulation
+internal import SwiftProtobuf
+
+/// One member at a time is sick for up to two minutes, while a client at each member puts and reads on time. Meanwhile
+/// the healthy members must be quick, the sick one must be quick or refuse at once, and its memory must stay bounded.
+package final class Sicknesses: Workload {
+    private enum Kind: CaseIterable {
+        case slowSyncs, hangingDisk, hangingLog, hangingBackend, fullDataDisk, fullLog, starvation, freeze
+
+        /// Whether the member runs, and so has to answer.
+        var concernsDisk: Bool { self != .starvation && self != .freeze }
+    }
+
+    /// The calls at one member since the last verdict.
+    private struct Tally {
+        var calls: Int = 0
+        var bad: Int = 0
+        var lastBad: String = ""
+    }
+
+    /// A bound that the load reaches in seconds, and one that it does not reach.
+    static let backlogBounds: [Int] = [200_000, MemberConfiguration().logBacklogBytes]
+    /// Reached in half a minute by a member that removes no history.
+    static let quota: Int64 = 2 << 20
+    private static let value: String = String(repeating: "v", count: 4_000)
+    private static let interval: Duration = .milliseconds(200)
+    private static let quick: Duration = .milliseconds(100)
+    /// For an election or a transfer of leadership.
+    private static let grace: Duration = .seconds(4)
+    private static let window: Duration = .seconds(10)
+
+    package let group: ClientGroup
+    private let world: World
+    private var sick: (member: Int, kind: Kind, since: Instant)?
+    private var tallies: [Tally]
+    private var revision: Int64 = 0
+
+    package init(_ group: ClientGroup, _ world: World) {
+        self.group = group
+        self.world = world
+        tallies = Array(repeating: Tally(), count: world.memberCount)
+    }
+
+    package func start() {
+        probe(round: 0)
+        group.wait(.seconds(2)) { [unowned self] in fallSick() }
+    }
+
+    // MARK: Clients
+
+    private func probe(round: Int) {
+        guard !group.isStopped else { return }
+        for member in world.members {
+            call(Requests.put("probe/\(member)", Self.value), at: member)
+            call(Requests.range("probe/none"), at: member)
+        }
+        if round % 10 == 9, revision > 0 { group.compact(revision) { _ in } }
+        group.wait(Self.interval) { [unowned self] in probe(round: round + 1) }
+    }
+
+    private func call(_ body: ClientRequest.Body, at member: Int) {
+        let start: Instant = world.now
+        group.call(body, at: member, timeout: .seconds(1)) { [unowned self] result in
+            if case .put = body, case .success(let bytes) = result {
+                revision = max(revision, try Requests.decoded(Etcdserverpb_PutResponse.self, bytes).header.revision)
+            }
+            guard let sick, start >= sick.since + Self.grace, member != sick.member || sick.kind.concernsDisk else {
+                return
+            }
+            tallies[member].calls += 1
+            if world.now - start < Self.quick, isAcceptable(result, of: member, isSick: member == sick.member) {
+                return
+            }
+            tallies[member].bad += 1
+            tallies[member].lastBad = "\(result.map(\.count)) after \(world.now - start)"
+        }
+    }
+
+    private func isAcceptable(_ result: CallResult, of member: Int, isSick: Bool) -> Bool {
+        guard case .failure(let failure) = result else { return true }
+        guard isSick, case .refused(let error) = failure, error == .diskStalled || error == .changeNotTaken else {
+            return false
+        }
+        group.count("calls refused for the disk")
+        return bound(of: member) == Self.backlogBounds[0] && !world.cluster[member].core.state.servesClients
+    }
+
+    private func bound(of member: Int) -> Int { world.cluster.configuration(of: member).logBacklogBytes }
+
+    // MARK: Sicknesses
+
+    private func fallSick() {
+        guard !group.isStopped else { return }
+        let member: Int = (group.random.chance(1, in: 2) ? world.leader : nil) ?? group.anyMember()
+        let kind: Kind = Kind.allCases[group.random.next(below: Kind.allCases.count)]
+        (sick, tallies) = ((member, kind, world.now), tallies.map { _ in Tally() })
+        world.log.note("m\(member) falls sick: \(kind)")
+        group.count("sicknesses")
+        switch kind {
+        case .slowSyncs:
+            world.machines[member].logLatency = .milliseconds(300)...(.milliseconds(300))
+            world.machines[member].backendLatency = .milliseconds(600)...(.milliseconds(600))
+        case .hangingDisk: world.machines[member].stalled = [.log, .backend]
+        case .hangingLog: world.machines[member].stalled = [.log]
+        case .hangingBackend: world.machines[member].stalled = [.backend]
+        case .fullDataDisk: world.fillDisk(member, at: "member/snap")
+        case .fullLog: world.fillDisk(member, at: "member/wal")
+        case .starvation: starve(member, since: world.now)
+        case .freeze: world.machines[member].isPaused = true
+        }
+        group.wait(Self.grace) { [unowned self] in judge(windows: 5 + group.random.next(below: 7)) }
+    }
+
+    private func starve(_ member: Int, since: Instant) {
+        guard sick?.since == since else { return }
+        world.machines[member].isPaused = true
+        group.wait(.milliseconds(400)) { [unowned self] in
+            world.resume(member)
+            group.wait(.milliseconds(50)) { [unowned self] in starve(member, since: since) }
+        }
+    }
+
+    private func judge(windows: Int) {
+        group.wait(Self.window) { [unowned self] in
+            guard let sick else { return }
+            let context: String = "m\(sick.member) has had \(sick.kind) for \(world.now - sick.since)"
+            for (member, tally) in tallies.enumerated() where tally.bad * 10 > tally.calls && !group.isStopped {
+                throw Violation(
+                    "clients do not notice a sick member",
+                    "\(context); \(tally.bad) of \(tally.calls) calls at m\(member) were bad: \(tally.lastBad)")
+            }
+            tallies = tallies.map { _ in Tally() }
+            for member in world.members { try checkMemory(of: member, context) }
+            if windows > 1, !group.isStopped { return judge(windows: windows - 1) }
+            try recover(sick.member)
+        }
+    }
+
+    private func checkMemory(of member: Int, _ context: String) throws {
+        let backend: BufferedBackend = world.cluster[member].core.applier.backend
+        let held: Int = max(
+            backend.liveBytes - backend.sizeInUse, world.cluster[member].core.statistics().diskBacklogBytes)
+        guard held > 5 * bound(of: member) else { return }
+        throw Violation("memory is bounded", "\(context); m\(member) holds \(held) bytes for its disk")
+    }
+
+    /// Every other sickness ends with a loss of power.
+    private func recover(_ member: Int) throws {
+        sick = nil
+        world.log.note("m\(member) recovers")
+        if group.random.chance(1, in: 2) { world.crash(member, .loseUnsynced) }
+        world.machines[member].stalled = []
+        world.machines[member].logLatency = World.usualLogLatency
+        world.machines[member].backendLatency = World.usualBackendLatency
+        _ = world.cluster.healDisk(member)
+        world.resume(member)
+        try world.start(member)
+        if world.cluster[member].openingLines.contains(where: { $0.message.hasPrefix("the log is older") }) {
+            throw Violation("the backend is not ahead of the log", "m\(member) has found it so at its start")
+        }
+        // The others count a disk as strained for ten election timeouts more.
+        group.wait(.seconds(15)) { [unowned self] in
+            guard world.cluster[member].core.state.servesClients else {
+                throw Violation(
+                    "a member recovers by itself", "m\(member): \(world.cluster[member].core.state.conditions)")
+            }
+            fallSick()
+        }
+    }
+}

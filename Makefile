@@ -100,8 +100,9 @@ $(KUBECTL):
 	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/kubectl --channel conda-forge kubernetes-client
 
 .PHONY: kubernetes
-kubernetes: build peers $(KUBE_APISERVER) $(KUBECTL) ## kube-apiserver through leader kills, a swap with etcd and a restore (needs micromamba)
+kubernetes: build peers $(KUBE_APISERVER) $(KUBECTL) ## kube-apiserver through leader kills, a swap with etcd, a hanging disk and a restore (needs micromamba)
 	Tests/kubernetes .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" $(KUBE_APISERVER)
+	Tests/kubernetes --hang .build/release/martlet - $(KUBE_APISERVER)
 	Tests/kubernetes-backup .build/release $(KUBE_APISERVER) $(KUBECTL)
 
 NEW_NGHTTP2 := .build/peers/nghttp2/lib/libnghttp2.so.14
@@ -115,6 +116,14 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 
 # Under the soak's load the tests with sockets, threads and processes run one at a time, after the others.
 LIVE := ^(BackupTests|InspectionTests|Conformance|ClientTests|ConnectionsTests|EmbeddingTests|HTTP2Tests|PeerTransportTests|ClientAPITests|PlatformTests|TLSTests|ToolTests)\.
+
+# Rows are begun as long as they fit into so many seconds.
+DRILL_SECONDS ?= 1200
+.PHONY: drill
+drill: build testbuild ## Release programs through faults that last (15 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN
+	@for tool in ip:iproute2 curl:curl openssl:openssl; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
+	MARTLET_BINARY=$(CURDIR)/.build/release/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
+	    .build/debug/martletPackageTests.xctest --testing-library swift-testing --filter '^Conformance\.DrillTests/'
 
 .PHONY: soak
 soak: deps peers fixtures build sim kubernetes nghttp2 ## The long form of the tests that have one

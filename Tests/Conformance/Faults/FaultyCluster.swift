@@ -21,8 +21,8 @@ enum Fault: String, CaseIterable {
 /// A cluster in a network of its own with what it takes to make it suffer.
 final class FaultyCluster {
     let cluster: ClusterUnderTest
-    private let network: TestNetwork
-    private let stall: DiskStall?
+    let network: TestNetwork
+    let stall: DiskStall?
 
     private init(_ cluster: ClusterUnderTest, _ network: TestNetwork, _ stall: DiskStall?) {
         self.cluster = cluster
@@ -32,7 +32,9 @@ final class FaultyCluster {
 
     /// Runs `body` with a fresh cluster unless the machine cannot; everything is gone afterwards.
     static func with(
-        _ programs: [ServerProgram], _ arguments: [String], _ body: (FaultyCluster) async throws -> Void
+        _ programs: [ServerProgram], _ arguments: [String], security: TestSecurity? = nil,
+        prepare change: @escaping (inout [TestServer.Options]) -> Void = { _ in },
+        _ body: (FaultyCluster) async throws -> Void
     ) async throws {
         let purpose = "faults in a cluster of \(programs.count)"
         guard let network = try await TestNetwork.make(members: programs.count, for: purpose) else { return }
@@ -48,8 +50,10 @@ final class FaultyCluster {
                 }
                 let list = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
                 for i in members.indices { members[i].initialCluster = list }
+                change(&members)
             }
-            try await ClusterUnderTest.with(programs, arguments: arguments, prepare: prepare) { cluster in
+            try await ClusterUnderTest.with(programs, arguments: arguments, security: security, prepare: prepare) {
+                cluster in
                 try await body(FaultyCluster(cluster, network, stall))
             }
         } catch {
@@ -79,10 +83,7 @@ final class FaultyCluster {
             server.pause()
             return { server.resume() }
         case .leaderCutOff:
-            for other in others {
-                try await network.cut(from: leader, to: other)
-                try await network.cut(from: other, to: leader)
-            }
+            try await isolate(leader)
             return { try await self.network.heal() }
         case .leaderUnheard:
             for other in others { try await network.cut(from: leader, to: other) }
@@ -92,6 +93,14 @@ final class FaultyCluster {
             return { try await self.network.heal() }
         case .slowNetwork: return try await slowDown()
         case .stalledDisk: return try await stallDisk()
+        }
+    }
+
+    /// Nothing goes between a member and the others. Its clients still reach it.
+    func isolate(_ member: Int) async throws {
+        for other in cluster.members.indices where other != member {
+            try await network.cut(from: member, to: other)
+            try await network.cut(from: other, to: member)
         }
     }
 

@@ -2,17 +2,22 @@ import Foundation
 import TestSupport
 
 /// Makes the syncs of a server wait while a file exists, as a disk does that answers no more: a library of a few lines,
-/// compiled for the test and loaded in front of the C library's own.
+/// compiled for the test. If the file is not empty, each sync waits for one millisecond for each of its bytes.
 struct DiskStall {
     private static let source = """
         #define _GNU_SOURCE
         #include <dlfcn.h>
         #include <stdlib.h>
+        #include <sys/stat.h>
         #include <unistd.h>
 
         static void wait_while_stalled(void) {
             const char *path = getenv("MARTLET_STALL_FILE");
-            while (path && access(path, F_OK) == 0) usleep(5000);
+            struct stat file;
+            while (path && stat(path, &file) == 0) {
+                usleep(file.st_size ? file.st_size * 1000 : 5000);
+                if (file.st_size) return;
+            }
         }
         int fdatasync(int fd) {
             int (*next)(int) = (int (*)(int))dlsym(RTLD_NEXT, "fdatasync");
@@ -30,21 +35,8 @@ struct DiskStall {
 
     /// Compiles the library into `directory`, or says that it cannot and returns nil.
     static func make(in directory: String, for purpose: String) async throws -> DiskStall? {
-        let compiler = ["/usr/bin/cc", "/usr/bin/clang", "/usr/bin/gcc"].first {
-            FileManager.default.isExecutableFile(atPath: $0)
-        }
-        guard let compiler else {
-            print("skipped: \(purpose) (no C compiler)")
-            return nil
-        }
-        let (source, library) = ("\(directory)/stall.c", "\(directory)/stall.so")
-        try Self.source.write(toFile: source, atomically: true, encoding: .utf8)
-        let result = try await Subprocess.run(compiler, ["-shared", "-fPIC", "-O1", "-o", library, source, "-ldl"])
-        guard result.status == 0 else {
-            print("skipped: \(purpose) (\(compiler): \(result.errorText))")
-            return nil
-        }
-        return DiskStall(library: library)
+        let library = directory + "/stall.so"
+        return try await PreloadedLibrary.compile(source, to: library, for: purpose) ? DiskStall(library: library) : nil
     }
 
     /// What a server needs in its environment.
@@ -52,8 +44,9 @@ struct DiskStall {
         ["LD_PRELOAD": library, "MARTLET_STALL_FILE": Self.file(options)]
     }
 
-    func begin(_ options: TestServer.Options) {
-        let made = FileManager.default.createFile(atPath: Self.file(options), contents: nil)
+    /// - Parameter milliseconds: that each sync takes; 0 for no end.
+    func begin(_ options: TestServer.Options, milliseconds: Int = 0) {
+        let made = FileManager.default.createFile(atPath: Self.file(options), contents: Data(count: milliseconds))
         precondition(made, "cannot make \(Self.file(options))")
     }
     func end(_ options: TestServer.Options) { try? FileManager.default.removeItem(atPath: Self.file(options)) }

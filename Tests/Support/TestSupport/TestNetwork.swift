@@ -60,7 +60,8 @@ package final class TestNetwork: Sendable {
     // MARK: Addresses
 
     /// The address of member `i`, counted from 0.
-    package func host(_ i: Int) -> String { Self.address(i + 1) }
+    package static func host(_ i: Int) -> String { address(i + 1) }
+    package func host(_ i: Int) -> String { Self.host(i) }
 
     /// The command prefix that runs a program as member `i`.
     package func wrapper(_ i: Int) -> [String] {

@@ -1,0 +1,104 @@
+import ClusterSimulation
+import Foundation
+import MartletEtcdProto
+import NIOCore
+import SwiftProtobuf
+import TestSupport
+import Testing
+
+/// One row of the drill, on a cluster of its own.
+struct Drill {
+    typealias Failed = ClusterUnderTest.Failed
+
+    /// The member that falls sick.
+    static let victim = 0
+    /// In each member's own network namespace.
+    static let metricsURL = "http://127.0.0.1:2381"
+
+    let row: DrillRow
+    let faulty: FaultyCluster
+    let authority: TestAuthority
+    let security: TestSecurity
+    let revocationList: String
+    let disk: SmallFileSystem
+    let clock: ClockStep
+
+    var cluster: ClusterUnderTest { faulty.cluster }
+
+    /// - Returns: the figures of the run.
+    static func run(_ row: DrillRow, seed: UInt64) async throws -> String {
+        let directory = try PackageFiles.temporaryDirectory("drill")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        guard let program = Programs.martlet(for: "the drill"),
+            let authority = try await TestAuthority.make(in: directory, for: "the drill"),
+            let clock = try await ClockStep.make(in: directory, for: "the drill")
+        else { throw Failed(description: "a program is missing") }
+        let security = TestSecurity(
+            authority: authority.certificate,
+            server: try await authority.issue("member", commonName: "member", names: names),
+            client: try await authority.issue("root", commonName: "root"))
+        let list = try await authority.revoke([], file: "revoked")
+        let arguments = ["--listen-metrics-urls", metricsURL, "--client-crl-file", list, "--bcrypt-cost", "4"]
+        var figures: String?
+        try await SmallFileSystem.with(for: "the drill") { disk in
+            try await FaultyCluster.with([program, program, program], arguments, security: security) { members in
+                if row.fault == .fullDataDisk { members[victim].arguments += ["--wal-dir", directory + "/wal"] }
+                if [.fullDisk, .fullDataDisk].contains(row.fault) {
+                    members[victim].dataDirectory = disk.directory + "/data"
+                }
+                if row.fault == .steppingClock { clock.install(in: &members[victim]) }
+            } _: { faulty in
+                let drill = Drill(
+                    row: row, faulty: faulty, authority: authority, security: security, revocationList: list,
+                    disk: disk, clock: clock)
+                figures = try await drill.run(seed: seed)
+            }
+        }
+        guard let figures else { throw Failed(description: "it needs root, for network namespaces and mounts") }
+        return figures
+    }
+
+    static var names: [String] { (0..<3).map { "IP:\(TestNetwork.host($0))" } }
+
+    private func run(seed: UInt64) async throws -> String {
+        let root = try await AuthClient.connect(to: try #require(cluster.members[0].server))
+        try await root.addUser("root", "root", roles: ["root"])
+        try await root.expect(
+            "Auth/AuthEnable", Etcdserverpb_AuthEnableRequest(), as: Etcdserverpb_AuthEnableResponse.self)
+        await root.connection.close()
+        try await faulty.waitUntilWhole()
+        if row.fault == .restored { try await restore() }
+        try await cluster.moveLeadership(to: row.part == .leader ? Self.victim : Self.victim + 1)
+        let clients = WorkloadClients.ofKeys(cluster, .martlet, seed: seed, pause: .milliseconds(100))
+        clients.add("compactions", pause: .seconds(1)) { Compactions($0) }
+        var figures = ""
+        try await clients.work {
+            let probes = try cluster.members.map { DrillProbe(try #require($0.server), isHeavy: row.isHeavy) }
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                for probe in probes { group.addTask { try await probe.run() } }
+                defer { group.cancelAll() }
+                try await Task.sleep(for: .seconds(2))
+                let start = ContinuousClock.now
+                try await suffer(for: .seconds(row.seconds))
+                let period = (start + DrillProbe.grace)..<ContinuousClock.now
+                let seen = probes.map(\.record)
+                try await heal()
+                figures = try DrillVerdict(row, seen, during: period).judge()
+            }
+            try await awaitRecovery()
+        }
+        try await cluster.expectEqualHashes()
+        return figures
+    }
+
+    /// Without a restart or an operator.
+    private func awaitRecovery() async throws {
+        for (i, member) in cluster.members.enumerated() {
+            let server = try #require(member.server)
+            try await cluster.wait("the recovery of \(member)", atMost: .seconds(90)) {
+                guard try await DrillProbe.isReady(server) else { return false }
+                return (try? await cluster.put("recovered", "", at: i, timeout: .seconds(2))) != nil
+            }
+        }
+    }
+}

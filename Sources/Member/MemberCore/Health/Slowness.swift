@@ -1,7 +1,7 @@
 internal import Platform
 
 /// Whether a member is slow for long, by its own measure, and when it may give up leadership for that. A pure state
-/// machine: docs/internals/consensus.md, "A slow leader".
+/// machine: docs/operating/sick-members.md, "A slow leader".
 struct Slowness {
     enum Cause: String {
         case processor = "it waits for the processor"

@@ -39,6 +39,9 @@ import Testing
         #expect(checks(["martlet_server_quarantined": 1]) == ["error corruption"])
         #expect(checks { $0.leader = 0 } == ["error leader"])
         #expect(checks { $0.version = "3.6.14" } == ["warning release"] && checks { $0.version = "3.7.2" } == [])
+        #expect(checks(["martlet_disk_stall_seconds": 0.9]) == [] && checks(["martlet_disk_full": 1]) == ["error disk"])
+        #expect(checks(["martlet_disk_stall_seconds": 9]) == ["warning disk"])
+        #expect(checks(["martlet_disk_stall_seconds": 9, "martlet_disk_refusing_clients": 1]) == ["error disk"])
         func syncs(_ all: Double, fast: Double) -> [String] {
             let name = "etcd_disk_wal_fsync_duration_seconds"
             return checks([name + "_count": all, name + #"_bucket{le="0.016"}"#: fast])
@@ -80,7 +83,7 @@ import Testing
         let names = [
             "etcd_server_quota_backend_bytes", "etcd_disk_wal_fsync_duration_seconds_count",
             #"etcd_disk_wal_fsync_duration_seconds_bucket{le="0.016"}"#, "etcd_debugging_mvcc_current_revision",
-            "etcd_debugging_mvcc_compact_revision",
+            "etcd_debugging_mvcc_compact_revision", "martlet_disk_stall_seconds",
         ]
         let values: [Double] = [.nan, .infinity, -.infinity, 1e300, -9e17, 9e17, 1e-300, 0, 1]
         var kinds: Set<String> = []

@@ -29,6 +29,16 @@ import Testing
         #expect(cluster.snapshotsSent == 0)
     }
 
+    @Test(arguments: 1...4) func aLeaderThatStopsHandsOverToAHealthyMember(offset: Int) throws {
+        let cluster = try SimulatedCluster.ready(5)
+        let leader = try #require(cluster.leader)
+        cluster.stalled = [(leader + offset) % 5]
+        var load = SteadyLoad(at: leader, cluster)
+        try load.run(for: .seconds(1))
+        cluster[leader].leave()
+        #expect(try cluster.run(upTo: .milliseconds(500)) { $0.leader != nil && $0.leader != leader })
+    }
+
     @Test func lostAppendsAreSentAgain() throws {
         let cluster = try SimulatedCluster.ready()
         let sick = (try #require(cluster.leader) + 1) % 3

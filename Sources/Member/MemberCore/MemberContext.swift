@@ -220,12 +220,15 @@ extension MemberContext {
 // MARK: - Members
 
 extension MemberContext {
-    /// The voter, other than this member, whose connection has been up longest.
-    var longestActiveVoter: MemberID? {
-        var best: (id: MemberID, since: Instant)?
-        for id in node.configuration.voters.ids where id != localID {
+    /// The other voter whose connection has been up longest, among those with a sound disk if there are any.
+    var successor: MemberID? {
+        let voters = node.configuration.voters.ids
+        let sick = health.reports(of: voters).filter { $0.report.isDiskFull || $0.report.isStrained }.map(\.member)
+        var best: (id: MemberID, rank: (isSick: Int, since: Instant))?
+        for id in voters where id != localID {
             guard let since = peers.activity(of: id) else { continue }
-            if best.map({ since < $0.since }) ?? true { best = (id, since) }
+            let rank = (sick.contains(id) ? 1 : 0, since)
+            if best.map({ rank < $0.rank }) ?? true { best = (id, rank) }
         }
         return best?.id
     }

@@ -45,7 +45,7 @@ struct LeadershipTransfers {
     /// The process is about to stop the member.
     mutating func prepareStop(_ context: MemberContext) {
         assert(stopDeadline == nil && !mayStop, "the member is stopped twice")
-        guard context.node.isLeader, let target = context.longestActiveVoter else {
+        guard context.node.isLeader, let target = context.successor else {
             mayStop = true
             return
         }

@@ -160,7 +160,7 @@ extension IntegrityChecks {
 
     /// A member in quarantine must not lead.
     mutating func transferLeadership(_ context: MemberContext) {
-        let target = context.longestActiveVoter
+        let target = context.successor
         handle(context) { $0.transferLeadership(to: target, &$1) }
     }
 

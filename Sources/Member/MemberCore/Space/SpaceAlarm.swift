@@ -56,6 +56,11 @@ struct SpaceAlarm {
 
     /// Clears this member's alarm once there is clearly room again, so that no operator has to.
     mutating func clear(_ context: MemberContext) {
+        if context.configuration.has(.alarmForOwnBacklog),
+            context.applier.backend.liveBytes > context.configuration.quotaBytes ?? .max
+        {
+            return raise(context)
+        }
         guard context.configuration.clearsNoSpaceAlarm, !isChanging, context.leader.id != .none,
             context.applier.alarms.contains(.noSpace, of: context.localID)
         else { return }

@@ -1,6 +1,7 @@
 import Foundation
 import MartletPlatformLinux
 import MartletTLS
+import NIOPosix
 import Platform
 import Synchronization
 import TestSupport
@@ -32,13 +33,32 @@ import Testing
     }
 }
 
+extension ReloadRetryTests {
+    @Test func aListIsNotReadOnAnEventLoop() async throws {
+        try await TLSFiles.with("reloads beside the event loops") { files in
+            let list = try await files.authority.revoke([], file: "list")
+            let disk = RefusingDisk()
+            let tls = try ServerTLS(
+                files.settings { $0.revocationListFile = list }, offering: [], disk: disk, names: LinuxHostNames(),
+                logger: .silent)
+            let server = try await EchoServer(tls)
+            _ = try await files.authority.revoke([], file: "list")
+            #expect(try await talk(to: server.port, client(files.settings())) == "hello")
+            #expect(disk.opensOnEventLoops.load(ordering: .relaxed) == 0)
+            await server.close()
+        }
+    }
+}
+
 /// Opens no file for a while, although none has changed: as when the process is out of descriptors.
 private final class RefusingDisk: StampingDisk {
     let refuses = Atomic(false)
+    let opensOnEventLoops = Atomic(0)
     private let disk = LinuxDisk()
 
     func open(_ path: String, _ mode: OpenMode) throws(DiskError) -> any DiskFile {
-        try disk.open(refuses.load(ordering: .relaxed) ? path + ".missing" : path, mode)
+        if MultiThreadedEventLoopGroup.currentEventLoop != nil { opensOnEventLoops.add(1, ordering: .relaxed) }
+        return try disk.open(refuses.load(ordering: .relaxed) ? path + ".missing" : path, mode)
     }
 
     func stamp(_ path: String) throws(DiskError) -> FileStamp { try disk.stamp(path) }

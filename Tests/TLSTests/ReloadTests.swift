@@ -1,4 +1,5 @@
 import Foundation
+import MartletPlatformLinux
 import MartletTLS
 import TestSupport
 import Testing
@@ -73,6 +74,20 @@ import Testing
                 #expect(await isServed(good, by: server), "after \(name)")
             }
             await server.close()
+        }
+    }
+
+    @Test func aRevokedMemberIsNotDialled() async throws {
+        try await TLSFiles.with("revoked servers") { files in
+            let pair = try await files.authority.issue("revoked", commonName: "revoked")
+            let list = try await files.authority.revoke([pair], file: "list")
+            let own = try await echoServer(files.settings { $0.revocationListFile = list })
+            let other = try await echoServer(files.settings(pair))
+            let dialling = try ClientTLS(files.settings(), disk: LinuxDisk(), revokingAs: own.tls, logger: .silent)
+            #expect(await isServed(dialling, by: own))
+            #expect(await !isServed(dialling, by: other))
+            await own.close()
+            await other.close()
         }
     }
 

@@ -43,6 +43,25 @@ import Testing
         #expect((try? RevocationList(file)).map { $0.count >= serials.count - 1 } ?? true, "damage has hidden a list")
     }
 
+    @Test func textMayLookLikeDER() throws {
+        let text = "    Serial Number: 0402A0" + String(repeating: "F", count: 60) + "\n"
+        #expect(try RevocationList(text.utf8 + Self.pem(Self.list(0x1000_0000..<0x1000_0002))).count == 2)
+    }
+
+    @Test func noSecondListIsOverlooked() throws {
+        let (first, second) = (Self.list(0x1000_0000..<0x1000_0001), Self.list(0x1000_0001..<0x1000_0002))
+        let mislabelled = String(decoding: Self.pem(second), as: UTF8.self).replacing("X509 CRL", with: "CERTIFICATE")
+        #expect(try RevocationList(first + mislabelled.utf8).count == 2)
+        let heading = Array("Certificate Revocation List (CRL):\n".utf8)
+        for rest in [Array(Data(second).base64EncodedData()), [0x30], heading + heading + Self.pem(second)] {
+            #expect(throws: (any Error).self) { try RevocationList(first + rest) }
+        }
+    }
+
+    @Test func aNegativeSerialNumberCountsByItsMagnitude() throws {
+        #expect(try RevocationList(Self.list(0xEDCC_0000..<0xEDCC_0001)).contains(serial: [0x12, 0x34, 0, 0]))
+    }
+
     @Test func aLongList() throws {
         #expect(try RevocationList(Self.list(0x1000_0000..<0x1000_8000)).count == 0x8000)
     }

@@ -11,7 +11,7 @@ struct CertificateCheck: Sendable {
     private let hostNames: [String]
     let revoked: Reloading<RevocationList>?
     /// Never treated as revoked: serial numbers are only compared for certificates that these have issued.
-    private let authorities: [NIOSSLCertificate]
+    let authorities: [NIOSSLCertificate]
     /// nil when certificates need not match the address of the connection.
     private let names: (any HostNames)?
     /// Name or address for which the certificate must be valid; nil for any. NIOSSL's own comparison is laxer than
@@ -35,6 +35,16 @@ struct CertificateCheck: Sendable {
         _ certificate: NIOSSLCertificate, _ chain: [NIOSSLCertificate], from address: SocketAddress?,
         on eventLoop: any EventLoop
     ) -> EventLoopFuture<Void> {
+        guard let revoked else { return run(certificate, chain, against: nil, from: address, on: eventLoop) }
+        return revoked.current(on: eventLoop).flatMap {
+            run(certificate, chain, against: $0, from: address, on: eventLoop)
+        }
+    }
+
+    private func run(
+        _ certificate: NIOSSLCertificate, _ chain: [NIOSSLCertificate], against list: RevocationList?,
+        from address: SocketAddress?, on eventLoop: any EventLoop
+    ) -> EventLoopFuture<Void> {
         do {
             let found = try CertificateNames(certificate)
             if let host, !found.match(host) {
@@ -42,8 +52,9 @@ struct CertificateCheck: Sendable {
                     "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
             }
             guard allows(found) else { throw TLSHandshakeError("client certificate authentication failed") }
-            if let serial = try revokedSerial([certificate] + chain.filter { !authorities.contains($0) }) {
-                throw TLSHandshakeError("transport: certificate serial \(serial) revoked")
+            for shown in [certificate] + chain.filter({ !authorities.contains($0) })
+            where list?.contains(serial: shown.serialNumber) == true {
+                throw TLSHandshakeError("transport: certificate serial \(Hexadecimal.text(shown.serialNumber)) revoked")
             }
             guard let names, let host = address?.ipAddress.flatMap(CertificateNames.address), !found.isValidEverywhere
             else {
@@ -83,15 +94,6 @@ struct CertificateCheck: Sendable {
             done.completeWith(result)
         }
         return done.futureResult
-    }
-
-    /// The serial number, in hexadecimal, of the first of the certificates that the list names.
-    /// - Throws: while the list cannot be read.
-    private func revokedSerial(_ certificates: [NIOSSLCertificate]) throws(TLSSetupError) -> String? {
-        guard let list = try revoked?.current(),
-            let found = certificates.first(where: { list.contains(serial: $0.serialNumber) })
-        else { return nil }
-        return Hexadecimal.text(found.serialNumber)
     }
 
     private func allows(_ found: CertificateNames) -> Bool {

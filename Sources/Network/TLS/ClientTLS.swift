@@ -24,10 +24,13 @@ package final class ClientTLS: Sendable {
     ///     name no file at all, nothing is read before the first connection.
     ///   - protocols: the protocols offered by ALPN.
     ///   - system: nil for the authorities in the usual places.
+    ///   - listener: whose revocation list holds for the servers, too. A member that is dialled takes part in the
+    ///     cluster like one that dials.
     /// - Throws: when settings or files cannot be used.
     package init(
         _ settings: TLSSettings, offering protocols: [String] = [], disk: any StampingDisk,
-        system: SystemAuthorities? = nil, logger: Logger, now: @escaping @Sendable () -> Int = certificateTime
+        system: SystemAuthorities? = nil, revokingAs listener: ServerTLS? = nil, logger: Logger,
+        now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {
         try settings.validate()
         self.logger = logger
@@ -62,7 +65,8 @@ package final class ClientTLS: Sendable {
         serverName = settings.serverName
         verifiesServers = !settings.trustsAllServers
         // As in etcd, the names that members require of clients are also required of the servers that they dial.
-        check = CertificateCheck(settings, revoked: nil, authorities: [], names: nil)
+        check = CertificateCheck(
+            settings, revoked: listener?.check?.revoked, authorities: listener?.check?.authorities ?? [], names: nil)
         if !shown.isEmpty || !settings.trustedCAFile.isEmpty { _ = try self.files() }
     }
 
@@ -82,7 +86,7 @@ package final class ClientTLS: Sendable {
         return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { _ = try self.files() }
     }
 
-    /// Reloads the certificate if it has changed, and reports on it. Blocks on the disk.
+    /// Reports on the certificate, and begins to reload it if it has changed.
     package func reload() -> [ReloadStatus] { loaded.withLock { $0 }?.context.status().map { [$0] } ?? [] }
 
     /// Puts the handlers first in a channel that is about to connect. Blocks on the disk the first time, unless it is

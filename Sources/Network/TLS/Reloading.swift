@@ -1,3 +1,4 @@
+internal import Dispatch
 internal import Logging
 internal import NIOCore
 internal import Platform
@@ -23,6 +24,8 @@ final class Reloading<Value: Sendable>: Sendable {
         var failure: Failure?
         var failures: UInt64 = 0
 
+        var result: Result<Value, any Error> { failure.map { .failure($0.error) } ?? .success(value) }
+
         func isDue(_ stamps: Stamps) -> Bool {
             stamps != self.stamps || failure.map { $0.nextAttempt <= .now() } ?? false
         }
@@ -39,6 +42,10 @@ final class Reloading<Value: Sendable>: Sendable {
     private let state: Mutex<State>
     /// Locked while the files are read.
     private let reading = Mutex(())
+    /// Reads for those who must not block: a long revocation list takes seconds.
+    private let queue = DispatchQueue(label: "reload")
+    /// A reload for ``status()`` is under way.
+    private let isRefreshing = Atomic(false)
 
     /// - Throws: when the files cannot be used as they are now.
     init(
@@ -59,16 +66,25 @@ final class Reloading<Value: Sendable>: Sendable {
     /// While one caller reads them, others get the former value and do not wait.
     func latest() -> Value { refreshed(waits: false).value }
 
-    /// What the files hold now, never a former value. Waits for a caller that reads them.
-    func current() throws(TLSSetupError) -> Value {
-        let known = refreshed(waits: true)
-        if let failure = known.failure { throw failure.error }
-        return known.value
+    /// What the files hold now, never a former value. Fails with a `TLSSetupError` while they cannot be used.
+    func current(on eventLoop: any EventLoop) -> EventLoopFuture<Value> {
+        let known = state.withLock { $0 }
+        guard known.isDue(Self.stamps(paths, disk)) else { return eventLoop.makeCompletedFuture(known.result) }
+        let value = eventLoop.makePromise(of: Value.self)
+        queue.async { value.completeWith(self.refreshed(waits: true).result) }
+        return value.futureResult
     }
 
-    /// Reloads first, so that a bad file shows before a client meets it. Nil if there are no files.
+    /// As of the last attempt. Begins the next one if it is due, so that a bad file shows before a client meets it.
+    /// Nil if there are no files.
     func status() -> ReloadStatus? {
-        let known = refreshed(waits: false)
+        let known = state.withLock { $0 }
+        if known.isDue(Self.stamps(paths, disk)), !isRefreshing.exchange(true, ordering: .acquiring) {
+            queue.async {
+                _ = self.refreshed(waits: false)
+                self.isRefreshing.store(false, ordering: .releasing)
+            }
+        }
         return paths.first.map {
             ReloadStatus(kind: kind, file: $0, failures: known.failures, error: known.failure?.error.description)
         }
@@ -89,6 +105,7 @@ final class Reloading<Value: Sendable>: Sendable {
         guard known.isDue(stamps) else { return known }
         known.stamps = stamps
         let files: Logger.MetadataValue = .array(paths.map { .string($0) })
+        let start = NIODeadline.now()
         do throws(TLSSetupError) {
             known.value = try load()
             known.failure = nil
@@ -100,7 +117,9 @@ final class Reloading<Value: Sendable>: Sendable {
                 nextLine = now + Self.logInterval
                 log(["files": files, "error": "\(error)"])
             }
-            known.failure = Failure(error: error, nextAttempt: now + Self.retryInterval, nextLine: nextLine)
+            // A long file that stays damaged takes at most a tenth of a core.
+            let pause = max(Self.retryInterval, (now - start) * 10)
+            known.failure = Failure(error: error, nextAttempt: now + pause, nextLine: nextLine)
             known.failures += 1
         }
         state.withLock { $0 = known }

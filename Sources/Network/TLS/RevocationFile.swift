@@ -1,4 +1,5 @@
 internal import Base
+internal import SwiftASN1
 
 /// Splits a file into its revocation lists: DER and PEM in any order, with text and certificates in PEM between them.
 /// Anything else is an error, since it may be what is left of a list.
@@ -8,6 +9,8 @@ struct RevocationFile {
     private static let dashes: [UInt8] = Array("-----".utf8)
     /// The first line of `openssl crl -text`.
     private static let heading: [UInt8] = Array("Certificate Revocation List (CRL)".utf8)
+    /// So many characters of Base64 that begin with a sequence are no text.
+    private static let base64Line: Int = 60
 
     private var rest: ArraySlice<UInt8>
     private var lists: [DERTree] = []
@@ -25,6 +28,7 @@ struct RevocationFile {
             if let list = try takeDER() {
                 lists.append(list)
                 isAnnounced = false
+                if rest == [0x30] { throw failure("a list that is cut short") }
             } else if rest.starts(with: Self.begin) {
                 guard let list = try takePEM() else { continue }
                 lists.append(list)
@@ -33,7 +37,14 @@ struct RevocationFile {
                 guard byte >= 0x20 || Self.isSpace(byte), !rest.starts(with: Self.end) else {
                     throw failure("a list that is damaged or cut short")
                 }
-                if rest.starts(with: Self.heading) { isAnnounced = true }
+                if rest.starts(with: Self.heading), exchange(&isAnnounced, with: true) {
+                    throw failure("the text of a list without the list")
+                }
+                if byte == UInt8(ascii: "M"),
+                    rest.prefix(Self.base64Line).count(where: Self.isBase64) == Self.base64Line
+                {
+                    throw failure("Base64 without the lines BEGIN and END X509 CRL")
+                }
                 if rest.count > 1, Self.begin.starts(with: rest) { throw failure("a list that is cut short") }
                 rest.removeFirst()
             }
@@ -42,7 +53,7 @@ struct RevocationFile {
         if lists.isEmpty { throw RevocationList.Malformed(description: "it holds no list") }
     }
 
-    /// A list begins with two sequences. Its object identifiers have control characters, which text has not.
+    /// A list begins with two sequences. So may a serial number in text, but that has no object identifier.
     private mutating func takeDER() throws -> DERTree? {
         guard rest.first == 0x30, let first = rest.dropFirst().first else { return nil }
         let lengthBytes: Int = first < 0x80 ? 0 : Int(first & 0x7F)
@@ -51,7 +62,9 @@ struct RevocationFile {
         if lengthBytes > 0, body.isEmpty { throw failure("a list that is cut short") }
         let length: Int =
             lengthBytes == 0 ? Int(first) : rest.dropFirst(2).prefix(lengthBytes).reduce(0) { $0 << 8 | Int($1) }
-        if body.first == 0x30, length <= body.count, let list = try? DERTree(rest[..<(body.startIndex + length)]) {
+        if body.first == 0x30, length <= body.count, body.prefix(length).contains(0x06),
+            let list = try? DERTree(rest[..<(body.startIndex + length)])
+        {
             rest = body.dropFirst(length)
             return list
         }
@@ -67,14 +80,17 @@ struct RevocationFile {
         let body: ArraySlice<UInt8> = rest[(label.endIndex + Self.dashes.count)...].prefix { $0 != Self.dashes[0] }
         let last: [UInt8] = Self.end + label + Self.dashes
         guard rest[body.endIndex...].starts(with: last) else { throw failure("a block that is cut short") }
-        var list: DERTree?
-        if !label.elementsEqual("CERTIFICATE".utf8) {
-            guard label.elementsEqual("X509 CRL".utf8) else { throw failure("a block that is no X509 CRL") }
-            list = Base64.decodeWholeGroups(body.filter { !Self.isSpace($0) }).flatMap { try? DERTree($0) }
-            guard list != nil else { throw failure("a list that is damaged") }
-        }
+        guard let block = Base64.decodeWholeGroups(body.filter { !Self.isSpace($0) }).flatMap({ try? DERTree($0) })
+        else { throw failure("a block that is damaged") }
         rest = rest[(body.endIndex + last.count)...]
-        return list
+        // Whatever the label says: only a list has a time among its fields.
+        let hasTime: Bool =
+            block.children.first?.children.contains { [.utcTime, .generalizedTime].contains($0.identifier) } ?? false
+        return hasTime || !label.elementsEqual("CERTIFICATE".utf8) ? block : nil
+    }
+
+    private static func isBase64(_ byte: UInt8) -> Bool {
+        (0x61...0x7A).contains(byte | 0x20) || (0x2F...0x39).contains(byte) || byte == 0x2B
     }
 
     private static func isSpace(_ byte: UInt8) -> Bool { " \t\r\n".utf8.contains(byte) }

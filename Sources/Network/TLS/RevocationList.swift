@@ -28,7 +28,7 @@ package struct RevocationList: Equatable {
         _ = take(.utcTime, .generalizedTime)
         for entry in take(.sequence)?.children ?? [] {
             guard let serial = entry.children.first, serial.identifier == .integer else { throw Malformed() }
-            serials.insert(Self.canonical(serial.bytes))
+            serials.insert(Self.canonical(Self.magnitude(serial.bytes)))
         }
         _ = take(ASN1Identifier(tagWithNumber: 0, tagClass: .contextSpecific))
         guard fields.isEmpty else { throw Malformed() }
@@ -38,6 +38,14 @@ package struct RevocationList: Equatable {
 
     /// - Parameter serial: big-endian.
     package func contains(serial: some Sequence<UInt8>) -> Bool { serials.contains(Self.canonical(serial)) }
+
+    /// NIOSSL gives a certificate's serial number without its sign.
+    private static func magnitude(_ integer: ArraySlice<UInt8>) -> [UInt8] {
+        guard let first = integer.first, first >= 0x80, let last = integer.lastIndex(where: { $0 != 0 }) else {
+            return Array(integer)
+        }
+        return integer[..<last].map { ~$0 } + [0 &- integer[last]] + integer[(last + 1)...]
+    }
 
     private static func canonical(_ serial: some Sequence<UInt8>) -> [UInt8] { Array(serial.drop { $0 == 0 }) }
 

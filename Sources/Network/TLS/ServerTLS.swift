@@ -16,7 +16,7 @@ internal import Synchronization
 package final class ServerTLS: Sendable {
     private let prepared: Reloading<PreparedContext>
     /// nil where clients are not verified.
-    private let check: CertificateCheck?
+    let check: CertificateCheck?
     private let verifier: ChainVerifier
     private let side: HandshakeGuard.Side
     private let logger: Logger
@@ -104,7 +104,7 @@ package final class ServerTLS: Sendable {
         try pipeline.addHandler(HandshakeGuard(side: side, check: check, chain: chain, logger: logger))
     }
 
-    /// Reloads the files that have changed, and reports on each. Blocks on the disk.
+    /// Reports on the files, and begins to reload those that have changed.
     package func reload() -> [ReloadStatus] { [prepared.status(), check?.revoked?.status()].compactMap { $0 } }
 
     /// Whether clients need a certificate issued by a trusted authority.

@@ -38,7 +38,7 @@ struct MemberTLS {
         plain = try server(
             client, configuration.listenMetricsURLs + configuration.listenClientHTTPURLs, ClientServer.plainProtocols)
         peers = try server(peer, configuration.listenPeerURLs, Self.peerProtocols)
-        dialling = try ClientTLS(peer, disk: disk, system: system, logger: logger)
+        dialling = try ClientTLS(peer, disk: disk, system: system, revokingAs: peers, logger: logger)
         Self.warnOfPlainURLs(configuration, logger)
         Self.warnOfOpenPeerURLs(configuration, isVerified: peers?.verifiesClients == true, logger)
     }

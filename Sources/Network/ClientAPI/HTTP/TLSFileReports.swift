@@ -1,6 +1,6 @@
 package import MartletTLS
 
-/// Reloads the member's certificates and revocation lists that have changed, for metrics and health checks.
+/// The state of the member's certificates and revocation lists, for metrics and health checks.
 package struct TLSFileReports: Sendable {
     /// Those of the listeners for clients.
     package var clients: @Sendable () -> [ReloadStatus] = { [] }

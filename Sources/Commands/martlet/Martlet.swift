@@ -38,7 +38,8 @@ internal import MartletServerCore
         do throws(ValueError) {
             writer = try LogFileWriter(
                 names: configuration.logOutputs,
-                rotation: configuration.enableLogRotation ? LogRotation(configuration.logRotation) : nil)
+                rotation: configuration.enableLogRotation ? LogRotation(configuration.logRotation) : nil,
+                queue: .process)
         } catch {
             refuse(.invalid(error.description))
         }

@@ -10,9 +10,12 @@ package final class LogFileWriter: Sendable {
     package static let journalSocket = "/run/systemd/journal/socket"
 
     private let outputs: Mutex<[any LogOutput]>
+    /// nil if callers write themselves.
+    let queue: LogQueue?
 
     package init(outputs: [OutputFile]) {
         self.outputs = Mutex(outputs)
+        queue = nil
     }
 
     /// - Parameters:
@@ -21,8 +24,10 @@ package final class LogFileWriter: Sendable {
     ///   - journal: the socket of systemd's journal.
     /// - Throws: etcd's error text for an output that cannot be opened.
     package init(
-        names: [String], rotation: LogRotation? = nil, journal: String = LogFileWriter.journalSocket
+        names: [String], rotation: LogRotation? = nil, journal: String = LogFileWriter.journalSocket,
+        queue: LogQueue? = nil
     ) throws(ValueError) {
+        self.queue = queue
         var opened: [any LogOutput] = []
         for name in names {
             switch name {
@@ -41,6 +46,11 @@ package final class LogFileWriter: Sendable {
     }
 
     func write(_ line: [UInt8], level: Logger.Level) {
+        guard let queue else { return writeNow(line, level: level) }
+        queue.submit(bytes: line.count) { self.writeNow(line, level: level) }
+    }
+
+    private func writeNow(_ line: [UInt8], level: Logger.Level) {
         outputs.withLock { outputs in
             for index in outputs.indices { outputs[index].write(line, level: level) }
         }

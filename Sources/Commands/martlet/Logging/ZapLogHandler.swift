@@ -53,6 +53,12 @@ package struct ZapLogHandler: LogHandler {
     }
 
     package func log(event: LogEvent) {
+        if let dropped = writer.queue?.takeDropped(), dropped > 0 {
+            writer.write(
+                line(
+                    level: .warning, message: "dropped log lines: the output did not take them",
+                    fields: ["count": "\(dropped)"], file: #fileID, line: #line), level: .warning)
+        }
         var fields = metadata
         if let own = event.metadata { fields.merge(own) { $1 } }
         writer.write(

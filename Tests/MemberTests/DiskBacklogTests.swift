@@ -3,10 +3,12 @@ import ClusterSimulation
 import MartletApply
 import MartletBackend
 import MartletEtcdProto
+import MartletMVCC
 import MartletMemberCore
 import Platform
 import RaftCore
 import Simulation
+import SwiftProtobuf
 import Testing
 
 /// A disk that is sick for longer than the member's memory lasts.
@@ -37,9 +39,11 @@ import Testing
         let full = cluster[sick].core.statistics()
         #expect(full.refusesForDisk && full.diskStall > .seconds(9) && full.diskBacklogBytes < 3 * Self.bound)
         #expect(!cluster[sick].core.state.servesClients && cluster.leader != sick)
-        #expect(try ask(KV.put("k", "v"), at: sick, cluster) == .failure(.changeNotTaken))
+        #expect(try ask(KV.put("k", "v"), at: sick, cluster) == .failure(.retryElsewhere))
         #expect(try ask(KV.get("k"), at: sick, cluster) == .failure(.diskStalled))
+        #expect(try ask(.txn([], .linearizableRead), at: sick, cluster) == .failure(.retryElsewhere))
         #expect(try ask(.probe(linearizable: false), at: sick, cluster) == .success([]))
+        #expect(!full.isCommitStalled)
         try load.run(for: .seconds(2))
         #expect(cluster[sick].core.statistics().diskBacklogBytes < full.diskBacklogBytes + 10_000)
         #expect(cluster[sick].lines.count { $0.message.hasPrefix("the disk is stalled or full") } == 1)
@@ -48,6 +52,51 @@ import Testing
         _ = cluster.healDisk(sick)
         #expect(try cluster.run(upTo: .seconds(60)) { $0[sick].core.state == .serving })
         try put("k", "v", at: sick, cluster)
+    }
+
+    /// A follower whose log has hung for so long that it refuses clients, and lacks what the leader has dropped.
+    private func refusing() throws -> (cluster: SimulatedCluster, leader: Int, sick: Int) {
+        let cluster = try SimulatedCluster.ready { ($0.logBacklogBytes, $0.snapshotLogRetention) = (30_000, .zero) }
+        let leader = try #require(cluster.leader)
+        let sick = (leader + 1) % 3
+        let grant = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (7, 60) }
+        _ = try ask(.leaseGrant(try grant.serializedBytes()), at: sick, cluster).get()
+        cluster.stalled = [sick]
+        var load = SteadyLoad(at: leader, cluster)
+        try load.run(for: .seconds(3))
+        try #require(cluster[sick].core.state.contains(.diskStalled))
+        return (cluster, leader, sick)
+    }
+
+    @Test func aHiccupOfAnotherMemberDoesNotEndTheRefusal() throws {
+        let (cluster, leader, sick) = try refusing()
+        cluster.stalled.insert((leader + 2) % 3)
+        var load = SteadyLoad(at: leader, cluster)
+        try load.run(for: .milliseconds(800))
+        cluster.stalled = [sick]
+        #expect(try !cluster.run(upTo: .seconds(3)) { $0[sick].core.state.servesClients })
+    }
+
+    @Test func itStillRenewsLeasesAndGetsNoSnapshot() throws {
+        let (cluster, _, sick) = try refusing()
+        _ = try ask(.lease(LeaseRequest(.keepAlive, of: LeaseID(7))), at: sick, cluster).get()
+        try cluster.pass(.seconds(5))
+        #expect(cluster.snapshotsSent == 0)
+        cluster.stalled = []
+        #expect(try cluster.run { $0[sick].core.state == .serving })
+        #expect(cluster.snapshotsSent == 1)
+    }
+
+    @Test func readsAddNothingToTheBacklog() throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        let sick = (leader + 1) % 3
+        cluster.stalled = [sick]
+        try put("k", "v", at: leader, cluster)
+        try cluster.pass(.seconds(1))
+        let before = cluster[sick].core.statistics().diskBacklogBytes
+        for _ in 0..<50 { _ = try ask(KV.get("k"), at: leader, cluster).get() }
+        #expect(cluster[sick].core.statistics().diskBacklogBytes == before)
     }
 
     /// etcd's raft ignores what a follower has in memory.

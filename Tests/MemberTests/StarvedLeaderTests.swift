@@ -1,6 +1,7 @@
 import Base
 import ClusterSimulation
 import MartletMemberCore
+import Platform
 import Testing
 
 /// Members that run for 50 ms and stand for 400, as under a limit on processor time.
@@ -40,6 +41,21 @@ import Testing
             try cluster.step()
         }
         #expect(cluster[0].core.term.rawValue == term + 2, "each member has led once")
+    }
+
+    /// Also when the writes pause, and the followers' slow syncs are some time ago.
+    @Test(arguments: [1, 3]) func slowSyncsMoveItOnlyToQuickerDisks(slow: Int) throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        for offset in 0..<slow { cluster[(leader + offset) % 3].syncTime = .milliseconds(300) }
+        for pause in [Duration.seconds(5), .milliseconds(1_500), .seconds(2)] {
+            for _ in 0..<14 {
+                try put("k", "v", at: leader, cluster)
+                try cluster.pass(.milliseconds(300))
+            }
+            try cluster.pass(pause)
+        }
+        #expect(cluster[leader].core.statistics().leaderChanges == (slow == 1 ? 2 : 1))
     }
 
     @Test func onePauseMovesNothing() throws {

@@ -59,11 +59,20 @@ package struct MemberState: Sendable, Equatable {
             return contains(.quarantined) ? Condition.quarantined.admission(of: kind, requiresLeader: false) : .serve
         }
         for condition in Condition.allCases where contains(condition) {
-            let admission: Admission = condition.admission(of: kind, requiresLeader: request.requiresLeader)
-            if admission == .refuse(.diskStalled), request.body.isChange { return .refuse(.changeNotTaken) }
+            var admission: Admission = condition.admission(of: kind, requiresLeader: request.requiresLeader)
+            if admission == .refuse(.diskStalled) { admission = Self.withStalledDisk(request.body) }
             if admission != .serve { return admission }
         }
         return .serve
+    }
+
+    private static func withStalledDisk(_ body: ClientRequest.Body) -> Admission {
+        switch body {
+        // The leader renews it, and its client may know no other member.
+        case .lease(let lease) where lease.kind == .keepAlive: .serve
+        case .range, .rangeStream, .rangePart, .probe, .watch, .snapshot: .refuse(.diskStalled)
+        default: .refuse(.retryElsewhere)
+        }
     }
 }
 

@@ -10,16 +10,23 @@ extension Raft {
         let index = last.term == term ? last.index : log.committed
         guard log.unstable.snapshot == nil, let term = log.term(at: index) else { return }
         (response.index, response.logTerm, response.reject) = (index, term, hasRejectedAppend)
+        response.commit = log.committed
         hasRejectedAppend = false
     }
 
     /// Takes what a heartbeat response says about the entries that its sender has in memory.
-    mutating func handleReceived(_ m: Message, _ p: Int) {
+    /// - Returns: whether it has all entries and the commit index. The response to another append would only wait for
+    ///   its disk.
+    mutating func handleReceived(_ m: Message, _ p: Int) -> Bool {
         guard m.index > .zero, m.index >= tracker.progress[at: p].match, tracker.progress[at: p].state != .snapshot,
             log.matches(EntryID(term: m.logTerm, index: m.index))
-        else { return tracker.progress[at: p].received = .zero }
+        else {
+            tracker.progress[at: p].received = .zero
+            return false
+        }
         tracker.progress[at: p].noteReceived(m.index, hasGap: m.reject)
         var shared = SharedEntries()
         while sendAppend(p, &shared, sendIfEmpty: false) {}
+        return m.index == log.lastIndex && m.commit == log.committed
     }
 }

@@ -256,7 +256,7 @@ extension Raft {
 
     mutating func handleHeartbeatResponse(_ m: Message, _ p: Int) {
         tracker.progress[at: p].noteResponse()
-        handleReceived(m, p)
+        if handleReceived(m, p) { return confirmReads(m) }
         if config.repeatsProbesEmpty && tracker.progress[at: p].state == .probe && tracker.progress[at: p].isPaused {
             repeatProbe(p)
             return confirmReads(m)

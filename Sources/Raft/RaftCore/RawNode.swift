@@ -19,6 +19,8 @@ public struct RawNode<S: Storage>: Sendable {
     private var appendsDone: UInt64 = 0
     private var applySequence: UInt64 = 0
     private var appliesDone: UInt64 = 0
+    /// Late receipts are logged once for each term: a disk that has hung returns thousands.
+    private var ignoredTerm: Term = .zero
     /// Whether committed entries are handed out for applying before this node's own copy is durable, also with
     /// `Config.asyncStorageWrites`. The application must not store their effects before the entries.
     public var appliesUnstableEntries = false
@@ -379,7 +381,7 @@ public struct RawNode<S: Storage>: Sendable {
         if receipt.term == raft.term {
             // An earlier work may have reported the same last entry.
             if let last = receipt.last, last.index >= raft.log.unstable.offset { raft.stable(last) }
-        } else if receipt.last != nil {
+        } else if receipt.last != nil, exchange(&ignoredTerm, with: receipt.term) != receipt.term {
             raft.info(
                 "\(raft.id) [term: \(raft.term)] ignored entry appends from a MsgStorageAppendResp message with lower term [term: \(receipt.term)]"
             )

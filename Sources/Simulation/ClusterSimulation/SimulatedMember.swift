@@ -59,6 +59,8 @@ package final class SimulatedMember {
     /// Appends that the log's thread has done, and those of them that were synced.
     package private(set) var appends = 0
     package private(set) var syncs = 0
+    /// What the log's thread reports as the time of a sync. The caller lets that time pass.
+    package var syncTime: Duration = .zero
 
     package static func configuration() -> MemberConfiguration {
         var configuration = MemberConfiguration()
@@ -168,9 +170,13 @@ package final class SimulatedMember {
             try writer.perform(
                 batch,
                 completed: {
+                    var completion = $0
                     appends += 1
-                    if $0.syncSeconds != nil { syncs += 1 }
-                    events.append(.logged($0))
+                    if completion.syncSeconds != nil {
+                        syncs += 1
+                        completion.syncSeconds = max(completion.syncSeconds ?? 0, syncTime.inSeconds)
+                    }
+                    events.append(.logged(completion))
                 }, cut: { cuts += 1 })
         } catch {
             events.append(.failed(error))

@@ -172,9 +172,11 @@ package final class World {
     private func startThreads(_ i: Int, _ member: SimulatedMember) {
         if member.waitingLogWork > 0, !machines[i].logIsBusy {
             machines[i].logIsBusy = true
+            let start = now
             finishLater(i, .log, machines[i].logLatency) { [unowned self] in
                 machines[i].logIsBusy = false
                 let cuts = member.cuts
+                member.syncTime = now - start
                 member.writeLog()
                 if member.cuts > cuts { member.prepareSegment() }
                 retryWhenFull(i, member)

@@ -33,9 +33,9 @@ struct ClusterHealth {
     /// The verdict stays through an election, in which changes wait.
     mutating func leaderChanged() { leaderCommit = .zero }
 
-    /// The other voters that have responded within an election timeout.
-    func reports(of voters: [MemberID]) -> [(member: MemberID, report: HealthReport)] {
-        reports.filter { voters.contains($0.member) }.map { ($0.member, $0.report) }
+    /// Of those of the members that have responded within an election timeout.
+    func reports(of members: [MemberID]) -> [(member: MemberID, report: HealthReport)] {
+        reports.filter { members.contains($0.member) }.map { ($0.member, $0.report) }
     }
 
     /// Once a tick.

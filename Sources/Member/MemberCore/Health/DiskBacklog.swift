@@ -13,6 +13,9 @@ struct DiskBacklog {
         var share: Double
     }
 
+    /// Whether a quorum could serve the member's clients.
+    enum Others { case keepingUp, strained, none }
+
     /// The member sends its clients to the others.
     private(set) var refusesClients: Bool = false
     /// Until when it tells its leader that its disk is behind.
@@ -24,10 +27,8 @@ struct DiskBacklog {
     func isStrained(at now: Instant) -> Bool { now < strainedUntil }
 
     /// Once a tick.
-    /// - Parameters:
-    ///   - lag: how long committed entries wait to be applied here.
-    ///   - othersKeepUp: whether a quorum can serve the clients. If none can, a load is too heavy and is only slowed.
-    mutating func update(log: Part, backend: Part, lag: Duration, othersKeepUp: Bool, at now: Instant) {
+    /// - Parameter lag: how long committed entries wait to be applied here.
+    mutating func update(log: Part, backend: Part, lag: Duration, _ others: Others, at now: Instant) {
         let (stall, share) = (max(log.stall, backend.stall), max(log.share, backend.share))
         // Early and for long: disks under the same load do not stall at the same moment.
         if stall >= electionTimeout / 2 || share >= 0.25 { strainedUntil = now + electionTimeout * 10 }
@@ -36,14 +37,16 @@ struct DiskBacklog {
         // A leader that is etcd stops sending long before the bound.
         let isBehind: Bool = lag >= electionTimeout && (log.stall >= electionTimeout || share >= 1)
         let hasRecovered: Bool = lag < electionTimeout / 2 && share < 0.5
-        refusesClients = othersKeepUp && (isNearBound || isBehind || refusesClients && !hasRecovered)
+        // If no quorum keeps up, the load is too heavy and is only slowed. No load stalls one write for so long.
+        let mayBegin: Bool = others == .keepingUp || stall >= electionTimeout * 10
+        refusesClients = others != .none && (mayBegin && (isNearBound || isBehind) || refusesClients && !hasRecovered)
     }
 }
 
 extension EtcdError {
     package static let diskStalled: EtcdError = EtcdError(
         .unavailable, "martlet: the disk of this member is stalled or full; use another member")
-    /// For a change that has not been proposed. etcd's Go client repeats a change at another member only after this
-    /// code with exactly this text.
-    package static let changeNotTaken: EtcdError = EtcdError(.unavailable, "there is no connection available")
+    /// For a call that has had no effect. etcd's Go client repeats a change or a transaction at another member only
+    /// after this code with exactly this text.
+    package static let retryElsewhere: EtcdError = EtcdError(.unavailable, "there is no connection available")
 }

@@ -8,6 +8,8 @@ struct HealthReport: Equatable {
     var isStrained: Bool = false
     /// It is in quarantine, or has lately been too slow to lead.
     var declinesLeadership: Bool = false
+    /// A write has run for an election timeout.
+    var isStalled: Bool = false
     /// Its longest recent sync or wait for the processor.
     var delay: Duration = .zero
 
@@ -15,12 +17,14 @@ struct HealthReport: Equatable {
 
     init(encoded: UInt64) {
         (isDiskFull, isStrained, declinesLeadership) = (encoded & 1 != 0, encoded & 2 != 0, encoded & 4 != 0)
+        isStalled = encoded & 8 != 0
         delay = .milliseconds(encoded >> 8 & 0xFFFF)
     }
 
     var encoded: UInt64 {
         let milliseconds = UInt64(min(delay.inNanoseconds / 1_000_000, 0xFFFF))
         return milliseconds << 8 | (isDiskFull ? 1 : 0) | (isStrained ? 2 : 0) | (declinesLeadership ? 4 : 0)
+            | (isStalled ? 8 : 0)
     }
 }
 

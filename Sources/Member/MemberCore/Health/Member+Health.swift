@@ -60,16 +60,17 @@ extension Member {
         let (now, timeout) = (context.now, context.configuration.electionTimeout)
         health.slowness.ticked(late: late, at: now)
         let voters: [MemberID] = context.node.configuration.voters.ids
-        health.commitWait.update(reached: context.node.committed, target: context.node.lastIndex, at: now)
-        health.applyWait.update(
-            reached: context.appliedIndex, target: max(context.node.committed, context.health.leaderCommit), at: now)
+        let committed: LogIndex = max(context.node.committed, context.health.leaderCommit)
+        health.commitWait.update(reached: committed, target: context.node.lastIndex, at: now)
+        health.applyWait.update(reached: context.appliedIndex, target: committed, at: now)
         let wasRefusing: Bool = health.backlog.refusesClients
-        health.backlog.update(
-            log: logPart, backend: backendPart, lag: health.applyWait.duration,
-            othersKeepUp: voters != [context.localID] && !context.health.quorum.isStrained, at: now)
+        let others: DiskBacklog.Others =
+            voters == [context.localID] ? .none : context.health.quorum.isStrained ? .strained : .keepingUp
+        health.backlog.update(log: logPart, backend: backendPart, lag: health.applyWait.duration, others, at: now)
         if health.backlog.refusesClients != wasRefusing { backlogChanged() }
         if !space.isDiskFull(at: now) { commits.reportStall(context) }
         context.health.own.delay = health.slowness.delay(at: now)
+        context.health.own.isStalled = max(logPart.stall, backendPart.stall) >= timeout
         context.health.own.isDiskFull = space.isDiskFull(at: now)
         context.health.own.isStrained = health.backlog.isStrained(at: now)
         context.health.own.declinesLeadership = context.quarantine != nil || health.slowness.declinesLeadership(at: now)
@@ -90,7 +91,7 @@ extension Member {
                 "backend-stalled-for": "\(backendPart.stall.inSeconds)s",
                 "backend-backlog-bytes": "\(backendBacklogBytes)",
             ])
-        rounds.refuseAll(.diskStalled, context)
+        rounds.refuseAll(.retryElsewhere, context)
         commits.refuseAll(.diskStalled, context)
         releasePublications()
         for sink in watches.endAll() { context.responses.report(.ended(.diskStalled), to: sink) }
@@ -100,7 +101,8 @@ extension Member {
     private func handOverIfSlow(among voters: [MemberID]) {
         let isDiskSick: Bool = context.health.own.isDiskFull || health.backlog.refusesClients
         guard
-            let (cause, delay) = isDiskSick ? (.disk, context.configuration.electionTimeout) : health.slowness.verdict,
+            let (cause, delay) = isDiskSick
+                ? (.disk, context.configuration.electionTimeout) : health.slowness.verdict(at: context.now),
             health.slowness.mayTransfer(at: context.now)
         else { return }
         let healthy = context.health.reports(of: voters).filter { _, report in

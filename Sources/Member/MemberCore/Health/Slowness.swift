@@ -9,20 +9,25 @@ struct Slowness {
         case disk = "its disk is full or stalled"
     }
 
-    /// Slow samples with fewer than three quick ones between them.
+    /// Slow samples with fewer than three quick ones between them, and no pause: the others' reports are only of the
+    /// recent past.
     private struct Streak {
         private var count: Int = 0
         private var total: Duration = .zero
         private var quick: Int = 0
+        private var last: Instant = Instant(nanoseconds: 0)
 
-        mutating func observe(_ sample: Duration, slowFrom threshold: Duration) {
-            if sample >= threshold { return (count, total, quick) = (count + 1, total + sample, 0) }
+        mutating func observe(_ sample: Duration, slowFrom threshold: Duration, pause: Duration, at now: Instant) {
+            if now - last >= sample + pause { self = Streak() }
+            if sample >= threshold { return (count, total, quick, last) = (count + 1, total + sample, 0, now) }
             quick += 1
             if quick >= 3 { self = Streak() }
         }
 
         /// The mean of at least three slow samples that add up to `sum`.
-        func mean(ifAtLeast sum: Duration) -> Duration? { count >= 3 && total >= sum ? total / count : nil }
+        func mean(ifAtLeast sum: Duration, pause: Duration, at now: Instant) -> Duration? {
+            count >= 3 && total >= sum && now - last < pause ? total / count : nil
+        }
     }
 
     /// How many times quicker the others must be.
@@ -45,27 +50,29 @@ struct Slowness {
     mutating func worked(for duration: Duration) { work = max(work, duration) }
 
     mutating func ticked(late: Duration, at now: Instant) {
-        ticks.observe(late - work, slowFrom: tick)
+        ticks.observe(max(.zero, late - work), slowFrom: tick, pause: electionTimeout, at: now)
         work = .zero
         note(late, at: now)
     }
 
     mutating func synced(in duration: Duration, at now: Instant) {
-        syncs.observe(duration, slowFrom: tick * 2)
+        syncs.observe(duration, slowFrom: tick * 2, pause: electionTimeout, at: now)
         note(duration, at: now)
     }
 
     private mutating func note(_ delay: Duration, at now: Instant) {
-        if delay >= peak.delay || now >= peak.until { peak = (delay, now + electionTimeout * 2) }
+        // A delay that is nearly as long renews the peak: quick samples of the other kind must not replace it.
+        guard delay * 2 >= peak.delay || now >= peak.until else { return }
+        peak = (delay, now + electionTimeout * 2)
     }
 
-    /// The longest delay of the last two election timeouts.
+    /// About the longest delay of the last two election timeouts.
     func delay(at now: Instant) -> Duration { now < peak.until ? peak.delay : .zero }
 
     /// Slow syncs may last longer, since the followers' copies commit an entry without them.
-    var verdict: (cause: Cause, delay: Duration)? {
-        ticks.mean(ifAtLeast: electionTimeout * 0.75).map { (.processor, $0) }
-            ?? syncs.mean(ifAtLeast: electionTimeout * 3).map { (.syncs, $0) }
+    func verdict(at now: Instant) -> (cause: Cause, delay: Duration)? {
+        ticks.mean(ifAtLeast: electionTimeout * 0.75, pause: electionTimeout, at: now).map { (.processor, $0) }
+            ?? syncs.mean(ifAtLeast: electionTimeout * 3, pause: electionTimeout, at: now).map { (.syncs, $0) }
     }
 
     /// A transfer that fails holds up changes for an election timeout, so the next one waits longer each time.

@@ -261,7 +261,7 @@ extension ClientRequest {
 
 extension ClientRequest.Body {
     /// Whether it goes through raft, or changes the membership or the leader.
-    var isChange: Bool {
+    fileprivate var isChange: Bool {
         switch self {
         case .put, .deleteRange, .txn(_, .write), .compaction, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove,
             .memberUpdate, .memberPromote, .moveLeader, .auth(.change):

@@ -131,9 +131,10 @@ struct SnapshotCoordinator {
     // MARK: Snapshots for peers
 
     /// 1. Raft requests a snapshot for a peer. It is sent when the backend file is in a known state. A member in
-    /// quarantine sends none.
+    /// quarantine sends none, and a peer whose disk hangs gets none: they would pile up there.
     mutating func send(_ message: Message, _ context: MemberContext) {
-        guard context.quarantine == nil, sending.request(message, at: context.now) else {
+        let isStalled = context.health.reports(of: [message.to]).contains(where: \.report.isStalled)
+        guard context.quarantine == nil, !isStalled, sending.request(message, at: context.now) else {
             return context.node.reportSnapshot(to: message.to, failed: true)
         }
     }

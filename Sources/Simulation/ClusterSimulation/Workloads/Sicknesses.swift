@@ -86,7 +86,7 @@ package final class Sicknesses: Workload {
 
     private func isAcceptable(_ result: CallResult, of member: Int, isSick: Bool) -> Bool {
         guard case .failure(let failure) = result else { return true }
-        guard isSick, case .refused(let error) = failure, error == .diskStalled || error == .changeNotTaken else {
+        guard isSick, case .refused(let error) = failure, error == .diskStalled || error == .retryElsewhere else {
             return false
         }
         group.count("calls refused for the disk")

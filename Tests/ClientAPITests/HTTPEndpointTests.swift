@@ -181,6 +181,7 @@ import Testing
         become { $0.isCommitStalled = true }
         let ready = try ask("/readyz")
         #expect(ready.status == 503 && ready.body.contains("[-]commit_progress failed"))
+        #expect(try ask("/metrics").body.contains("\nmartlet_server_commit_stalled 1\n"))
         #expect(try ask("/livez").status == 200)
     }
 

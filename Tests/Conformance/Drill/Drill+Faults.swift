@@ -17,6 +17,26 @@ extension Drill {
         if let line = expectedLine, try !sick.log.contains(line) {
             throw Failed(description: "the sick member has not logged \"\(line)\"")
         }
+        for name in expectedMetrics {
+            try await cluster.wait("\(name) above 0", atMost: .seconds(5)) { try await metric(name) ?? 0 > 0 }
+        }
+    }
+
+    private var expectedMetrics: [String] {
+        let refusal = row.outcome == .refused ? ["martlet_disk_refusing_clients"] : []
+        return switch row.fault {
+        case .hangingDisk: ["martlet_disk_stall_seconds", "martlet_disk_backlog_bytes"] + refusal
+        case .fullDataDisk: ["martlet_disk_full"] + refusal
+        case .slowDisk, .starved: row.part == .leader ? ["martlet_server_slow_leader_transfers_total"] : []
+        default: []
+        }
+    }
+
+    private func metric(_ name: String) async throws -> Double? {
+        let command =
+            try sick.options.wrapper + ["curl", "-sf", "--noproxy", "*", "-m", "2", Self.metricsURL + "/metrics"]
+        let lines = try await Subprocess.run(command[0], Array(command.dropFirst())).text.split(separator: "\n")
+        return lines.first { $0.hasPrefix(name + " ") }.flatMap { Double($0.dropFirst(name.count + 1)) }
     }
 
     /// Shows that the fault has happened, and that the member says so.

@@ -36,10 +36,12 @@ import Testing
         // Faults.
         "etcd_server_heartbeat_send_failures_total", "etcd_server_proposals_failed_total",
         "etcd_server_read_indexes_failed_total", "etcd_server_slow_apply_total", "etcd_server_slow_read_indexes_total",
-        "martlet_divergences_found_total", "martlet_server_quarantined",
+        "martlet_divergences_found_total", "martlet_server_quarantined", "martlet_disk_full",
+        "martlet_disk_refusing_clients", "martlet_disk_stall_seconds", "martlet_server_commit_stalled",
+        "martlet_server_slow_leader_transfers_total", "martlet_tls_reloads_failing",
         // Moments.
         "etcd_debugging_mvcc_slow_watcher_total", "etcd_mvcc_db_open_read_transactions",
-        "etcd_server_proposals_pending", "etcd_server_snapshot_apply_in_progress_total",
+        "etcd_server_proposals_pending", "etcd_server_snapshot_apply_in_progress_total", "martlet_disk_backlog_bytes",
         // What needs other members, thousands of entries or an hour.
         "etcd_server_leader_changes_seen_total", "etcd_server_learner_promote_successes", "martlet_effects_index",
         "etcd_snap_db_fsync_duration_seconds", "etcd_snap_db_save_total_duration_seconds",

@@ -54,6 +54,26 @@ import Testing
         try put("k", "v", at: sick, cluster)
     }
 
+    @Test(arguments: [Sickness.backend, .fullBackend]) func aLeaderThatCannotHandOverIsBounded(sickness: Sickness)
+        throws
+    {
+        let cluster = try SimulatedCluster.ready { ($0.logBacklogBytes, $0.snapshotCount) = (Self.bound, 500) }
+        let sick = try #require(cluster.leader)
+        cluster.kill((sick + 2) % 3)
+        try cluster.pass(.seconds(2))
+        begin(sickness, sick, cluster)
+        var load = SteadyLoad(at: (sick + 1) % 3, cluster, valueBytes: 2_000)
+        try load.run(for: .seconds(12))
+        let before = cluster[sick].core.statistics().diskBacklogBytes
+        try load.run(for: .seconds(3))
+        #expect(cluster.leader == sick && cluster[sick].core.statistics().diskBacklogBytes < before + 10_000)
+
+        cluster.busyBackends = []
+        _ = cluster.healDisk(sick)
+        #expect(try cluster.run(upTo: .seconds(60)) { $0[sick].core.state == .serving })
+        try put("k", "v", at: (sick + 1) % 3, cluster)
+    }
+
     /// A follower whose log has hung for so long that it refuses clients, and lacks what the leader has dropped.
     private func refusing() throws -> (cluster: SimulatedCluster, leader: Int, sick: Int) {
         let cluster = try SimulatedCluster.ready { ($0.logBacklogBytes, $0.snapshotLogRetention) = (30_000, .zero) }

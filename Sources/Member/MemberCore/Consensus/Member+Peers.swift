@@ -27,12 +27,12 @@ extension Member {
     func handle(_ report: PeerReport) {
         switch report {
         case .messages(let received):
-            let dropsAppends = dropsAppends
+            let dropped = droppedMessageType
             for message in received {
                 if message.type == .snapshot {
                     refuseBareSnapshot(message)
                 } else {
-                    messages.receive(message, dropsAppends: dropsAppends, context)
+                    messages.receive(message, dropping: dropped, context)
                 }
             }
         case .snapshot(let message): messages.receive(message, context)

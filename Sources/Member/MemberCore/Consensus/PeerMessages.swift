@@ -73,8 +73,8 @@ struct PeerMessages {
     // MARK: From peers
 
     /// Checks a message and hands it to raft.
-    /// - Parameter dropsAppends: whether the member has no memory for them; the leader sends them again.
-    mutating func receive(_ message: Message, dropsAppends: Bool = false, _ context: MemberContext) {
+    /// - Parameter type: of the messages for which the member has no memory. Raft treats them as lost.
+    mutating func receive(_ message: Message, dropping type: MessageType? = nil, _ context: MemberContext) {
         if context.applier.cluster.isRemoved(message.from) {
             return context.log(
                 .warn, "rejected Raft message from removed member",
@@ -85,7 +85,7 @@ struct PeerMessages {
                 .warn, "rejected Raft message to mismatch member",
                 ["local-member-id": "\(context.localID)", "mismatch-member-id": "\(message.to)"])
         }
-        if dropsAppends, message.type == .append {
+        if message.type == type {
             return context.health.received(message, in: context.node.term, at: context.now)
         }
         let readable: [Entry]?

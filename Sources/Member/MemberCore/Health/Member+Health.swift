@@ -40,9 +40,12 @@ extension Member {
             && !context.configuration.has(.bufferWithoutBound)
     }
 
-    /// Whether the leader's appends are dropped. A log that only is slow is bounded by the leader's window.
-    var dropsAppends: Bool {
-        isApplyQueueFull || isLogAtBound && log.stall(at: context.now) >= context.configuration.electionTimeout
+    /// The messages with entries for which there is no memory. A log that only is slow is bounded by the leader's
+    /// window. A leader that has not found a successor must not grow by its followers' proposals.
+    var droppedMessageType: MessageType? {
+        let hangs: Bool = log.stall(at: context.now) >= context.configuration.electionTimeout
+        guard isApplyQueueFull || isLogAtBound && hangs else { return nil }
+        return context.node.isLeader && health.backlog.refusesClients ? .propose : .append
     }
 
     /// Tells raft how far it may run ahead of the disk, before it gets messages and before it hands out work.

@@ -295,6 +295,34 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
         }
     }
 
+    @Test func isNotHealthyWhileItsRevocationListIsUnusable() async throws {
+        let directory = try PackageFiles.temporaryDirectory("proxy")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        guard let martlet = Server.martlet.program,
+            let authority = try await TestAuthority.make(in: directory, for: "proxy")
+        else { return }
+        let pair = try await authority.issue("proxy", commonName: "proxy")
+        let list = try await authority.revoke([], file: "list")
+        try await withCluster(.martlet) { members, _ in
+            let pages = "http://127.0.0.1:\(LoopbackPorts.next())"
+            let process = try ChildProcess(
+                martlet.path,
+                [
+                    "grpc-proxy", "start", "--listen-addr=127.0.0.1:\(LoopbackPorts.next())", "--metrics-addr=\(pages)",
+                    "--endpoints=\(members[0].endpoint)", "--cert-file=\(pair.certificate)", "--key-file=\(pair.key)",
+                    "--trusted-ca-file=\(authority.certificate)", "--client-crl-file=\(list)",
+                ], outputPath: directory + "/log", errorPath: directory + "/log")
+            defer { process.signal(.kill) }
+            let front = Front(process: process, endpoint: pages)
+            try await eventually { try await front.page("/health").contains(#""health":"true""#) }
+            try "no list".write(toFile: list, atomically: true, encoding: .utf8)
+            try await eventually { try await front.page("/health").contains("--client-crl-file cannot be read") }
+            #expect(try await front.page("/metrics").contains("\nmartlet_tls_reloads_failing 1\n"))
+            _ = try await authority.revoke([], file: "list")
+            try await eventually { try await front.page("/health").contains(#""health":"true""#) }
+        }
+    }
+
     @Test func refusesWhatWouldBeWrong() async throws {
         let directory = try PackageFiles.temporaryDirectory("proxy")
         defer { try? FileManager.default.removeItem(atPath: directory) }

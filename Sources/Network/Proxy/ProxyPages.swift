@@ -19,9 +19,10 @@ final class ProxyCounters: Sendable {
 
     func add(_ amount: Int, to figure: Figure) { values.withLock { $0[figure.rawValue] += amount } }
 
+    var files: [ReloadStatus] { ReloadStatus.merged(tlsFiles.withLock { $0 }.flatMap { $0() }) }
+
     var page: String {
         let now: [Int] = values.withLock { $0 }
-        let files: [ReloadStatus] = ReloadStatus.merged(tlsFiles.withLock { $0 }.flatMap { $0() })
         func family(_ name: String, _ help: String, _ value: Int, _ type: String) -> String {
             "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n\(name) \(value)\n"
         }
@@ -73,11 +74,12 @@ final class ProxyPages: ChannelInboundHandler {
         switch request.uri.prefix(while: { $0 != "?" }) {
         case "/metrics", "/proxy/metrics": respond(.ok, "text/plain; version=0.0.4", counters.page)
         case "/health", "/proxy/health":
+            let refusesClients: Bool = counters.files.contains(where: \.refusesConnections)
             upstream.call(
                 "KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("health".utf8) }, within: .seconds(2)
             ) {
                 (result: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
-                var reason: String = ""
+                var reason: String = refusesClients ? "--client-crl-file cannot be read" : ""
                 // The proxy has no user, and a member that misses one is well.
                 if case .failure(let status) = result, !status.message.contains("user name is empty"),
                     !status.message.contains("permission denied")

@@ -17,6 +17,9 @@ package struct ReloadStatus: Sendable, Equatable {
         (self.kind, self.file, self.failures, self.error) = (kind, file, failures, error)
     }
 
+    /// A certificate that cannot be reloaded stays in use; a list does not.
+    package var refusesConnections: Bool { kind == .revocationList && error != nil }
+
     /// One status for each file, although several listeners read it.
     package static func merged(_ all: [ReloadStatus]) -> [ReloadStatus] {
         all.reduce(into: []) { merged, next in

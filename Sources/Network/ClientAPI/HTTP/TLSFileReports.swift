@@ -11,5 +11,5 @@ package struct TLSFileReports: Sendable {
     var all: [ReloadStatus] { ReloadStatus.merged(clients() + peers()) }
 
     /// Whether new clients are refused because the revocation list cannot be read.
-    var refusesClients: Bool { clients().contains { $0.kind == .revocationList && $0.error != nil } }
+    var refusesClients: Bool { clients().contains(where: \.refusesConnections) }
 }

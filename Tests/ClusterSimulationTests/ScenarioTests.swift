@@ -63,7 +63,9 @@ import Testing
     }
 
     /// Runs that have failed once.
-    private static let findings: [(String, UInt64)] = [("permissions", 983_076), ("space", 38), ("space", 117)]
+    private static let findings: [(String, UInt64)] = [
+        ("permissions", 983_076), ("space", 38), ("space", 117), ("sicknesses", 869_207),
+    ]
 
     @Test(arguments: findings) func earlierFindings(name: String, seed: UInt64) throws {
         try expectSuccess(name, seed: seed)

@@ -131,6 +131,10 @@ package final class SimulationRun {
         for workload in workloads { workload.group.stop() }
         try wait("clients get responses") { [workloads] _ in workloads.allSatisfy(\.isIdle) }
         try wait("the members come to the same state") { $0.hasSettled }
+        // In a long run a slow watcher falls minutes behind. That time is not the members'.
+        if let read = world.machines.compactMap({ $0.watches?.lastArrival }).max(), read > world.now {
+            try world.run(until: read)
+        }
         for workload in workloads { workload.readFinalState() }
         try wait("all members answer") { [workloads] _ in workloads.allSatisfy(\.isIdle) }
         try wait("the members come to the same state") { $0.hasSettled }

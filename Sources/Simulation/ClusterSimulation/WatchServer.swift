@@ -35,6 +35,9 @@ final class WatchServer {
             header: ResponseHeader(clusterID: member.clusterID, memberID: member.localID, term: member.term))
     }
 
+    /// When the clients will have read what has been sent to them.
+    var lastArrival: Instant? { clients.values.map(\.lastArrival).max() }
+
     fileprivate func open(
         slowness: Duration, credentials: ClientCredentials?, _ receive: @escaping (WatchStreamEvent) throws -> Void
     ) -> (stream: Int, serial: Int) {

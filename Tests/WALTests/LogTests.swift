@@ -321,4 +321,17 @@ import Testing
         try fill(try create(on: after))
         #expect(try after.list("/data") == ["wal"])
     }
+
+    @Test("An attempt of etcd is removed with its prepared segments, and nothing else is")
+    func attemptOfEtcd() throws {
+        let disk = try makeDisk()
+        try disk.createDirectory("/data/wal.tmp")
+        for name in ["0000000000000000-0000000000000000.wal", "0.tmp", "1.tmp", "notes"] {
+            try disk.install([1], at: "/data/wal.tmp/" + name)
+        }
+        #expect(throws: WALError.self) { try create(on: disk) }
+        try disk.remove("/data/wal.tmp/notes")
+        try fill(try create(on: disk))
+        #expect(try disk.list("/data") == ["wal"])
+    }
 }

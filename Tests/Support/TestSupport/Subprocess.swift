@@ -109,6 +109,17 @@ package final class ChildProcess: Sendable {
 
     package func signal(_ signal: Signal) {
         ended.withLock { if $0 == nil { kill(pid, signal.rawValue) } }
+        // One thread takes the signal and stops the others, which go on until it gets the processor.
+        let deadline = ContinuousClock.now + .seconds(5)
+        while signal == .stop, hasThreadThatCanRun, ContinuousClock.now < deadline { usleep(500) }
+    }
+
+    private var hasThreadThatCanRun: Bool {
+        let threads = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/task")) ?? []
+        return threads.contains { thread in
+            let status = (try? String(contentsOfFile: "/proc/\(pid)/task/\(thread)/status", encoding: .utf8)) ?? ""
+            return status.contains("State:\tR") || status.contains("State:\tS")
+        }
     }
 
     /// How it ended, or nil if it still runs after `timeout`.

@@ -39,6 +39,12 @@ import Testing
 
     static let limit = electionTimeout * 2 + schedulingAllowance
 
+    /// etcd's members campaign at random times, and two of them may split the vote several times in a row. Each time
+    /// costs up to two election timeouts.
+    private static func limit(for programs: [ServerProgram]) -> Duration {
+        programs.contains { $0.name.hasPrefix("etcd") } ? limit + electionTimeout * 8 : limit
+    }
+
     static let arguments = [
         "--heartbeat-interval", "\(milliseconds / 10)", "--election-timeout", "\(milliseconds)",
     ]
@@ -86,14 +92,15 @@ import Testing
             let running = Task { await load.run() }
             defer { load.stop() }
             try await faulty.cluster.wait("the first writes") { load.acknowledged(from: 0, to: load.now) > 20 }
+            let limit = Self.limit(for: programs)
             var gaps: [Fault: [Duration]] = [:]
             for round in 1...rounds {
                 for fault in faults {
                     load.nextKeys()
                     let context = "\(programs.map(\.name)), round \(round)"
-                    guard let gap = try await suffer(fault, faulty, load, context) else { continue }
+                    guard let gap = try await suffer(fault, faulty, load, context, limit: limit) else { continue }
                     gaps[fault, default: []].append(gap)
-                    if gap <= Self.limit || isComparison { continue }
+                    if gap <= limit || isComparison { continue }
                     let logs = faulty.cluster.members.map { "\($0):\n\($0.server?.lastLines(60) ?? "gone")" }
                     Issue.record("\(fault), \(context): no write for \(gap)\n\(logs.joined(separator: "\n"))")
                 }
@@ -117,13 +124,13 @@ import Testing
 
     /// - Returns: the longest time without a write; nil if this machine or program cannot suffer it.
     private func suffer(
-        _ fault: Fault, _ faulty: FaultyCluster, _ load: HistoryLoad, _ context: String
+        _ fault: Fault, _ faulty: FaultyCluster, _ load: HistoryLoad, _ context: String, limit: Duration
     ) async throws -> Duration? {
         let begin = load.now
         guard let heal = try await faulty.inflict(fault) else { return nil }
         // Long enough for every timer of the protocol, and to the end of a gap that is still open, or found too long.
         try await Task.sleep(for: Self.electionTimeout * 4)
-        let latest = ContinuousClock.now + Self.limit
+        let latest = ContinuousClock.now + limit
         while load.longestGap(from: load.now - 250_000_000, to: load.now) >= .milliseconds(250),
             ContinuousClock.now < latest
         {

@@ -148,6 +148,11 @@ drill: build peers testbuild ## Release programs through faults that last (15 mi
 	MARTLET_BINARY=$(CURDIR)/.build/release/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
 	    .build/debug/martletPackageTests.xctest --testing-library swift-testing --filter '^Conformance\.DrillTests/'
 
+.PHONY: powercuts
+powercuts: server peers ## Cut the power of three members on loop devices with ext4 and XFS (needs root)
+	@command -v mkfs.xfs >/dev/null || .ci/deps xfsprogs
+	Tests/power-cuts .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd"
+
 .PHONY: longtests
 longtests: build fixtures seaweedfs ## All tests in their long form, optimised; ONLY=PATTERN for some suites
 	.ci/build -c release $(CHECKED) --build-tests

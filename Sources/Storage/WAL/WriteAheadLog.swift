@@ -68,6 +68,8 @@ public final class WriteAheadLog {
     private var offset: Int64
     /// How many bytes of the last segment have their blocks allocated.
     private var reserved: Int64
+    /// For the last segment, if its disk has one and the log is synced.
+    private var appender: (any DiskAppender)?
     private var encoder: RecordEncoder
     private var hardState: HardState
     private var isUsable = true
@@ -102,6 +104,7 @@ public final class WriteAheadLog {
         metadata = opened.metadata
         hardState = opened.hardState
         lastIndex = opened.lastIndex
+        appender = options.syncs ? tail.file.makeAppender() : nil
     }
 
     // MARK: Writing
@@ -175,12 +178,13 @@ public final class WriteAheadLog {
         statistics.bytes = encoder.buffer.count
         let start = clock.now()
         let next: PreparedSegment?
+        let isDirect: Bool
         do throws(DiskError) {
             if pipeline.takeRequestForRoom() { try giveUpRoom(behind: offset + Int64(statistics.bytes)) }
             if statistics.bytes == 0 { return statistics }
             try reserve(upTo: offset + Int64(statistics.bytes))
             next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
-            try write(encoder.buffer, to: tail.file, at: offset)
+            isDirect = try append(encoder.buffer)
         } catch {
             if error.reason == .noSpace { throw .noSpace(error) }
             isUsable = false
@@ -203,8 +207,16 @@ public final class WriteAheadLog {
         } else {
             return statistics
         }
-        statistics.syncDuration = clock.now() - written
+        // A direct write is what the sync would otherwise wait for.
+        statistics.syncDuration = clock.now() - (isDirect ? start : written)
         return statistics
+    }
+
+    /// - Returns: whether the bytes have bypassed the page cache.
+    private func append(_ bytes: [UInt8]) throws(DiskError) -> Bool {
+        if try appender?.append(bytes.span.bytes, at: offset, limit: reserved) == true { return true }
+        try write(bytes, to: tail.file, at: offset)
+        return false
     }
 
     /// Nil if the disk has no room for it. The last segment then grows beyond its size, so that the entries which make
@@ -253,6 +265,7 @@ public final class WriteAheadLog {
         // Opened again, so that errors name the file by its final path.
         try prepared.file.close()
         segments.append(try SegmentFile.openLocked(name, on: disk, at: path))
+        appender = options.syncs ? tail.file.makeAppender() : nil
         offset = Int64(headSize)
         reserved = options.segmentSize
     }
@@ -272,6 +285,7 @@ public final class WriteAheadLog {
     /// Syncs, releases all locks and removes the prepared segment. Further calls fail with `.failed`.
     public func close() throws(WALError) {
         pipeline.close()
+        appender = nil
         guard isUsable else { return }
         try attempt { () throws(DiskError) in
             try syncTail()

@@ -43,6 +43,8 @@ public protocol DiskFile: AnyObject, Sendable {
     func read(at offset: Int64, count: Int, into output: inout OutputRawSpan) throws(DiskError)
     /// Writes all of `bytes` at `offset`, growing the file if needed.
     func write(_ bytes: RawSpan, at offset: Int64) throws(DiskError)
+    /// A cheaper way to write a log into this file; nil if there is none.
+    func makeAppender() -> (any DiskAppender)?
     /// Makes the content, and the size if it changed, durable (`fdatasync`).
     func syncData() throws(DiskError)
     /// Makes content and all metadata durable (`fsync`).
@@ -66,6 +68,16 @@ public protocol DiskFile: AnyObject, Sendable {
 
 extension DiskFile {
     public func releaseCache(upTo end: Int64) {}
+    public func makeAppender() -> (any DiskAppender)? { nil }
+}
+
+/// Writes at the end of the data of a file that has zeros from there on. One thread uses it at a time.
+public protocol DiskAppender: AnyObject {
+    /// Leaves the same content as `DiskFile.write`, and needs the file's sync as that does. It may write the bytes of
+    /// the first sector again, and zeros behind the last byte. Unlike that call, it waits for the device.
+    /// - Parameter limit: the file has its blocks up to here, and nothing is written beyond.
+    /// - Returns: false, and nothing is written, if the bytes are better written the usual way.
+    func append(_ bytes: RawSpan, at offset: Int64, limit: Int64) throws(DiskError) -> Bool
 }
 
 extension DiskFile {

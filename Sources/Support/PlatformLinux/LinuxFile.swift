@@ -134,6 +134,10 @@ final class LinuxFile: DiskFile {
         }
     }
 
+    func makeAppender() -> (any DiskAppender)? {
+        try? use("open") { descriptor throws(DiskError) in DirectAppender(of: descriptor, path: path) }
+    }
+
     func syncData() throws(DiskError) {
         try use("fdatasync") { descriptor throws(DiskError) in
             guard retryingInterrupts({ fdatasync(descriptor) }) == 0 else { throw lastError("fdatasync", path) }

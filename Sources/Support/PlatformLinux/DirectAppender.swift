@@ -1,0 +1,101 @@
+internal import Glibc
+internal import Platform
+
+/// Appends with `O_DIRECT`, in whole sectors of the device, to blocks that it has filled with zeros before.
+///
+/// The page cache would write whole pages. And a block that is only reserved changes the file's extents when it is first
+/// written, so that the sync also commits the file system's journal. docs/internals/storage.md, "Writes of the log".
+final class DirectAppender: DiskAppender {
+    /// A longer write gains nothing.
+    private static let longestWrite: Int = 1 << 20
+    /// A write below this size that reaches unwritten blocks fills them up to the next multiple of `fillStep`. For a
+    /// longer one the zeros would cost more than the journal.
+    private static let longestFillingWrite: Int = 32 << 10
+    private static let fillStep: Int64 = 256 << 10
+    private static let pageSize: Int = 4096
+
+    private let file: LinuxFile
+    private let sector: Int
+    // SAFETY: allocated in init, freed in deinit, and used by one thread at a time.
+    private let buffer: UnsafeMutableRawBufferPointer
+    /// Where the last write ended; the buffer begins with what its last sector holds before that.
+    private var end: Int64?
+    /// The blocks before this have been written.
+    private var filled: Int64 = 0
+    private var isRefused: Bool = false
+
+    /// Nil unless the file is on ext4 or XFS. Other file systems ignore the flag, copy on write, or are remote.
+    init?(of descriptor: Int32, path: String) {
+        var (status, other): (stat, stat) = (stat(), stat())
+        guard fstat(descriptor, &status) == 0, let sector = Self.sectorSize(of: status.st_dev) else { return nil }
+        let direct: Int32 = retryingInterrupts { open(path, O_RDWR | O_CLOEXEC | directFlag) }
+        guard direct >= 0 else { return nil }
+        let file: LinuxFile = LinuxFile(descriptor: direct, path: path)
+        guard fstat(direct, &other) == 0, (other.st_dev, other.st_ino) == (status.st_dev, status.st_ino) else {
+            return nil
+        }
+        (self.file, self.sector) = (file, sector)
+        buffer = .allocate(byteCount: Self.longestWrite + 2 * Self.pageSize, alignment: Self.pageSize)
+    }
+
+    deinit { buffer.deallocate() }
+
+    func append(_ bytes: RawSpan, at offset: Int64, limit: Int64) throws(DiskError) -> Bool {
+        let head: Int = Int(offset) % sector
+        let (start, used): (Int64, Int) = (offset - Int64(head), head + bytes.byteCount)
+        var stop: Int64 = start + Int64((used + sector - 1) / sector * sector)
+        guard !isRefused, bytes.byteCount <= Self.longestWrite, stop <= limit else { return false }
+        if stop > filled, bytes.byteCount < Self.longestFillingWrite {
+            stop = min((stop / Self.fillStep + 1) * Self.fillStep, limit - limit % Int64(sector))
+        }
+        let length: Int = Int(stop - start)
+        // SAFETY: head + count ≤ length, which is at most the longest write and two sectors, or a short one and a step.
+        let sectors: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(rebasing: buffer[..<length])
+        do throws(DiskError) {
+            if end.take() != offset, head > 0 { try readSector(at: start) }
+            bytes.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: sectors[head...]).copyMemory(from: $0) }
+            sectors[used...].initializeMemory(as: UInt8.self, repeating: 0)
+            try file.write(sectors.bytes, at: start)
+        } catch {
+            // The kernel wants another alignment.
+            guard case .system(EINVAL, _) = error.reason else { throw error }
+            isRefused = true
+            return false
+        }
+        // SAFETY: both ranges are within `sectors`; they may overlap.
+        sectors.copyMemory(from: UnsafeRawBufferPointer(rebasing: sectors[(used - used % sector)..<used]))
+        (end, filled) = (offset + Int64(bytes.byteCount), max(filled, stop))
+        return true
+    }
+
+    private func readSector(at offset: Int64) throws(DiskError) {
+        // SAFETY: the buffer is longer than a sector.
+        let memory: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(rebasing: buffer[..<sector])
+        var output: OutputRawSpan = OutputRawSpan(buffer: memory, initializedCount: 0)
+        try file.read(at: offset, count: sector, into: &output)
+        guard output.finalize(for: memory) == sector else { throw systemError(EIO, "read", file.path) }
+    }
+
+    /// The physical sector: the device would read it to write a part of it. The kernel has a directory for each device
+    /// that ext4 or XFS has mounted, and the queue of a partition is that of its disk.
+    private static func sectorSize(of device: dev_t) -> Int? {
+        let major: dev_t = (device >> 8) & 0xfff | (device >> 32) & 0xffff_f000
+        let minor: dev_t = device & 0xff | (device >> 12) & 0xffff_ff00
+        let directory: String = "/sys/dev/block/\(major):\(minor)"
+        var link: [CChar] = [CChar](repeating: 0, count: Int(PATH_MAX))
+        let length: Int = readlink(directory, &link, link.count)
+        guard length > 0, let last = link[..<length].split(separator: 0x2f).last else { return nil }
+        let name: String = String(decoding: last.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+        guard ["ext4", "xfs"].contains(where: { access("/sys/fs/\($0)/\(name)", F_OK) == 0 }) else { return nil }
+        for queue in ["queue", "../queue"] {
+            let file: (any DiskFile)? = try? LinuxDisk().open("\(directory)/\(queue)/physical_block_size", .read)
+            guard let text = try? file?.read(at: 0, count: 16) else { continue }
+            let size: Int? = Int(String(decoding: text.prefix { $0 != 0x0a }, as: UTF8.self))
+            return [512, 1024, 2048, pageSize].first { $0 == size }
+        }
+        return nil
+    }
+}
+
+/// `O_DIRECT`, which the Swift import of fcntl.h has only under glibc's own name.
+private let directFlag: Int32 = __O_DIRECT

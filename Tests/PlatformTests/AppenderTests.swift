@@ -1,0 +1,45 @@
+import Base
+import Foundation
+import MartletPlatformLinux
+import Platform
+import Testing
+
+/// An appender leaves the bytes that plain writes would.
+@Suite struct AppenderTests {
+    @Test(arguments: 1...8 as ClosedRange<UInt64>) func mixedWithPlainWrites(seed: UInt64) throws {
+        let directory = try TemporaryDirectory()
+        let file = try LinuxDisk().open(directory.path + "/log", .create)
+        var random = SeededGenerator(seed: seed)
+        let limit = 4_000_000 + random.next(below: 5000)
+        try file.allocate(upTo: Int64(limit))
+        guard var appender = file.makeAppender() else {
+            return print("skipped: direct writes (the temporary directory is on neither ext4 nor XFS)")
+        }
+        var (expected, direct): ([UInt8], Int) = ([], 0)
+        while expected.count < limit {
+            let longest = [8, 512, 4096, 4096, 70_000, random.chance(1, in: 8) ? 1_300_000 : 600][random.next(below: 6)]
+            let toBoundary = 4096 - expected.count % 4096
+            let count = min(
+                limit - expected.count, random.chance(1, in: 9) ? toBoundary : 1 + random.next(below: longest))
+            let bytes = [UInt8](repeating: UInt8(1 + random.next(below: 255)), count: count)
+            let offset = Int64(expected.count)
+            // As after a start.
+            if random.chance(1, in: 20) { appender = try #require(file.makeAppender()) }
+            if random.chance(9, in: 10), try appender.append(bytes.span.bytes, at: offset, limit: Int64(limit)) {
+                direct += 1
+            } else {
+                try file.write(bytes.span.bytes, at: offset)
+            }
+            expected += bytes
+            let behind = try file.read(at: Int64(expected.count), count: 5000)
+            try #require(behind == [UInt8](repeating: 0, count: behind.count), "behind \(expected.count)")
+        }
+        try file.syncData()
+        #expect(try file.size() == limit && direct > 20)
+        #expect(try Data(file.read(at: 0, count: limit)) == Data(expected))
+    }
+
+    @Test func otherFileSystemsHaveNone() throws {
+        #expect(try LinuxDisk().open("/dev/null", .readWrite).makeAppender() == nil)
+    }
+}

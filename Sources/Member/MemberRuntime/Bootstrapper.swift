@@ -198,6 +198,8 @@ package struct Bootstrapper {
         config.checksQuorumEachTick = true
         config.ordersCampaigns = true
         config.repeatsProbesEmpty = true
+        config.omitsRepeatedAcknowledgements = true
+        config.countsReaderForQuorum = true
         config.preVote = configuration.preVote
         config.seed = seed
         config.log = raftLog

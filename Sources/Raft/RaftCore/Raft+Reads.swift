@@ -32,9 +32,17 @@ extension Raft {
         // No other leader can be elected without the only voter.
         let decidesAlone = tracker.isSingleton && tracker.configuration.voters.contains(id)
         if decidesAlone || config.readOnly == .leaseBased || has(.readWithoutQuorum) { return respond(to: request) }
+        if config.countsReaderForQuorum, isQuorum(with: request.from) { return respond(to: request) }
         readOnly.add(request)
         readOnly.acknowledge(id, counter: readOnly.counter)
         broadcastHeartbeat()
+    }
+
+    /// A later leader needs the vote of one of the two. This node is still in its term after the read began, and the peer
+    /// takes the response only if it is in no later one.
+    private func isQuorum(with peer: MemberID) -> Bool {
+        guard peer != .none, peer != id else { return false }
+        return tracker.configuration.voters.committedIndex { $0 == id || $0 == peer ? LogIndex(1) : nil } == LogIndex(1)
     }
 
     /// Counts a heartbeat response as a confirmation that this node was the leader when it sent the heartbeat.

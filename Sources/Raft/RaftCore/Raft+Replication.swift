@@ -363,7 +363,10 @@ extension Raft {
         assert(
             hasFault || m.entries.last.map { log.matches(EntryID(term: $0.term, index: $0.index)) } ?? true,
             "the log differs from the append that it accepted")
+        let onlyCommits = m.entries.isEmpty && last == acknowledgedIndex && min(m.commit, last) > log.committed
         commit(to: min(m.commit, last))
+        if onlyCommits && config.omitsRepeatedAcknowledgements { return }
+        acknowledgedIndex = last
         acknowledgeAppend(last, to: m.from)
     }
 

@@ -65,6 +65,8 @@ public struct ReadState: Sendable, Hashable {
 
     var tracker: Tracker
     var readOnly = ReadOnly()
+    /// The end of the last append that this follower has accepted from its leader; zero before the first.
+    var acknowledgedIndex: LogIndex = .zero
     var readStates: [ReadState] = []
     /// Read requests received before the first commit of this leader's term.
     var pendingReads: [ReadOnly.Request] = []
@@ -206,6 +208,7 @@ public struct ReadState: Sendable, Hashable {
         pendingConfIndex = .zero
         uncommittedSize = 0
         readOnly.removeAll()
+        acknowledgedIndex = .zero
         pendingReads.removeAll()
     }
 

@@ -23,6 +23,8 @@ package struct RaftSimulation {
         package var checksQuorumEachTick: Bool
         package var ordersCampaigns: Bool
         package var repeatsProbesEmpty: Bool
+        package var omitsRepeatedAcknowledgements: Bool
+        package var countsReaderForQuorum: Bool
         package var fault: SeededFault?
         /// The trace sink of every node.
         package var trace: TraceSink?
@@ -44,6 +46,8 @@ package struct RaftSimulation {
             checksQuorumEachTick = checkQuorum && random.chance(1, in: 2)
             ordersCampaigns = random.chance(1, in: 2)
             repeatsProbesEmpty = random.chance(1, in: 2)
+            omitsRepeatedAcknowledgements = random.chance(1, in: 2)
+            countsReaderForQuorum = random.chance(1, in: 2)
         }
     }
 
@@ -126,6 +130,8 @@ package struct RaftSimulation {
         config.checksQuorumEachTick = options.checksQuorumEachTick
         config.ordersCampaigns = options.ordersCampaigns
         config.repeatsProbesEmpty = options.repeatsProbesEmpty
+        config.omitsRepeatedAcknowledgements = options.omitsRepeatedAcknowledgements
+        config.countsReaderForQuorum = options.countsReaderForQuorum
         config.seed = random.next()
         config.trace = options.trace
         #if DEBUG

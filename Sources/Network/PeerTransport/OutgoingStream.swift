@@ -12,7 +12,7 @@ final class OutgoingStream {
     private let bodyEncoder: ChunkedBodyEncoder
     private var encoder: Encoder
     private var waiting: [Message] = []
-    private var heartbeat: RepeatedTask?
+    private var heartbeat: Scheduled<Void>?
     private var fullSince: NIODeadline?
     private(set) var isOpen = true
     /// Bytes of frames handed to the socket, as the reader counts them.
@@ -35,10 +35,17 @@ final class OutgoingStream {
             case .append: .append(AppendFrameEncoder())
             case .message: .message(MessageFrameEncoder())
             }
-        let bound = NIOLoopBound(self, eventLoop: channel.eventLoop)
-        heartbeat = channel.eventLoop.scheduleRepeatedTask(
-            initialDelay: PeerLimits.linkHeartbeatInterval, delay: PeerLimits.linkHeartbeatInterval
-        ) { _ in bound.value.beat() }
+        scheduleBeat()
+    }
+
+    /// All streams beat at the same times, so that one wake-up serves them.
+    private func scheduleBeat() {
+        let interval: UInt64 = UInt64(PeerLimits.linkHeartbeatInterval.nanoseconds)
+        let due: NIODeadline = .uptimeNanoseconds((channel.eventLoop.now.uptimeNanoseconds / interval + 1) * interval)
+        heartbeat = channel.eventLoop.assumeIsolated().scheduleTask(deadline: due) { [self] in
+            beat()
+            if isOpen { scheduleBeat() }
+        }
     }
 
     /// Sends all messages, in one write, or queues them while the socket is full.
@@ -94,7 +101,7 @@ final class OutgoingStream {
     func close() -> Bool {
         guard isOpen else { return false }
         isOpen = false
-        heartbeat?.cancel()
+        heartbeat.take()?.cancel()
         channel.close(promise: nil)
         defer { waiting.removeAll() }
         return !waiting.isEmpty

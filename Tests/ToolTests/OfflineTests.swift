@@ -93,6 +93,31 @@ import Testing
         }
     }
 
+    @Test func warnsOfAFileThatLacksTheEndOfItsLog() async throws {
+        guard let martlet else { return }
+        try await withSnapshot(of: martlet) { directory, ctl in
+            let file = directory + "/old/member/snap/db"
+            func warnings(_ target: String) async throws -> [Bool] {
+                var found: [Bool] = []
+                for words in [
+                    ["hashkv", file], ["snapshot", "status", file],
+                    ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", directory + target],
+                ] {
+                    let result = try await Subprocess.run(tool("martletutl"), words)
+                    #expect(result.status == 0, "\(result.errorText)")
+                    found.append(result.errorText.contains("warning: \(file) "))
+                }
+                return found
+            }
+            #expect(try await warnings("/whole") == [false, false, false])
+            let server = try await TestServer.start(
+                martlet, .init(dataDirectory: directory + "/old", arguments: ["--backend-batch-interval=1h"]))
+            _ = try await ctl(server, "put", "late", "1")
+            await server.crash()
+            #expect(try await warnings("/behind") == [true, true, true])
+        }
+    }
+
     @Test func statusAndHashAreThoseOfTheMember() async throws {
         guard let martlet, let etcdutl = Programs.etcdutl(for: "status") else { return }
         try await withSnapshot(of: martlet) { directory, ctl in

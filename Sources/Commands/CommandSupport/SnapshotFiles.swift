@@ -71,6 +71,7 @@ package struct RestoreOptions: ParsableArguments {
             guard !input.isTerminal else { throw CommandFailure(.arguments, "a terminal has no snapshot; use a pipe") }
             return try restore.run(from: input, named: input.name, identities: keys.identities())
         }
+        if let warning = DatabaseFile.lagWarning(for: file[0]) { Terminal.note(warning) }
         Terminal.note(
             "restored snapshot into \(restore.dataDirectory): added member \(member) to cluster \(cluster)"
                 + (revision.map { ", revision \($0)" } ?? ""))
@@ -93,6 +94,7 @@ package struct StatusOptions: ParsableArguments {
         let status: SnapshotStatus = try Terminal.withProgress("reading") {
             try DatabaseFile(file[0], patience: patience).status(progress: $0)
         }
+        if let warning = DatabaseFile.lagWarning(for: file[0]) { Terminal.note(warning) }
         try format.print([
             .init("hash", "hash", "Hash", status.hash, shown: String(status.hash, radix: 16)),
             .init("revision", "revision", "Revision", status.revision),

@@ -39,6 +39,7 @@ struct HashKV: ParsableCommand {
     func run() throws {
         let format: OutputFormat = try OutputFormat(named: globals.writeOut)
         let hash: KeyValueHash = try DatabaseFile(file, patience: globals.timeout.duration).hashKV(revision: rev)
+        if let warning = DatabaseFile.lagWarning(for: file) { Terminal.note(warning) }
         try format.print([
             .init("hash", "hash", "Hash", hash.hash),
             .init("hash revision", "hashRevision", "Hash revision", hash.revision),

@@ -1,0 +1,30 @@
+internal import Base
+internal import MartletBackend
+internal import MartletPlatformLinux
+internal import MartletWAL
+internal import Platform
+internal import RaftCore
+
+extension DatabaseFile {
+    /// A warning if the file is in a data directory whose log has changes that it lacks, as after a kill; nil otherwise.
+    package static func lagWarning(for path: String) -> String? {
+        let disk: LinuxDisk = LinuxDisk()
+        let absolute: String = disk.absolutePath(path)
+        guard absolute.hasSuffix("/snap/db") else { return nil }
+        let log: String = absolute.dropLast("snap/db".count) + "wal"
+        let advice: String =
+            "use `snapshot save` at a running member, or start this one and stop it cleanly, or use `martletutl recover`"
+        do {
+            guard try WriteAheadLog.exists(on: disk, directory: log) else { return nil }
+            let file: BackendFile = try DatabaseFile(path, patience: .nanoseconds(1)).openBackend()
+            defer { try? file.close() }
+            let index: LogIndex = try BufferedBackend(try file.read()).consistentIndex
+            let count: Int = try StoredLog(log, after: index).entries.count { $0.type == .normal && !$0.data.isEmpty }
+            guard count > 0 else { return nil }
+            return "warning: \(path) lacks the last \(count == 1 ? "entry" : "\(count) entries") of the log in \(log); "
+                + "for all changes \(advice)"
+        } catch {
+            return "warning: \(path) may lack changes of the log in \(log) (\(error)); for all changes \(advice)"
+        }
+    }
+}

@@ -1,11 +1,14 @@
+internal import Glibc
 internal import MartletPlatformLinux
 internal import Platform
 
 /// The resources that a process on this machine has used so far, from `/proc`. Server and load generator share the
 /// processors, so elapsed time alone does not show which of them is the bottleneck.
 struct ProcessUsage: Sendable {
-    /// User and system time of all threads, in steps of 10 ms.
+    /// User and system time of all threads.
     var processorSeconds: Double
+    /// How often its present threads have gone to sleep.
+    var wakeUps: Int
     /// Bytes of physical memory without file pages.
     var anonymousBytes: Int
     /// The most bytes of physical memory that it has had, with file pages.
@@ -15,25 +18,23 @@ struct ProcessUsage: Sendable {
     /// - Returns: nil when there is no such process.
     init?(of process: Int?) {
         let directory = "/proc/" + (process.map(String.init) ?? "self")
-        // Fields 14 and 15 of proc(5), utime and stime, counted after the command's name, which may contain spaces.
-        guard let stat = Self.text(directory + "/stat"), let name = stat.lastIndex(of: ")") else { return nil }
-        let fields = stat[name...].split(separator: " ")
-        guard fields.count > 13, let user = Double(fields[12]), let system = Double(fields[13]),
-            let status = Self.text(directory + "/status")
+        var (clock, time): (clockid_t, timespec) = (0, timespec())
+        guard process.map({ 0 < $0 && $0 <= pid_t.max }) ?? true, clock_getcpuclockid(pid_t(process ?? 0), &clock) == 0,
+            clock_gettime(clock, &time) == 0, let status = Self.text(directory + "/status")
         else { return nil }
-        processorSeconds = (user + system) / Self.ticksPerSecond
+        processorSeconds = Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
         // "RssAnon:     12345 kB"; missing for a process that has ended.
-        func bytes(_ name: String) -> Int {
+        func number(_ name: String, in status: String) -> Int {
             let line: Substring? = status.split(separator: "\n").first { $0.hasPrefix(name) }
-            return (line?.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Int($0) } ?? 0) << 10
+            return line?.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Int($0) } ?? 0
         }
-        (anonymousBytes, peakBytes) = (bytes("RssAnon:"), bytes("VmHWM:"))
+        (anonymousBytes, peakBytes) = (number("RssAnon:", in: status) << 10, number("VmHWM:", in: status) << 10)
+        wakeUps = ((try? LinuxDisk().list(directory + "/task")) ?? []).reduce(0) { sum, thread in
+            sum + number("voluntary_ctxt_switches:", in: Self.text("\(directory)/task/\(thread)/status") ?? "")
+        }
     }
 
-    /// USER_HZ, a constant of the kernel's interface.
-    private static let ticksPerSecond = 100.0
-
-    private static func text(_ path: String) -> String? {
+    static func text(_ path: String) -> String? {
         guard let bytes = try? LinuxDisk().open(path, .read).read(at: 0, count: 1 << 14) else { return nil }
         return String(decoding: bytes, as: UTF8.self)
     }

@@ -19,7 +19,7 @@ extension MartletBench {
         @Option(help: "Number of rounds, each with new clusters.")
         var rounds: Int = 3
 
-        @Option(help: "Length of a measurement.")
+        @Option(help: "Length of a measurement; the everyday workloads take ten times as long.")
         var seconds: Double = 3
 
         @Option(help: "Number of keys that a cluster begins with.")
@@ -28,7 +28,7 @@ extension MartletBench {
         @Option(help: "Size of their values in bytes.")
         var valueSize: Int = 2048
 
-        @Option(help: "Directory for the members' data.")
+        @Option(help: "Directory for the members' data. The everyday workloads count all writes to its device.")
         var data: String = FileManager.default.temporaryDirectory.path
 
         @Option(help: "The first of the six ports that the members listen on.")
@@ -113,8 +113,7 @@ extension MartletBench {
             let setting: Workload.Setting = group[0].setting
             let size: Workload.Size = Workload.Size(keys: keys, valueBytes: valueSize, seconds: seconds)
             let cluster: RunningCluster = try RunningCluster(
-                URL(filePath: program).path, members: setting.members, syncDelay: setting.syncDelay, in: data,
-                firstPort: port)
+                URL(filePath: program).path, setting, in: data, firstPort: port)
             defer { cluster.stop() }
             try await cluster.waitForLeader()
             if setting.isFilled { try await Workload.fill(cluster, size) }

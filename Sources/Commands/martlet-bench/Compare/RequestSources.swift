@@ -1,4 +1,5 @@
 internal import Base
+internal import Glibc
 internal import MartletEtcdProto
 
 /// Makes the requests of a workload and checks their responses: a rate of wrong answers would look fast.
@@ -55,6 +56,8 @@ struct Updates: RequestSource {
     let resource: Resource
     let keys: Int
     let bytes: ClosedRange<Int>
+    /// Whether the logarithm of the size is evenly distributed, not the size.
+    var favoursSmall: Bool = false
     var generator: SeededGenerator = SeededGenerator(seed: 4)
     var revisions: [Int64] = []
     /// The keys without a request under way.
@@ -63,7 +66,11 @@ struct Updates: RequestSource {
     mutating func next() -> (request: Request, tag: Int) {
         let number: Int = (revisions.count < keys ? nil : idle.popFirst()) ?? revisions.count
         if number == revisions.count { revisions.append(0) }
-        let value: ArraySlice<UInt8> = noise.prefix(.random(in: bytes, using: &generator))
+        let logarithms: ClosedRange<Double> = log(Double(bytes.lowerBound))...log(Double(bytes.upperBound))
+        let size: Int =
+            favoursSmall
+            ? Int(exp(Double.random(in: logarithms, using: &generator))) : .random(in: bytes, using: &generator)
+        let value: ArraySlice<UInt8> = noise.prefix(size)
         return (.update(resource.key(number), value, ifAt: revisions[number]), number)
     }
 

@@ -10,6 +10,7 @@ final class RunningCluster {
     private let program: String
     private let directory: URL
     private let firstPort: Int
+    private var client: ClientConfiguration = ClientConfiguration()
     private var processes: [Process] = []
     private var signals: [any DispatchSourceSignal] = []
     /// The leader's client port.
@@ -17,13 +18,21 @@ final class RunningCluster {
     /// All connections share it, and leave the other cores to the server.
     private let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
 
-    /// - Parameter syncDelay: milliseconds that each sync takes longer, by strace's fault injection.
-    init(_ program: String, members: Int, syncDelay: Int, in parent: String, firstPort: Int) throws {
+    /// Syncs are delayed by strace's fault injection.
+    init(_ program: String, _ setting: Workload.Setting, in parent: String, firstPort: Int) throws {
+        let (members, syncDelay): (Int, Int) = (setting.members, setting.syncDelay)
         directory = URL(filePath: parent).appending(path: "martlet-bench-\(UUID())")
         self.program = program
         self.firstPort = firstPort
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
-        let peers: [String] = (0..<members).map { "http://127.0.0.1:\(firstPort + members + $0)" }
+        let certificate: TestCertificate?
+        do { certificate = setting.isSecure ? try TestCertificate(in: directory) : nil } catch {
+            try? FileManager.default.removeItem(at: directory)
+            throw error
+        }
+        if let certificate { client = try certificate.client() }
+        let host: String = (setting.isSecure ? "https" : "http") + "://127.0.0.1"
+        let peers: [String] = (0..<members).map { "\(host):\(firstPort + members + $0)" }
         let founders: String = peers.enumerated().map { "m\($0)=\($1)" }.joined(separator: ",")
         // With -D the server remains the child process.
         let delay: [String] = [
@@ -31,7 +40,7 @@ final class RunningCluster {
             "inject=fsync,fdatasync:delay_exit=\(syncDelay * 1000)",
         ]
         for member in 0..<members {
-            let client: String = "http://127.0.0.1:\(firstPort + member)"
+            let client: String = "\(host):\(firstPort + member)"
             let process: Process = Process()
             process.executableURL = URL(filePath: "/usr/bin/env")
             process.arguments =
@@ -41,6 +50,7 @@ final class RunningCluster {
                     "--listen-peer-urls=\(peers[member])", "--initial-advertise-peer-urls=\(peers[member])",
                     "--initial-cluster=\(founders)", "--quota-backend-bytes=\(8 << 30)",
                 ]
+            process.arguments? += certificate?.flags ?? []
             try Data().write(to: log(of: member))
             process.standardInput = FileHandle.nullDevice
             process.standardError = try FileHandle(forWritingTo: log(of: member))
@@ -111,10 +121,24 @@ final class RunningCluster {
 
     /// Opens connections to the leader while `body` runs.
     func withConnections<R>(_ count: Int, _ body: ([GRPCClientConnection]) async throws -> R) async throws -> R {
+        try await withConnections(to: Array(repeating: port, count: count), body)
+    }
+
+    func withConnectionToEach<R>(_ body: ([GRPCClientConnection]) async throws -> R) async throws -> R {
+        try await withConnections(to: processes.indices.map { firstPort + $0 }, body)
+    }
+
+    private func withConnections<R>(
+        to ports: [Int], _ body: ([GRPCClientConnection]) async throws -> R
+    ) async throws -> R {
         var connections: [GRPCClientConnection] = []
         defer { for connection in connections { _ = connection.close() } }
-        for _ in 0..<count {
-            connections.append(try await GRPCClientConnection.connect(host: "127.0.0.1", port: port, group: loop).get())
+        for port in ports {
+            connections.append(
+                try await GRPCClientConnection.connect(
+                    host: "127.0.0.1", port: port, group: loop, configuration: client
+                )
+                .get())
         }
         return try await body(connections)
     }
@@ -148,6 +172,18 @@ final class RunningCluster {
             }
             return usage
         }
+    }
+
+    /// The counters of the data's device, once all that the members and the kernel have put off is written.
+    func settledDeviceUsage() async throws -> DeviceUsage? {
+        // A member commits its backend before it hashes the file.
+        try await withConnectionToEach { connections in
+            for each in connections {
+                _ = try await each.call(path: "/etcdserverpb.Maintenance/Hash", message: []).get()
+            }
+        }
+        try Process.check(["sync", "--file-system", directory.path])
+        return DeviceUsage(under: directory.path)
     }
 
     /// The members' processor seconds for `body`, with the commit of the backend that follows it.

@@ -1,3 +1,5 @@
+internal import Base
+internal import Glibc
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
@@ -9,6 +11,8 @@ struct Traffic: Sendable {
         case closedLoop(streams: Int)
         /// Requests are due at a fixed rate, and their latency counts from then, however late the server is.
         case openLoop(perSecond: Double)
+        /// The same at random times: a Poisson process with this mean.
+        case random(_ perSecond: Double, seed: UInt64)
     }
 
     enum End: Sendable {
@@ -49,6 +53,8 @@ private final class TrafficRun {
     private let began: NIODeadline = .now()
     private var outcome: Traffic.Outcome = Traffic.Outcome()
     private var sent: Int = 0
+    /// When the next request of an open loop is due, from the beginning.
+    private var dueSeconds: Double = 0
     private var hasSentAll: Bool = false
 
     init(_ traffic: Traffic, _ connections: [GRPCClientConnection], _ end: Traffic.End) {
@@ -64,19 +70,27 @@ private final class TrafficRun {
             for connection in connections {
                 for _ in 0..<streams { send(on: connection, due: .now()) }
             }
-        case .openLoop(let rate): sendDue(rate)
+        case .openLoop(let rate): sendDue { 1 / rate }
+        case .random(let rate, let seed):
+            var generator: SeededGenerator = SeededGenerator(seed: seed)
+            let gap: () -> Double = { -log(1 - Double.random(in: 0..<1, using: &generator)) / rate }
+            dueSeconds = gap()
+            sendDue(gap)
         }
         return done.futureResult
     }
 
-    private func sendDue(_ rate: Double) {
+    /// - Parameter gap: the seconds between two requests.
+    private func sendDue(_ gap: @escaping () -> Double) {
         while !hasSentAll {
-            let due: NIODeadline = began + .nanoseconds(Int64(Double(sent) / rate * 1e9))
+            if case .after(let seconds) = end { dueSeconds = min(dueSeconds, seconds + 0.001) }
+            let due: NIODeadline = began + .nanoseconds(Int64(dueSeconds * 1e9))
             guard due <= .now() else {
-                connections[0].eventLoop.assumeIsolated().scheduleTask(deadline: due) { self.sendDue(rate) }
+                connections[0].eventLoop.assumeIsolated().scheduleTask(deadline: due) { self.sendDue(gap) }
                 return
             }
             send(on: connections[sent % connections.count], due: due)
+            dueSeconds += gap()
         }
     }
 

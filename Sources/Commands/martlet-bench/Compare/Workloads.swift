@@ -17,6 +17,8 @@ struct Workload: Sendable {
         var syncDelay: Int = 0
         /// Whether it holds ``Size/keys`` pods at the start.
         var isFilled: Bool = false
+        /// Mutual TLS with clients and between the members.
+        var isSecure: Bool = false
     }
 
     struct Size: Sendable {
@@ -43,6 +45,12 @@ struct Workload: Sendable {
 
     /// Reads come first, because writes change the values' sizes.
     static let all: [Workload] = [
+        Everyday(rate: 0).workload,
+        Everyday(rate: 10).workload,
+        Everyday(rate: 100).workload,
+        Everyday(rate: 0, isSecure: true).workload,
+        Everyday(rate: 10, isSecure: true).workload,
+        Everyday(rate: 100, isSecure: true).workload,
         closedLoop("serializable range", 10, 10) { Reads(resource: pods, keys: $0.keys, isSerializable: true) },
         closedLoop("linearizable range", 10, 10) { Reads(resource: pods, keys: $0.keys) },
         closedLoop("first page of 500 keys", 4, 1) { Pages(resource: pods, keys: $0.keys, isFirst: true) },

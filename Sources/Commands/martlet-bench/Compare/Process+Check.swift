@@ -1,0 +1,17 @@
+internal import Foundation
+
+extension Process {
+    /// Runs a program of the `PATH`, which must succeed.
+    static func check(_ command: [String]) throws {
+        let (process, errors): (Process, Pipe) = (Process(), Pipe())
+        process.executableURL = URL(filePath: "/usr/bin/env")
+        process.arguments = command
+        process.standardError = errors
+        try process.run()
+        let text: String = String(decoding: try errors.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)
+        while process.isRunning { usleep(1000) }
+        guard process.terminationStatus == 0 else {
+            throw LoadFailure(description: "\(command[0]) has failed: \(text.suffix(500))")
+        }
+    }
+}

@@ -80,7 +80,7 @@ import Testing
         member.post([ClientRequest(callID: 1, body: try KV.put("a", "1"))])
         #expect(member.run { $0.answered == 1 })
         let before = member.appends
-        member.clock.advance(.milliseconds(100))
+        member.clock.advance(MemberLimits.heldCommitIndexDuration)
         member.iterate()
         #expect(member.waitingLogWork == 1)
         member.writeLog()

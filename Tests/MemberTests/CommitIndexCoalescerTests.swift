@@ -47,6 +47,19 @@ import Testing
         #expect(held.due == nil)
     }
 
+    @Test func itIsHeldOnlyWhileEntriesFollowSoon() {
+        var held = CommitIndexCoalescer()
+        var now = start
+        func isHeld(entriesAfter gap: Duration) -> Bool {
+            let isHeld = filter(&held, [append(b, commit: 4)], at: now).isEmpty
+            now = now + gap
+            _ = filter(&held, [append(b, commit: 4, entries: 1)], at: now)
+            return isHeld
+        }
+        #expect((0..<4).map { _ in isHeld(entriesAfter: .milliseconds(10)) } == [true, true, false, false])
+        #expect((0..<4).map { _ in isHeld(entriesAfter: .microseconds(100)) } == [false, false, true, true])
+    }
+
     @Test func othersAreNotHeld() {
         var held = CommitIndexCoalescer()
         let messages = [

@@ -40,7 +40,7 @@ package final class Member {
     var log: LogHealth
     var health: OwnHealth
     private var firstElection = FirstElection()
-    private var nextTick: Instant
+    private var ticks: TickSchedule
     var applyDurations = ApplyDurations()
 
     package init(_ restored: RestoredMember, configuration: MemberConfiguration, now: Instant, unixMilliseconds: Int64)
@@ -56,7 +56,8 @@ package final class Member {
         messages = PeerMessages(configuration)
         log = LogHealth(file: restored.logFile, now: now)
         health = OwnHealth(configuration)
-        nextTick = now + configuration.heartbeatInterval
+        ticks = TickSchedule(
+            interval: configuration.heartbeatInterval, electionTicks: configuration.electionTicks, now: now)
         addInitialPeers()
         integrity.restoreQuarantine(context)
     }
@@ -70,6 +71,7 @@ package final class Member {
         var output = MemberOutput(wakeAt: now)
         let appliedBefore = context.node.applied
         if context.failure == nil {
+            let hasCaughtUp = catchUpRaftClock()
             // 1. Requests, peers' messages and completed work.
             ranges.beginIteration()
             limitBacklog()
@@ -77,7 +79,7 @@ package final class Member {
             acceptAwaitingTokens()
             for event in events { handle(event, &output) }
             // 2. Time.
-            let hasTicked = advanceRaftClock()
+            let hasTicked = advanceRaftClock() || hasCaughtUp
             campaignEarly()
             versions.update(context)
             // 3. Proposals.
@@ -92,7 +94,7 @@ package final class Member {
                 context.appliedIndex, context.applier.cluster, mayCommit: !space.isDiskFull(at: context.now))
             // 5. Responses.
             answerConfirmedReads()
-            if hasTicked { runTick() }
+            if hasTicked { runTick(&output) }
             transfers.finish(context)
             publishEvents()
             // 6. Background work.
@@ -140,15 +142,20 @@ package final class Member {
         }
     }
 
-    /// Advances raft's clock by the tick that is due. After a long pause it is one tick, not all of them: what did not
-    /// run cannot have missed a heartbeat.
+    /// Advances raft's clock by the ticks for which a follower had set no timer.
+    private func catchUpRaftClock() -> Bool {
+        let count: Int = ticks.takeUntimed(at: context.now)
+        guard count > 0 else { return false }
+        if context.now < ticks.timer { checkHealth(late: .zero) }
+        if log.allowsTick(context) { for _ in 0..<count { context.node.tick() } }
+        return true
+    }
+
+    /// Advances raft's clock by the tick that is due.
     private func advanceRaftClock() -> Bool {
-        guard context.now >= nextTick else { return false }
-        checkHealth(late: context.now - nextTick)
+        guard let late = ticks.takeTimed(at: context.now) else { return false }
+        checkHealth(late: late)
         if log.allowsTick(context) { context.node.tick() }
-        let interval = context.configuration.heartbeatInterval
-        nextTick = nextTick + interval
-        if nextTick <= context.now { nextTick = context.now + interval }
         return true
     }
 
@@ -170,7 +177,10 @@ package final class Member {
     }
 
     /// What is done once a tick: deadlines, and compactions that are due.
-    private func runTick() {
+    private func runTick(_ output: inout MemberOutput) {
+        if output.log.isEmpty, log.isQuiet(at: context.now), let work = context.node.releaseHeldState(sync: true) {
+            output.log.append(work)
+        }
         context.limitProposalsOfFormerTerms()
         expireProposals()
         context.proposals.dropAbandoned()
@@ -238,6 +248,7 @@ package final class Member {
         assert(
             !output.peers.messages.contains { $0.type == .snapshot }, "a snapshot would arrive without its database")
         messages.reduce(&output.peers.messages, at: context.now)
+        ticks.plan(heartbeat: messages.lastHeartbeat, at: context.now)
     }
 
     /// When the next iteration is due even if no event arrives.
@@ -246,7 +257,7 @@ package final class Member {
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests
             || awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
         if hasWork { return context.now }
-        var next = min(nextTick, commits.nextCommit)
+        var next = min(ticks.timer, commits.nextCommit(after: context.now) ?? ticks.timer)
         for due in [messages.due, compaction.due(context), ranges.due, rounds.nextDeadline, integrity.hashes.due] {
             if let due, due < next { next = due }
         }
@@ -265,8 +276,7 @@ package final class Member {
         assert(!entries.isEmpty || context.node.applied == context.appliedIndex, "raft waits for an applied entry")
         assert(context.leader.id == context.node.leader, "the parts follow another leader than raft")
         assert(context.outgoing.isEmpty, "work for the peers is left for the next iteration")
-        assert(nextTick > context.now, "raft's clock is behind")
-        assert(commits.nextCommit > context.now, "a commit that is due has been left out")
+        assert(ticks.timer > context.now, "raft's clock is behind")
     }
 
     // MARK: - Backend
@@ -287,7 +297,9 @@ package final class Member {
     private func commitBackend(_ output: inout MemberOutput) {
         // The changes of an entry that could not be applied may be incomplete.
         guard context.failure == nil else { return }
-        let isDue = commits.isDue(context)
+        let isDue = commits.isDue(
+            entryBytes: entries.bytesSinceFreeze, isUrgent: defragmentation.awaitsCommit || space.isScarce(context),
+            context)
         // A leader's snapshot is durable after the entries of a held batch, so that goes to the former file.
         defer { commits.release(into: &output, context) }
         // A commit to a file that is about to be replaced would be lost.
@@ -317,6 +329,7 @@ package final class Member {
 
     /// The driver reports how long an iteration took in which entries were applied.
     package func applied(in duration: Duration) {
+        commits.schedule.applied(in: duration)
         let applier = context.applier
         applyDurations.observe(applier.finished, in: duration)
         applier.finished.removeAll(keepingCapacity: true)

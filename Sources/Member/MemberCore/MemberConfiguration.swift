@@ -71,8 +71,11 @@ public struct MemberConfiguration: Sendable {
 
     /// `--quota-backend-bytes`; nil for no limit.
     public var quotaBytes: Int64? = 2_147_483_648
-    /// `--backend-batch-interval`: how long applied changes may wait for their commit to the backend file.
+    /// `--backend-batch-interval`: how long applied changes wait for their commit to the backend file, once it is needed.
     public var backendBatchInterval: Duration = .milliseconds(100)
+    /// It is needed when the oldest change has this age, which that flag sets to zero, or so many bytes have gathered.
+    package var checkpointAge: Duration = .seconds(30)
+    package var checkpointBytes: Int = 4 << 20
     /// `--backend-batch-limit`: the maximum number of applied changes that wait for that commit.
     public var backendBatchLimit = 10_000
     /// `--max-request-bytes`: the largest encoded raft request.
@@ -220,6 +223,9 @@ public enum MemberLimits {
     public static let reportedReaderBytes: Int64 = 256 << 20
     /// The interval between these log lines.
     public static let readerReportInterval: Duration = .seconds(30)
+    /// How long a commit index waits for entries to go into the log with. A member that starts without a quorum applies
+    /// no more than its log calls committed.
+    package static let heldCommitIndexDuration: Duration = .milliseconds(500)
     /// Pending hashes of the store.
     public static let awaitedHashes = 64
     /// The read budget of one iteration for clients, and that for applied entries, in units of `ReadBudget`: some 10 ms

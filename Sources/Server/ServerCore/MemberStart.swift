@@ -191,7 +191,9 @@ extension ServerConfiguration {
         // Zero stands for the default in these.
         if snapshotCount > 0 { member.snapshotCount = UInt64(snapshotCount.asLimit) }
         if quotaBackendBytes != 0 { member.quotaBytes = quotaBackendBytes < 0 ? nil : quotaBackendBytes }
-        if backendBatchInterval > .zero { member.backendBatchInterval = backendBatchInterval }
+        if backendBatchInterval > .zero {
+            (member.backendBatchInterval, member.checkpointAge) = (backendBatchInterval, .zero)
+        }
         if backendBatchLimit > 0 { member.backendBatchLimit = backendBatchLimit.asLimit }
         member.maxWALs = maxWALs.asLimit
         member.maxSnapshots = maxSnapshots.asLimit

@@ -180,6 +180,8 @@ package struct Scenario: Codable, Sendable {
         configuration.defragmentationStepBytes = 20_000
         configuration.keptLogBytes = any([500, configuration.keptLogBytes])
         configuration.logBacklogBytes = any([20_000, configuration.logBacklogBytes])
+        configuration.checkpointAge = any([.zero, .seconds(1), configuration.checkpointAge])
+        configuration.checkpointBytes = any([2_000, configuration.checkpointBytes])
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {

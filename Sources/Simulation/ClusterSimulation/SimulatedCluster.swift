@@ -35,7 +35,7 @@ package struct Transmission {
 package final class SimulatedCluster {
     package let clock = ManualClock()
     package private(set) var members: [SimulatedMember?] = []
-    var disks: [SimDisk] = []
+    package var disks: [SimDisk] = []
     private var configurations: [MemberConfiguration] = []
     private var ids: [MemberID] = []
     /// Members that no message reaches or leaves.
@@ -57,6 +57,8 @@ package final class SimulatedCluster {
     package private(set) var snapshotsSent = 0
     /// Appends that were sent, those without entries included.
     package private(set) var appendsSent = 0
+    /// Raft's messages of all types.
+    package private(set) var messagesSent: [MessageType: Int] = [:]
     /// What each member said last of its windows of the log, and what each other was told of it, as probes do.
     private var effects: [Int: PeerChecksums] = [:]
     private var effectsTold: [[Int]: PeerChecksums] = [:]
@@ -243,6 +245,7 @@ package final class SimulatedCluster {
     private func deliver(_ work: PeerWork, from sender: Int) throws {
         appendsSent += work.messages.count { $0.type == .append }
         for message in work.messages {
+            messagesSent[message.type, default: 0] += 1
             guard let receiver = reachable(message.to, from: sender) else {
                 members[sender]?.receive(.unreachable(message.to))
                 continue

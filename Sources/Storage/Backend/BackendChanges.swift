@@ -37,6 +37,8 @@ struct BackendChanges: Sendable {
     var operations = 0
     /// Bytes of keys and values in `tables`.
     private(set) var tableBytes = 0
+    /// Whether `tables` holds more than leases.
+    private(set) var hasSettings: Bool = false
 
     var isEmpty: Bool { operations == 0 }
     var byteCount: Int { rows.bytes.count + tableBytes + removedRows.count * MemoryLayout<RowKey>.stride }
@@ -44,6 +46,7 @@ struct BackendChanges: Sendable {
     mutating func set(_ change: PendingTable.Change, for key: [UInt8], in bucket: BackendBucket) {
         assert(bucket != .key, "rows of bucket key have no table")
         operations += 1
+        if bucket != .lease { hasSettings = true }
         tableBytes += key.count
         if case .put(let value) = change { tableBytes += value.count }
         tables[bucket.rawValue][key] = change
@@ -89,6 +92,7 @@ struct BackendChanges: Sendable {
         for i in tables.indices { tables[i].removeAll() }
         operations = 0
         tableBytes = 0
+        hasSettings = false
         assert(isEmpty && byteCount == 0, "\(byteCount) bytes are left")
     }
 }

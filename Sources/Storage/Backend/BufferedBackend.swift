@@ -118,6 +118,15 @@ public final class BufferedBackend {
         !pending.isEmpty || consistentIndex != frozenIndex || isReclaiming
     }
 
+    /// Whether the changes since the last `freeze` concern more than keys and leases: members, users, versions or marks.
+    package var hasPendingSettings: Bool { pending.hasSettings }
+    /// ``size`` and ``sizeInUse``, about as they will be when all changes are in the file.
+    package var expectedSizes: (size: Int, inUse: Int) {
+        let page: Int = 4096
+        let inUse: Int = sizeInUse + (frozen.byteCount + pending.byteCount) / page * page
+        return (max(size, inUse), inUse)
+    }
+
     /// Whether the next commits move pages towards the beginning of the file, or cut off its end.
     public var isReclaiming: Bool { stored.statistics.hasReclaimWork }
     /// The number of the commit that will contain all changes so far, counted like `commits`. Once an entry has been

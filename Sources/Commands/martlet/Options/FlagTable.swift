@@ -88,7 +88,7 @@ package enum FlagTable {
                 "Type of the backend's freelist."),
             .duration(
                 "backend-batch-interval", "0s", \.backendBatchInterval,
-                "Maximum time before the backend commits; 0 means 100ms."),
+                "Maximum time before the backend commits; 0 means when enough has gathered, within 30s."),
             .signed(
                 "backend-batch-limit", "0", \.backendBatchLimit,
                 "Maximum number of operations before the backend commits; 0 means 10000."),

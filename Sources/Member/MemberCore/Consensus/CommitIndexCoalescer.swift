@@ -7,7 +7,8 @@ package import RaftCore
 /// they were half of all messages between members.
 ///
 /// The effect is that of a slow network, so it changes only timing: a follower applies entries, and notifies its
-/// watchers, at most `limit` later. A follower whose clients wait for the commit index gets it at once.
+/// watchers, at most `limit` later. A follower whose clients wait for the commit index gets it at once. So do all while
+/// entries seldom follow within the limit, because the timer then costs more wake-ups than it saves.
 ///
 /// Invariant: at most one message to each peer is held, and none that a later message to it has superseded. See
 /// docs/internals/consensus.md.
@@ -19,6 +20,10 @@ package struct CommitIndexCoalescer {
 
     private var held: [Message] = []
     private var eagerPeers: [(id: MemberID, last: Instant)] = []
+    /// 0 to 3: raised by entries that follow a commit index within the limit, lowered by those that come later.
+    private var density: Int = 3
+    /// The first commit index since the last entries.
+    private var firstCommit: Instant?
     /// When the held messages must be sent; nil when there are none.
     package private(set) var due: Instant?
 
@@ -46,7 +51,8 @@ package struct CommitIndexCoalescer {
                 // This message supersedes the held one.
                 held.removeAll { $0.to == peer }
             }
-            if type == .append, messages[index].entries.isEmpty, !isEager(peer) {
+            if type == .append { observe(hasEntries: !messages[index].entries.isEmpty, at: now) }
+            if type == .append, messages[index].entries.isEmpty, density >= 2, !isEager(peer) {
                 held.append(messages[index])
             } else {
                 if kept < index { messages.swapAt(kept, index) }
@@ -74,6 +80,12 @@ package struct CommitIndexCoalescer {
         held = []
         eagerPeers = []
         due = nil
+    }
+
+    private mutating func observe(hasEntries: Bool, at now: Instant) {
+        guard hasEntries else { return firstCommit = firstCommit ?? now }
+        guard let since = firstCommit.take() else { return }
+        density = now - since < Self.limit ? min(3, density + 1) : max(0, density - 1)
     }
 
     private func isEager(_ peer: MemberID) -> Bool { eagerPeers.contains { $0.id == peer } }

@@ -7,14 +7,22 @@ struct LogHealth {
     private var stalls: WALStallDetector
     /// The segment that was written last.
     private var file: String
+    private var lastWork: Instant
 
     init(file: String, now: Instant) {
         assert(!file.isEmpty, "reports of a slow disk would name no file")
         self.file = file
+        lastWork = now
         stalls = WALStallDetector(now: now)
     }
 
-    mutating func handedOut(_ work: WALWork, at now: Instant) { stalls.handedOut(work.sequence, at: now) }
+    mutating func handedOut(_ work: WALWork, at now: Instant) {
+        stalls.handedOut(work.sequence, at: now)
+        lastWork = now
+    }
+
+    /// Whether no entries have come for so long that the commit index is written without them.
+    func isQuiet(at now: Instant) -> Bool { now - lastWork >= MemberLimits.heldCommitIndexDuration }
 
     /// How long the WAL thread has been busy with its current work.
     func stall(at now: Instant) -> Duration { stalls.stall(at: now) }

@@ -10,6 +10,8 @@ struct PeerMessages {
     var heldProposals = HeldProposals()
     private var lostLog: LostLogCheck = LostLogCheck()
     private var contention: HeartbeatContention
+    /// From the leader that this member follows.
+    private(set) var lastHeartbeat: Instant?
 
     init(_ configuration: MemberConfiguration) {
         contention = HeartbeatContention(limit: configuration.heartbeatInterval * 2)
@@ -47,6 +49,7 @@ struct PeerMessages {
 
     mutating func leaderChanged() {
         contention.reset()
+        lastHeartbeat = nil
         commitIndexes.reset()
         assert(due == nil, "a commit index of the former leader is still held")
     }
@@ -101,7 +104,10 @@ struct PeerMessages {
         do throws(StepError) {
             try context.node.step(message)
             context.health.received(message, in: context.node.term, at: context.now)
-            if message.type == .heartbeat { lostLog.heartbeatAccepted() }
+            if message.type == .heartbeat {
+                lostLog.heartbeatAccepted()
+                if message.from == context.node.leader { lastHeartbeat = context.now }
+            }
         } catch {
             switch error {
             case .commitOutOfRange(let commit, let last):

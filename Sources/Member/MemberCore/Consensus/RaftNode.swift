@@ -16,9 +16,9 @@ package struct RaftNode {
     private var durable: UInt64 = 0
     /// The last snapshot of a leader that has been installed.
     private var installed = LogIndex.zero
-    /// A commit index that has not been written to the log yet: it is written with the next work, or with the next
-    /// commit to the backend file, instead of costing a write for each batch. It is a hint: after a restart the commit
-    /// index is determined again.
+    /// A commit index that has not been written to the log yet: it is written with the next work, with the next
+    /// commit to the backend file or when the log is quiet, instead of costing a write for each batch. After a restart a
+    /// quorum determines it again; only a member without one depends on it.
     private var heldState: HardState?
     /// About the memory of `appending`.
     private(set) var backlogBytes = 0
@@ -158,13 +158,13 @@ package struct RaftNode {
 
     /// Work that writes the held commit index, if there is one. It is written with each commit to the backend file, and
     /// so before any snapshot, which must not be ahead of it in the log.
-    package mutating func releaseHeldState() -> WALWork? {
+    package mutating func releaseHeldState(sync: Bool = false) -> WALWork? {
         guard let state = heldState else { return nil }
         precondition(state.commit <= raw.committed, "the log would get a commit index that raft does not have")
         heldState = nil
         lastSequence += 1
         // No request waits for it, and raft has its acknowledgement.
-        return .append(sequence: lastSequence, hardState: state, entries: [], sync: false)
+        return .append(sequence: lastSequence, hardState: state, entries: [], sync: sync)
     }
 
     /// Work that writes nothing. It lets the log give up space that the backend has asked for.

@@ -137,5 +137,9 @@ extension Member {
     }
 
     /// The driver reports how long an iteration took.
-    package func worked(for duration: Duration) { health.slowness.worked(for: duration) }
+    package func worked(for duration: Duration) {
+        health.slowness.worked(for: duration)
+        // An entry that takes several iterations.
+        if !entries.isEmpty { commits.schedule.applied(in: duration) }
+    }
 }

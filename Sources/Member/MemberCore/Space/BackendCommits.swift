@@ -37,7 +37,7 @@ struct BackendCommits {
     private var copies: [BackendCopyOrder] = []
     /// Copies requested from the backend thread.
     private var copiesUnderWay = 0
-    private(set) var nextCommit: Instant
+    var schedule: CheckpointSchedule
     private var nextReaderReport: Instant
     /// A batch that waits until the log has its entries: the backend file must not be ahead of the log.
     private var held: (batch: CommitBatch, sequence: UInt64)?
@@ -47,22 +47,37 @@ struct BackendCommits {
     private var running: (since: Instant, nextReport: Duration)?
 
     init(_ configuration: MemberConfiguration, now: Instant) {
-        precondition(configuration.backendBatchInterval > .zero, "without an interval the member would never be idle")
-        nextCommit = now + configuration.backendBatchInterval
+        schedule = CheckpointSchedule(configuration)
         nextReaderReport = now
     }
 
-    /// Whether a commit is due by the clock; the next one is due an interval later.
-    mutating func isDue(_ context: MemberContext) -> Bool {
-        guard context.now >= nextCommit else { return false }
-        nextCommit = context.now + context.configuration.backendBatchInterval
-        return true
+    /// Whether the schedule demands a commit.
+    /// - Parameters:
+    ///   - entryBytes: of the entries applied since the last commit began; they count although they change nothing.
+    ///   - isUrgent: whether another part needs the commit soon.
+    mutating func isDue(entryBytes: Int, isUrgent: Bool, _ context: MemberContext) -> Bool {
+        let backend: BufferedBackend = context.applier.backend
+        guard backend.hasChanges else {
+            schedule.update(nil, at: context.now)
+            return false
+        }
+        // Space that a compaction has freed counts only then, and the file shrinks by a step with each commit.
+        let freesSpace: Bool = context.applier.store.hasUnwrittenRemoval || backend.isReclaiming
+        schedule.update(
+            CheckpointSchedule.Gathered(
+                bytes: max(backend.pendingBytes, entryBytes),
+                isUrgent: isUrgent || freesSpace || backend.hasPendingSettings), at: context.now)
+        return schedule.due.map { $0 <= context.now } ?? false
     }
+
+    /// Nil if the commit is overdue: it waits for another one, or for a new file, whose end is an event.
+    func nextCommit(after now: Instant) -> Instant? { schedule.due.flatMap { $0 > now ? $0 : nil } }
 
     /// Begins a commit of all that is applied.
     /// - Returns: false if nothing has changed, or a commit is under way.
     mutating func begin(_ context: MemberContext) -> Bool {
         guard let batch = context.applier.backend.freeze() else { return false }
+        schedule.began()
         held = (batch, context.configuration.has(.commitAheadOfLog) ? 0 : context.node.sequenceOfApplied)
         return true
     }

@@ -31,6 +31,7 @@ struct Defragmentation {
     private var waiting: [(address: RequestToken, revision: Int64)] = []
 
     var isRequested: Bool { !waiting.isEmpty }
+    var awaitsCommit: Bool { if case .awaitingCommit = stage { true } else { isRequested } }
 
     mutating func accept(_ address: RequestToken, _ context: MemberContext) throws(EtcdError) {
         guard waiting.count < MemberLimits.awaitedCopies else { throw .tooManyRequests }

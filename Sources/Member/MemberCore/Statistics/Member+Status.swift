@@ -16,8 +16,8 @@ extension Member {
         var response = Etcdserverpb_StatusResponse()
         response.header = context.fullHeader
         response.version = "\(ServerVersion.etcd)"
-        response.dbSize = Int64(context.applier.backend.size)
-        response.dbSizeInUse = Int64(context.applier.backend.sizeInUse)
+        response.dbSize = Int64(context.applier.backend.expectedSizes.size)
+        response.dbSizeInUse = Int64(context.applier.backend.expectedSizes.inUse)
         response.dbSizeQuota = context.configuration.quotaBytes ?? 0
         response.leader = context.node.leader.rawValue
         response.raftIndex = context.node.committed.rawValue
@@ -109,8 +109,8 @@ extension Member {
         metrics.revision = store.currentRevision
         metrics.compactRevision = store.compactRevision
         metrics.keys = store.liveKeyCount
-        metrics.databaseSize = Int64(backend.size)
-        metrics.databaseSizeInUse = Int64(backend.sizeInUse)
+        metrics.databaseSize = Int64(backend.expectedSizes.size)
+        metrics.databaseSizeInUse = Int64(backend.expectedSizes.inUse)
         metrics.quota = context.configuration.quotaBytes ?? 0
         metrics.puts = UInt64(store.counters.puts)
         metrics.deletes = UInt64(store.counters.deletes)

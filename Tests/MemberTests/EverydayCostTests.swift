@@ -6,6 +6,7 @@ import MartletMemberCore
 import Platform
 import PlatformSim
 import RaftCore
+import Simulation
 import Testing
 
 /// What single requests cost three members, counted.

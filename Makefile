@@ -127,6 +127,10 @@ containers: image peers ## Run the image as kubeadm and a compose file do, and t
 	    Tests/$$test .build/package/*.oci.tar "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}"; \
 	done
 
+.PHONY: tutorial
+tutorial: build ## Run the commands of docs/tutorial.md, and compare their output with the page (needs root)
+	Tests/tutorial .build/release
+
 .PHONY: chart
 chart: image $(HELM) $(KUBE_APISERVER) ## Install the Helm chart at kube-apiserver, and run its pods (needs root and micromamba)
 	Tests/chart .build/package/*.oci.tar $(HELM) $(KUBE_APISERVER)

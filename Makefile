@@ -135,6 +135,14 @@ tutorial: build ## Run the commands of docs/tutorial.md, and compare their outpu
 chart: image $(HELM) $(KUBE_APISERVER) ## Install the Helm chart at kube-apiserver, and run its pods (needs root and micromamba)
 	Tests/chart .build/package/*.oci.tar $(HELM) $(KUBE_APISERVER)
 
+# The first check spares the build when the release would be refused.
+.PHONY: release
+release: ## The package, archive, image and chart, with checksums and licenses, in .build/releases; see CONTRIBUTING.md
+	deploy/release --check
+	@for tool in buildah chrpath; do command -v $$tool >/dev/null || .ci/deps $$tool; done
+	$(MAKE) --no-print-directory build $(HELM)
+	deploy/release .build/release $(HELM) .build/releases
+
 NEW_NGHTTP2 := .build/peers/nghttp2/lib/libnghttp2.so.14
 $(NEW_NGHTTP2):
 	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/nghttp2 --channel conda-forge libnghttp2=1.68

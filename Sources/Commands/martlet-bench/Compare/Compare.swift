@@ -19,7 +19,7 @@ extension MartletBench {
         @Option(help: "Number of rounds, each with new clusters.")
         var rounds: Int = 3
 
-        @Option(help: "Length of a measurement; the everyday workloads take ten times as long.")
+        @Option(help: "Length of a measurement; the everyday workloads take longer.")
         var seconds: Double = 3
 
         @Option(help: "Number of keys that a cluster begins with.")

@@ -5,8 +5,9 @@ internal import NIOCore
 
 /// Three members at the rates of most Kubernetes clusters, where each request has a sync and wake-ups of its own.
 ///
-/// Requests come at random times, to all members in turn. Seven writes in ten renew a lease object of 0.5 KiB, the others
-/// update an object of 1 to 20 KiB. There are as many reads, and two watches with previous values at each member.
+/// Requests come at random times, to all members in turn. Seven writes in ten renew a lease object of 0.5 KiB, the
+/// others update an object of 1 to 20 KiB. There are as many reads, and two watches with previous values at each
+/// member.
 struct Everyday: Sendable {
     private static let keys: Int = 5000
 
@@ -35,7 +36,8 @@ struct Everyday: Sendable {
             Traffic(Reads(resource: Workload.pods, keys: Self.keys), .random(perSecond, seed: 3)),
         ]
         let next: Int64 = try await cluster.call(.range([1])).revision + 1
-        let seconds: Double = 10 * size.seconds
+        // Under writes it must include one of Martlet's checkpoints, which are up to 30 s apart.
+        let seconds: Double = rate == 0 ? 5 * size.seconds : max(32, 10 * size.seconds)
         return try await cluster.withConnectionToEach { connections in
             let subjects: [Watchers.Subject] = [leases, objects].flatMap {
                 repeatElement(.init(key: $0.prefix, end: $0.end, revision: next, hasPrevious: true), count: 3)

@@ -1,5 +1,5 @@
 internal import Base
-internal import Glibc
+internal import Foundation
 internal import MartletEtcdProto
 
 /// Makes the requests of a workload and checks their responses: a rate of wrong answers would look fast.

@@ -186,11 +186,15 @@ final class RunningCluster {
         return DeviceUsage(under: directory.path)
     }
 
+    /// A lone member has committed its backend after this time. Of three members' work, up to 4 MiB each may still
+    /// wait.
+    var commitDelay: Duration { .milliseconds(processes.count == 1 ? 1150 : 250) }
+
     /// The members' processor seconds for `body`, with the commit of the backend that follows it.
     func processorTime<R>(of body: () async throws -> R) async throws -> (seconds: Double, result: R) {
         let before: Double = try usage().reduce(0) { $0 + $1.processorSeconds }
         let result: R = try await body()
-        try await Task.sleep(for: .milliseconds(250))
+        try await Task.sleep(for: commitDelay)
         return (try usage().reduce(0) { $0 + $1.processorSeconds } - before, result)
     }
 }

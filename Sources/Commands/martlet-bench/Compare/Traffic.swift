@@ -1,5 +1,5 @@
 internal import Base
-internal import Glibc
+internal import Foundation
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore

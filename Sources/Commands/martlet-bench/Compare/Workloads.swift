@@ -40,7 +40,7 @@ struct Workload: Sendable {
         let puts: Puts = Puts(resource: pods, keys: size.keys, bytes: size.valueBytes)
         try await cluster.run([Traffic(puts, connections: 10, .closedLoop(streams: 50))], until: .requests(size.keys))
         // The first measurement would pay for the last commit.
-        try await Task.sleep(for: .milliseconds(300))
+        try await Task.sleep(for: cluster.commitDelay)
     }
 
     /// Reads come first, because writes change the values' sizes.

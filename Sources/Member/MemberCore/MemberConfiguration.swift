@@ -71,7 +71,8 @@ public struct MemberConfiguration: Sendable {
 
     /// `--quota-backend-bytes`; nil for no limit.
     public var quotaBytes: Int64? = 2_147_483_648
-    /// `--backend-batch-interval`: how long applied changes wait for their commit to the backend file, once it is needed.
+    /// `--backend-batch-interval`: how long applied changes wait for their commit to the backend file, once it is
+    /// needed.
     public var backendBatchInterval: Duration = .milliseconds(100)
     /// It is needed when the oldest change has this age, which that flag sets to zero, or so many bytes have gathered.
     package var checkpointAge: Duration = .seconds(30)
@@ -123,6 +124,8 @@ public struct MemberConfiguration: Sendable {
     public var tokenTimeToLive: Duration = .seconds(300)
     /// `--unsafe-no-fsync`.
     public var unsafeNoSync = false
+    /// Without `--buffered-wal`: whether the log bypasses the page cache where the file system suits that.
+    package var writesLogDirectly: Bool = true
     /// Bytes after which a segment of the log is full; etcd's value. Tests make it smaller.
     package var logSegmentBytes: Int64 = 64_000_000
     /// How long the log is kept for the receiver of a snapshot after its arrival. Tests make it shorter.

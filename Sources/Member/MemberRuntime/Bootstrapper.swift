@@ -56,8 +56,11 @@ package struct Bootstrapper {
         if existing == nil { try refuseUnfinishedRestore() }
         try prepareDirectories()
         let hasLog = try attempt("look for a log") { try WriteAheadLog.exists(on: disk, directory: walDirectory) }
-        if hasLog { return try restart(existing) }
-        return try found(existing)
+        let (member, files): (RestoredMember, OpenFiles) = try hasLog ? restart(existing) : found(existing)
+        if let bytes = files.log.directSectorBytes {
+            lines.append(LogLine(.info, "writing the WAL with direct I/O", ["sector-bytes": "\(bytes)"]))
+        }
+        return (member, files)
     }
 
     var walDirectory: String { configuration.effectiveWALDirectory }
@@ -214,6 +217,7 @@ package struct Bootstrapper {
     var walOptions: WriteAheadLog.Options {
         var options = WriteAheadLog.Options()
         options.syncs = !configuration.unsafeNoSync
+        options.writesDirectly = configuration.writesLogDirectly
         options.segmentSize = configuration.logSegmentBytes
         #if DEBUG
             options.trustsPageCache = configuration.has(.trustPageCache)

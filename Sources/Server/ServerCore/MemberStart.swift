@@ -206,6 +206,7 @@ extension ServerConfiguration {
         member.forcesNewCluster = forceNewCluster
         member.raisesClusterVersion = raiseClusterVersion
         member.downgradeCheckInterval = downgradeCheckTime > .zero ? downgradeCheckTime : nil
+        member.writesLogDirectly = !bufferedWAL
         member.clearsNoSpaceAlarm = !manualNoSpaceDisarm
         member.learnerLimit = Int(clamping: maxLearners)
         if snapshotCatchUpEntries > 0 { member.snapshotCatchUpEntries = UInt64(snapshotCatchUpEntries.asLimit) }

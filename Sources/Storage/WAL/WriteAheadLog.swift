@@ -18,6 +18,8 @@ public final class WriteAheadLog {
         public var segmentSize: Int64 = 64_000_000
         /// False for `--unsafe-no-fsync`: no syncs, and a power loss may lose acknowledged writes.
         public var syncs = true
+        /// Whether a log that is synced uses its file's `DiskAppender`.
+        package var writesDirectly: Bool = true
         #if DEBUG
             /// A deliberate error for tests: the log takes the page cache's content for durable when it is opened.
             package var trustsPageCache = false
@@ -55,6 +57,9 @@ public final class WriteAheadLog {
 
     /// The segment that records are written to.
     public var tailPath: String { segments[segments.count - 1].path }
+
+    /// Nil if the log is written through the page cache.
+    package var directSectorBytes: Int? { appender?.sector }
 
     /// The sequence number of the oldest segment that this log has locked.
     public var firstLocked: UInt64 { segments[0].name.sequence }
@@ -104,7 +109,7 @@ public final class WriteAheadLog {
         metadata = opened.metadata
         hardState = opened.hardState
         lastIndex = opened.lastIndex
-        appender = options.syncs ? tail.file.makeAppender() : nil
+        appender = makeAppender()
     }
 
     // MARK: Writing
@@ -178,13 +183,13 @@ public final class WriteAheadLog {
         statistics.bytes = encoder.buffer.count
         let start = clock.now()
         let next: PreparedSegment?
-        let isDirect: Bool
+        let directSince: Instant?
         do throws(DiskError) {
             if pipeline.takeRequestForRoom() { try giveUpRoom(behind: offset + Int64(statistics.bytes)) }
             if statistics.bytes == 0 { return statistics }
             try reserve(upTo: offset + Int64(statistics.bytes))
             next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
-            isDirect = try append(encoder.buffer)
+            directSince = try append(encoder.buffer)
         } catch {
             if error.reason == .noSpace { throw .noSpace(error) }
             isUsable = false
@@ -208,15 +213,18 @@ public final class WriteAheadLog {
             return statistics
         }
         // A direct write is what the sync would otherwise wait for.
-        statistics.syncDuration = clock.now() - (isDirect ? start : written)
+        statistics.syncDuration = clock.now() - (directSince ?? written)
         return statistics
     }
 
-    /// - Returns: whether the bytes have bypassed the page cache.
-    private func append(_ bytes: [UInt8]) throws(DiskError) -> Bool {
-        if try appender?.append(bytes.span.bytes, at: offset, limit: reserved) == true { return true }
+    /// - Returns: when the write began, if it has bypassed the page cache.
+    private func append(_ bytes: [UInt8]) throws(DiskError) -> Instant? {
+        if let appender {
+            let start: Instant = clock.now()
+            if try appender.append(bytes.span.bytes, at: offset, limit: reserved) { return start }
+        }
         try write(bytes, to: tail.file, at: offset)
-        return false
+        return nil
     }
 
     /// Nil if the disk has no room for it. The last segment then grows beyond its size, so that the entries which make
@@ -265,7 +273,7 @@ public final class WriteAheadLog {
         // Opened again, so that errors name the file by its final path.
         try prepared.file.close()
         segments.append(try SegmentFile.openLocked(name, on: disk, at: path))
-        appender = options.syncs ? tail.file.makeAppender() : nil
+        appender = makeAppender()
         offset = Int64(headSize)
         reserved = options.segmentSize
     }
@@ -292,6 +300,10 @@ public final class WriteAheadLog {
             for segment in segments { try segment.file.close() }
         }
         isUsable = false
+    }
+
+    private func makeAppender() -> (any DiskAppender)? {
+        options.syncs && options.writesDirectly ? tail.file.makeAppender() : nil
     }
 
     private var tail: SegmentFile { segments[segments.count - 1] }

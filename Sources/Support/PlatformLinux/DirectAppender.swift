@@ -3,8 +3,9 @@ internal import Platform
 
 /// Appends with `O_DIRECT`, in whole sectors of the device, to blocks that it has filled with zeros before.
 ///
-/// The page cache would write whole pages. And a block that is only reserved changes the file's extents when it is first
-/// written, so that the sync also commits the file system's journal. docs/internals/storage.md, "Writes of the log".
+/// The page cache would write whole pages. And a block that is only reserved changes the file's extents when it is
+/// first written, so that the sync also commits the file system's journal. docs/internals/storage.md, "Writes of the
+/// log".
 final class DirectAppender: DiskAppender {
     /// A longer write gains nothing.
     private static let longestWrite: Int = 1 << 20
@@ -15,7 +16,7 @@ final class DirectAppender: DiskAppender {
     private static let pageSize: Int = 4096
 
     private let file: LinuxFile
-    private let sector: Int
+    let sector: Int
     // SAFETY: allocated in init, freed in deinit, and used by one thread at a time.
     private let buffer: UnsafeMutableRawBufferPointer
     /// Where the last write ended; the buffer begins with what its last sector holds before that.

@@ -315,6 +315,9 @@ package enum FlagTable {
                 "raise-cluster-version", "false", \.raiseClusterVersion,
                 "Upgrade existing data to this version; older servers cannot open it afterwards."),
             .bool(
+                "buffered-wal", "false", \.bufferedWAL,
+                "Write the WAL through the page cache, as etcd does: for a disk on which short direct writes are slow."),
+            .bool(
                 "manual-nospace-disarm", "false", \.manualNoSpaceDisarm,
                 "Keep the NOSPACE alarm until an operator disarms it, as etcd does, even if there is space again."),
             .unsigned(

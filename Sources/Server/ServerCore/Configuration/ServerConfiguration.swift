@@ -20,7 +20,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var maxWALs: UInt64 = 5
     /// 0 is 2 GiB, negative is none.
     package var quotaBackendBytes: Int64 = 0
-    /// 0 is 100 ms.
+    /// 0: by what has gathered.
     package var backendBatchInterval = Duration.zero
     /// 0 is 10,000.
     package var backendBatchLimit: Int64 = 0
@@ -101,6 +101,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     /// As in etcd, zero and negative values disable the check.
     package var downgradeCheckTime: Duration = .seconds(5)
     package var manualNoSpaceDisarm = false
+    package var bufferedWAL: Bool = false
     /// Negative values count as 0.
     package var maxLearners: Int64 = 1
     /// 0 is 5000.

@@ -11,13 +11,16 @@ import Testing
 
 /// The backend file is committed by what has gathered.
 @Suite struct CheckpointTests {
-    private func started(_ configure: (inout MemberConfiguration) -> Void = { _ in }) throws -> SimulatedCluster {
-        let cluster = try SimulatedCluster(1) {
+    private func started(members: Int = 3, _ configure: (inout MemberConfiguration) -> Void = { _ in }) throws
+        -> SimulatedCluster
+    {
+        let cluster = try SimulatedCluster(members) {
             $0.snapshotCount = 100_000
             configure(&$0)
         }
-        #expect(try cluster.run { $0[0].isReady })
+        #expect(try cluster.run { $0.members.allSatisfy { $0?.isReady ?? false } })
         #expect(try waitForCommit(cluster) < .seconds(1), "a new member's name is needed in the file")
+        _ = try cluster.run(upTo: .seconds(35)) { _ in false }
         return cluster
     }
 
@@ -35,6 +38,12 @@ import Testing
         _ = try cluster.run(upTo: .seconds(20)) { _ in false }
         try put("b", "1", at: 0, cluster)
         #expect((.seconds(9)...Duration.seconds(11)).contains(try waitForCommit(cluster)))
+    }
+
+    @Test func theOnlyCopyWaitsForASecond() throws {
+        let cluster = try started(members: 1)
+        try put("a", "1", at: 0, cluster)
+        #expect((.milliseconds(900)...Duration.milliseconds(1100)).contains(try waitForCommit(cluster)))
     }
 
     @Test func theFlagBoundsTheWait() throws {

@@ -100,7 +100,7 @@ struct CrashRun {
         var configuration = SimulatedMember.configuration()
         configuration.logSegmentBytes = 6000
         configuration.snapshotCount = 25
-        configuration.backendBatchInterval = .milliseconds(60)
+        (configuration.backendBatchInterval, configuration.checkpointAge) = (.milliseconds(60), .zero)
         return configuration
     }
 

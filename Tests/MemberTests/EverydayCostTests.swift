@@ -18,7 +18,7 @@ import Testing
         cluster = try SimulatedCluster(3) { $0.snapshotCount = 100_000 }
         #expect(try cluster.run { $0.members.allSatisfy { $0?.isReady ?? false } })
         leader = try #require(cluster.leader)
-        _ = try cluster.run(upTo: .seconds(2)) { _ in false }
+        _ = try cluster.run(upTo: .seconds(40)) { _ in false }
     }
 
     private func total(_ figure: (SimulatedMember) -> Int) -> Int { (0..<3).reduce(0) { $0 + figure(cluster[$1]) } }
@@ -44,11 +44,11 @@ import Testing
             }
         }
         let cost = zip(figures(), before).map(-)
-        #expect(cost[0] == 150 && cost[1] == 150 && cost[2] == 0, "\(cost)")
-        #expect((150 * 500..<150 * 620).contains(cost[3]))
-        // A heartbeat's response that overtakes an acknowledgement brings another append, and its response.
-        let repeated = try #require(sent[.append]) - 4 * 50
-        #expect((0...50).contains(repeated) && sent[.appendResponse, default: 0] <= 2 * 50 + repeated, "\(sent)")
+        #expect(cost[1] == 150 && cost[2] == 0 && (150 * 500..<150 * 620).contains(cost[3]), "\(cost)")
+        // A heartbeat that meets a put causes another append, a response, or a write of the commit index.
+        #expect((150...185).contains(cost[0]), "\(cost)")
+        #expect((200...235).contains(sent[.append, default: 0]), "\(sent)")
+        #expect((100...135).contains(sent[.appendResponse, default: 0]), "\(sent)")
     }
 
     @Test func aReadAtAFollowerIsTwoMessages() throws {

@@ -53,7 +53,7 @@ import Testing
         #expect(try cluster.run { $0[follower].isReady && $0[follower].core.revision == $0[leader].core.revision })
     }
 
-    private static let moments = (29...32).map { Moment(puts: $0, steps: 2) }
+    private static let moments = (29...32).flatMap { puts in (1...3).map { Moment(puts: puts, steps: $0) } }
 
     @Test("A member starts again after a snapshot that met one of its own", arguments: moments)
     func theOwnOneIsDropped(moment: Moment) throws { try restart(after: moment) { _ in } }
@@ -103,7 +103,7 @@ import Testing
         /// The control: with the mistakes that these tests are for, they fail.
         @Test func mistakesAreSeen() {
             #expect(throws: MemberError.self) {
-                try restart(after: Self.moments[0]) { $0.fault = .recordOlderSnapshotLast }
+                for moment in Self.moments { try restart(after: moment) { $0.fault = .recordOlderSnapshotLast } }
             }
             #expect(throws: MemberError.self) { try install(1) { $0.fault = .installOneSnapshotOnly } }
         }

@@ -178,7 +178,7 @@ package final class Member {
 
     /// What is done once a tick: deadlines, and compactions that are due.
     private func runTick(_ output: inout MemberOutput) {
-        if output.log.isEmpty, log.isQuiet(at: context.now), let work = context.node.releaseHeldState(sync: true) {
+        if output.log.isEmpty, log.isQuiet(at: context.now), let work = context.node.syncCommitIndex() {
             output.log.append(work)
         }
         context.limitProposalsOfFormerTerms()
@@ -248,7 +248,9 @@ package final class Member {
         assert(
             !output.peers.messages.contains { $0.type == .snapshot }, "a snapshot would arrive without its database")
         messages.reduce(&output.peers.messages, at: context.now)
-        ticks.plan(heartbeat: messages.lastHeartbeat, at: context.now)
+        // The leader compares its own delays with those of its followers, so one that has any measures every tick.
+        let isPunctual: Bool = context.health.own.delay < context.configuration.heartbeatInterval / 2
+        ticks.plan(heartbeat: isPunctual ? messages.lastHeartbeat : nil, at: context.now)
     }
 
     /// When the next iteration is due even if no event arrives.

@@ -6,7 +6,8 @@ internal import Platform
 internal import RaftCore
 
 extension DatabaseFile {
-    /// A warning if the file is in a data directory whose log has changes that it lacks, as after a kill; nil otherwise.
+    /// A warning if the file is in a data directory whose log has changes that it lacks, as after a kill; nil
+    /// otherwise.
     package static func lagWarning(for path: String) -> String? {
         let disk: LinuxDisk = LinuxDisk()
         let absolute: String = disk.absolutePath(path)

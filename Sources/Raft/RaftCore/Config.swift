@@ -47,8 +47,9 @@ public struct Config: Sendable {
     /// each heartbeat response triggers all entries of the probe again, up to `maxSizePerMessage`. A peer that returns
     /// and responds to all queued heartbeats is then flooded.
     public var repeatsProbesEmpty = false
-    /// Whether a follower leaves out the response to an append that only raises its commit index, if it has acknowledged
-    /// that append's index before. A leader that lacks the first response sends the append again, and gets an answer.
+    /// Whether a follower leaves out the response to an append that only raises its commit index, if it has
+    /// acknowledged that append's index before. A leader that lacks the first response sends the append again, and gets
+    /// an answer.
     public var omitsRepeatedAcknowledgements: Bool = false
     /// Whether a leader answers a peer's read request without heartbeats if the two are a quorum, as in a cluster of
     /// three. The peer ignores a response from a past term, so accepting it proves what a heartbeat would. No clock is

@@ -38,8 +38,8 @@ extension Raft {
         broadcastHeartbeat()
     }
 
-    /// A later leader needs the vote of one of the two. This node is still in its term after the read began, and the peer
-    /// takes the response only if it is in no later one.
+    /// A later leader needs the vote of one of the two. This node is still in its term after the read began, and the
+    /// peer takes the response only if it is in no later one.
     private func isQuorum(with peer: MemberID) -> Bool {
         guard peer != .none, peer != id else { return false }
         return tracker.configuration.voters.committedIndex { $0 == id || $0 == peer ? LogIndex(1) : nil } == LogIndex(1)

@@ -118,7 +118,8 @@ public final class BufferedBackend {
         !pending.isEmpty || consistentIndex != frozenIndex || isReclaiming
     }
 
-    /// Whether the changes since the last `freeze` concern more than keys and leases: members, users, versions or marks.
+    /// Whether the changes since the last `freeze` concern more than keys and leases: members, users, versions or
+    /// marks.
     package var hasPendingSettings: Bool { pending.hasSettings }
     /// ``size`` and ``sizeInUse``, about as they will be when all changes are in the file.
     package var expectedSizes: (size: Int, inUse: Int) {

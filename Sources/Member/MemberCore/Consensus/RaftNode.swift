@@ -17,9 +17,11 @@ package struct RaftNode {
     /// The last snapshot of a leader that has been installed.
     private var installed = LogIndex.zero
     /// A commit index that has not been written to the log yet: it is written with the next work, with the next
-    /// commit to the backend file or when the log is quiet, instead of costing a write for each batch. After a restart a
-    /// quorum determines it again; only a member without one depends on it.
+    /// commit to the backend file or when the log is quiet, instead of costing a write for each batch. After a restart
+    /// a quorum determines it again; only a member without one depends on it.
     private var heldState: HardState?
+    /// One that the log has been given, and no sync has followed.
+    private var unsyncedState: HardState?
     /// About the memory of `appending`.
     private(set) var backlogBytes = 0
     /// The entries that were handed out for applying are in this member's log once this work is durable.
@@ -142,6 +144,7 @@ package struct RaftNode {
                         sequence: lastSequence, hardState: work.hardState ?? heldState, entries: work.entries,
                         sync: work.mustSync)
                 }
+            unsyncedState = work.mustSync || work.snapshot != nil ? nil : work.hardState ?? heldState ?? unsyncedState
             heldState = nil
             enqueue(work, as: lastSequence)
         }
@@ -158,13 +161,21 @@ package struct RaftNode {
 
     /// Work that writes the held commit index, if there is one. It is written with each commit to the backend file, and
     /// so before any snapshot, which must not be ahead of it in the log.
-    package mutating func releaseHeldState(sync: Bool = false) -> WALWork? {
+    package mutating func releaseHeldState() -> WALWork? {
         guard let state = heldState else { return nil }
         precondition(state.commit <= raw.committed, "the log would get a commit index that raft does not have")
-        heldState = nil
+        (heldState, unsyncedState) = (nil, state)
         lastSequence += 1
         // No request waits for it, and raft has its acknowledgement.
-        return .append(sequence: lastSequence, hardState: state, entries: [], sync: sync)
+        return .append(sequence: lastSequence, hardState: state, entries: [], sync: false)
+    }
+
+    /// Work that makes the commit index durable, unless it is.
+    mutating func syncCommitIndex() -> WALWork? {
+        guard let state = heldState ?? unsyncedState else { return nil }
+        (heldState, unsyncedState) = (nil, nil)
+        lastSequence += 1
+        return .append(sequence: lastSequence, hardState: state, entries: [], sync: true)
     }
 
     /// Work that writes nothing. It lets the log give up space that the backend has asked for.

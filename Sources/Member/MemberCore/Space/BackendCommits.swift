@@ -4,6 +4,7 @@ package import MartletBackend
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
+internal import RaftCore
 
 /// A copy of the backend file for a client.
 package struct BackendCopyOrder: Sendable {
@@ -66,7 +67,8 @@ struct BackendCommits {
         schedule.update(
             CheckpointSchedule.Gathered(
                 bytes: max(backend.pendingBytes, entryBytes),
-                isUrgent: isUrgent || freesSpace || backend.hasPendingSettings), at: context.now)
+                isUrgent: isUrgent || freesSpace || backend.hasPendingSettings,
+                isOnlyCopy: context.node.configuration.voters.ids.count == 1), at: context.now)
         return schedule.due.map { $0 <= context.now } ?? false
     }
 

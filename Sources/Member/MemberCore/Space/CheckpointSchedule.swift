@@ -1,47 +1,58 @@
-package import Platform
+internal import Platform
 
 /// When the applied state is committed to the backend file. The log holds every change, so the file is a checkpoint:
 /// it only shortens the next start and frees memory. A pure state machine: docs/internals/storage.md, "Checkpoints".
 package struct CheckpointSchedule {
     /// What has been applied since the last commit began.
-    package struct Gathered {
-        package var bytes: Int
+    struct Gathered {
+        var bytes: Int
         /// Something other than the next start depends on the commit.
-        package var isUrgent: Bool
+        var isUrgent: Bool
 
-        package init(bytes: Int, isUrgent: Bool) { (self.bytes, self.isUrgent) = (bytes, isUrgent) }
+        /// No other voter has the entries.
+        var isOnlyCopy: Bool
     }
 
     /// What applying the entries again may add to a start.
     package static let replayLimit: Duration = .milliseconds(250)
 
+    /// Damage near the end of the log can pass for a torn write. The leader notices what a follower has lost; a lone
+    /// member notices it only if its file is ahead of what is left.
+    private static let onlyCopyLimit: Duration = .seconds(1)
+
     private let shortest: Duration
     private let longest: Duration
     private let byteLimit: Int
     private var oldestChange: Instant?
+    private var urgentBy: Instant?
     private var replay: Duration = .zero
     /// Nil while the file lacks nothing.
-    package private(set) var due: Instant?
+    private(set) var due: Instant?
 
-    package init(_ configuration: MemberConfiguration) {
+    init(_ configuration: MemberConfiguration) {
         precondition(configuration.backendBatchInterval > .zero, "without an interval each entry would be committed")
         shortest = configuration.backendBatchInterval
-        longest = max(shortest, configuration.checkpointAge)
+        longest = configuration.checkpointAge
         // Rows count towards the quota with their pages only when they are in the file.
-        byteLimit = min(configuration.checkpointBytes, Int((configuration.quotaBytes ?? .max) / 64))
+        let quota: Int = Int(configuration.quotaBytes ?? .max)
+        byteLimit = min(configuration.checkpointBytes, quota / 64, configuration.backendBacklogBytes / 32)
     }
 
     /// - Parameter gathered: nil if a commit would write nothing.
-    package mutating func update(_ gathered: Gathered?, at now: Instant) {
+    mutating func update(_ gathered: Gathered?, at now: Instant) {
         guard let gathered else { return began() }
         let since: Instant = oldestChange ?? now
-        let isEnough: Bool = gathered.isUrgent || gathered.bytes >= byteLimit || replay >= Self.replayLimit
-        (oldestChange, due) = (since, since + (isEnough ? shortest : longest))
+        let isEnough: Bool = gathered.bytes >= byteLimit || replay >= Self.replayLimit
+        let wait: Duration = isEnough ? shortest : gathered.isOnlyCopy ? min(longest, Self.onlyCopyLimit) : longest
+        let planned: Instant = since + max(shortest, wait)
+        // Not at once: a compaction may remove the rows that wait.
+        if gathered.isUrgent, urgentBy == nil { urgentBy = now + shortest }
+        (oldestChange, due) = (since, min(planned, urgentBy ?? planned))
     }
 
     /// Applying entries took this long.
-    package mutating func applied(in duration: Duration) { replay += duration }
+    mutating func applied(in duration: Duration) { replay += duration }
 
     /// A commit of all changes has begun.
-    package mutating func began() { (oldestChange, replay, due) = (nil, .zero, nil) }
+    mutating func began() { (oldestChange, urgentBy, replay, due) = (nil, nil, .zero, nil) }
 }

@@ -163,13 +163,14 @@ import Testing
             let ready = try await member.ready()
             try await ready.put("a", "1")
             let files = FileManager.default
-            let log = try #require(
-                try files.contentsOfDirectory(atPath: "/proc/self/fd").first {
-                    let path = (try? files.destinationOfSymbolicLink(atPath: "/proc/self/fd/\($0)")) ?? ""
-                    return path.hasPrefix(directory) && (path.hasSuffix(".wal") || path.contains(".wal "))
-                }.flatMap { Int32($0) })
+            // Direct writes have a descriptor of their own.
+            let log = try files.contentsOfDirectory(atPath: "/proc/self/fd").filter {
+                let path = (try? files.destinationOfSymbolicLink(atPath: "/proc/self/fd/\($0)")) ?? ""
+                return path.hasPrefix(directory) && (path.hasSuffix(".wal") || path.contains(".wal "))
+            }.compactMap { Int32($0) }
+            try #require(!log.isEmpty)
             let useless = open("/dev/null", O_RDONLY)
-            dup2(useless, log)
+            for descriptor in log { dup2(useless, descriptor) }
             close(useless)
             await #expect(throws: (any Error).self) { try await ready.put("a", "2") }
             #expect(await #expect(throws: Failure.self) { try await run.value }?.kind == .disk)

@@ -126,9 +126,12 @@ import Testing
             try await cluster.moveLeadership(to: 0)
             let load = ClusterLoad(cluster.members.compactMap(\.server), writers: 2)
             let writing = Task { await load.run() }
+            var revision: Int64 = 5
             for _ in 0..<10 {
                 try await Task.sleep(for: .milliseconds(300))
-                let revision = try await cluster.status(of: 0).header.revision
+                let last = revision
+                try await cluster.wait("a put") { try await cluster.status(of: 0).header.revision > last }
+                revision = try await cluster.status(of: 0).header.revision
                 let _: Etcdserverpb_CompactionResponse = try await cluster.ask(
                     0, "KV/Compact", Etcdserverpb_CompactionRequest.with { $0.revision = revision - 5 })
             }

@@ -4,7 +4,7 @@
 #   MARTLET=…  another build of Martlet
 #   DATA=…     where the data directories go (default: a temporary directory)
 
-peers=$(cat .build/peers/etcd-3.5.path 2>/dev/null) || { echo "$name: no etcd 3.5.1 (make peers)" >&2; exit 1; }
+peers=${MARTLET_ETCD37:-$(cat .build/peers/etcd-3.5.path 2>/dev/null)} || { echo "$name: no etcd (make peers, or MARTLET_ETCD37)" >&2; exit 1; }
 declare -A binary=([etcd]="$peers/etcd" [martlet]="${MARTLET:-.build/release/martlet}" [former]="${FORMER:-}")
 
 scratch=$(mktemp -d "${DATA:-${TMPDIR:-/tmp}}/martlet-$name.XXXXXX")

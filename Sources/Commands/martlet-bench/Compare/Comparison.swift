@@ -62,14 +62,14 @@ struct Comparison: Encodable {
             ($0.unit.hasSuffix("of processor") || $0.unit == "cores") && !$0.ratios(of: 1).isEmpty
         }
         // Longer bars are cut off.
-        let (left, perUnit, longest): (Double, Double, Double) = (250, 20, 20)
+        let (left, perUnit, longest): (Double, Double, Double) = (330, 20, 20)
         func x(_ ratio: Double) -> Int { Int(left + min(ratio, longest) * perUnit) }
         func escaped(_ text: String) -> String { text.replacing("&", with: "&amp;").replacing("<", with: "&lt;") }
         let height: Int = 52 + 24 * shown.count
         var lines: [String] = [
             """
-            <svg xmlns="http://www.w3.org/2000/svg" width="720" height="\(height)" font-family="sans-serif" \
-            font-size="13"><rect width="720" height="\(height)" rx="6" fill="#fff"/>
+            <svg xmlns="http://www.w3.org/2000/svg" width="800" height="\(height)" font-family="sans-serif" \
+            font-size="13"><rect width="800" height="\(height)" rx="6" fill="#fff"/>
             <text x="12" y="24" font-weight="bold">Processor time of \(escaped(servers[1])), as a multiple of \
             Martlet's</text>
             """

@@ -73,12 +73,13 @@ extension DiskFile {
 
 /// Writes at the end of the data of a file that has zeros from there on. One thread uses it at a time.
 public protocol DiskAppender: AnyObject {
-    /// The unit of its writes.
+    /// The unit of its writes, in bytes.
     var sector: Int { get }
     /// Leaves the same content as `DiskFile.write`, and needs the file's sync as that does. It may write the bytes of
     /// the first sector again, and zeros behind the last byte. Unlike that call, it waits for the device.
     /// - Parameter limit: the file has its blocks up to here, and nothing is written beyond.
     /// - Returns: false, and nothing is written, if the bytes are better written the usual way.
+    /// - Throws: the errors of `DiskFile.write`; a part of the bytes may have been written.
     func append(_ bytes: RawSpan, at offset: Int64, limit: Int64) throws(DiskError) -> Bool
 }
 

@@ -9,9 +9,9 @@ internal import Platform
 final class DirectAppender: DiskAppender {
     /// A longer write gains nothing.
     private static let longestWrite: Int = 1 << 20
-    /// A write below this size that reaches unwritten blocks fills them up to the next multiple of `fillStep`. For a
-    /// longer one the zeros would cost more than the journal.
-    private static let longestFillingWrite: Int = 32 << 10
+    /// While recent writes have a mean below this size, one that reaches unwritten blocks fills them up to the next
+    /// multiple of `fillStep`. For longer ones the zeros would cost more than the journal.
+    private static let longestFillingMean: Int = 6 << 10
     private static let fillStep: Int64 = 256 << 10
     private static let pageSize: Int = 4096
 
@@ -23,6 +23,8 @@ final class DirectAppender: DiskAppender {
     private var end: Int64?
     /// The blocks before this have been written.
     private var filled: Int64 = 0
+    /// Bytes of a write, averaged over about the last 32.
+    private var mean: Int = 0
     private var isRefused: Bool = false
 
     /// Nil unless the file is on ext4 or XFS. Other file systems ignore the flag, copy on write, or are remote.
@@ -46,7 +48,8 @@ final class DirectAppender: DiskAppender {
         let (start, used): (Int64, Int) = (offset - Int64(head), head + bytes.byteCount)
         var stop: Int64 = start + Int64((used + sector - 1) / sector * sector)
         guard !isRefused, bytes.byteCount <= Self.longestWrite, stop <= limit else { return false }
-        if stop > filled, bytes.byteCount < Self.longestFillingWrite {
+        mean += (bytes.byteCount - mean) / 32
+        if stop > filled, mean < Self.longestFillingMean, bytes.byteCount < Int(Self.fillStep) {
             stop = min((stop / Self.fillStep + 1) * Self.fillStep, limit - limit % Int64(sector))
         }
         let length: Int = Int(stop - start)

@@ -61,6 +61,8 @@ allocations: build ## Count the allocations of raft's core, and a request's allo
 package: build ## A Debian package and an archive in .build/package, for machines without Swift
 	deploy/package .build/release .build/package
 
+# The folder may still hold the image of an earlier version.
+IMAGE := .build/package/martlet-$$(deploy/version)-*.oci.tar
 .PHONY: image
 image: build ## A container image as an OCI archive in .build/package (needs buildah)
 	@for tool in buildah chrpath; do command -v $$tool >/dev/null || .ci/deps $$tool; done
@@ -124,7 +126,7 @@ $(HELM):
 .PHONY: containers
 containers: image peers ## Run the image as kubeadm and a compose file do, and the guide to a migration (needs root)
 	for test in containers migration; do \
-	    Tests/$$test .build/package/*.oci.tar "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}"; \
+	    Tests/$$test $(IMAGE) "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}"; \
 	done
 
 .PHONY: tutorial
@@ -133,7 +135,7 @@ tutorial: build ## Run the commands of docs/tutorial.md, and compare their outpu
 
 .PHONY: chart
 chart: image $(HELM) $(KUBE_APISERVER) ## Install the Helm chart at kube-apiserver, and run its pods (needs root and micromamba)
-	Tests/chart .build/package/*.oci.tar $(HELM) $(KUBE_APISERVER)
+	Tests/chart $(IMAGE) $(HELM) $(KUBE_APISERVER)
 
 # The first check spares the build when the release would be refused.
 .PHONY: release

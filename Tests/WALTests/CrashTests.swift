@@ -150,6 +150,7 @@ struct LogWorkload {
                 on: disk, clock: StoppedClock(), directory: LogWorkload.directory, at: snapshot,
                 options: LogWorkload.options)
         }
+        #expect(try WriteAheadLog.findHole(on: disk, directory: LogWorkload.directory) == nil, "\(context)")
         var opened: (log: WriteAheadLog, contents: WALContents)
         do {
             opened = try open()

@@ -33,6 +33,7 @@ extension Bootstrapper {
         if let existing { opened = existing } else { opened = try inspect(try openBackendFile()) }
         let backend = try upToDate(opened, valid)
         var start = try startPoint(backend, valid)
+        try checkForHole(beside: backend)
         var (log, contents) = try openLog(at: start.snapshot)
         try prepare(backend.file)
         start = try continueShortLog(log, &contents, start, backend.file) ?? start

@@ -29,6 +29,7 @@ public struct DirectoryCheck {
     private var commit = LogIndex.zero
     private var lastIndex = LogIndex.zero
     private var snapshots: [WALSnapshot] = []
+    private var hole: WALHole?
 
     /// - Parameter walDirectory: nil for `member/wal` in the data directory.
     /// - Complexity: O(size of all files).
@@ -60,6 +61,7 @@ public struct DirectoryCheck {
                 let path = "\(directory)/\(name)"
                 return SegmentFile(name: name, path: path, file: try disk.open(path, .read))
             }
+            hole = try WriteAheadLog.findHole(on: disk, directory: directory)
             var reader = try RecordReader(segments)
             var records = 0
             do throws(WALError) {
@@ -157,6 +159,7 @@ public struct DirectoryCheck {
             "store: revision \(store.currentRevision), compacted at \(store.compactRevision), \(store.liveKeyCount) keys, "
                 + "\(store.leaseRecords.count) leases; cluster version \(version.assumed)")
         let index = backend.consistentIndex
+        if let hole, hole.durableIndex > index { report(backend.hasOneMember ? .warning : .problem, "log: \(hole)") }
         if index > lastIndex, !snapshots.contains(where: { $0.index >= index }) {
             report(.problem, "store: holds the state up to entry \(index), but the log ends at \(lastIndex)")
         } else if let newest = snapshots.last(where: { $0.index <= commit }), newest.index > index {

@@ -26,6 +26,20 @@ package struct RecordEncoder {
         }
     }
 
+    /// A place between two frames.
+    struct Mark {
+        fileprivate let count: Int
+        fileprivate let crc: CRC32C
+    }
+
+    var mark: Mark { Mark(count: buffer.count, crc: crc) }
+
+    /// Drops the frames behind `mark`.
+    mutating func rewind(to mark: Mark) {
+        buffer.removeLast(buffer.count - mark.count)
+        crc = mark.crc
+    }
+
     private static let keptCapacity = 4 << 20
 
     /// The first record of a segment: the checksum of all data before it, which continues the chain.

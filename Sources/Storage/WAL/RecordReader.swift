@@ -58,6 +58,13 @@ package struct RecordReader {
         size = try onDisk { () throws(DiskError) in try segments[0].file.size() }
     }
 
+    /// Reads the log's last segment from the frame at `offset` on, which continues `crc`.
+    init(_ segment: SegmentFile, at offset: Int64, crc: UInt32) throws(WALError) {
+        try self.init([segment])
+        self.offset = offset
+        self.crc = CRC32C(crc)
+    }
+
     /// The next record; nil at the end of the last segment. A segment ends at its last byte or at a zero length word.
     package mutating func next() throws(WALError) -> Record? {
         while true {

@@ -73,6 +73,8 @@ public final class WriteAheadLog {
     private var offset: Int64
     /// How many bytes of the last segment have their blocks allocated.
     private var reserved: Int64
+    /// Where the hard state begins that ends the encoder's frames, as long as no write of them has been tried.
+    private var unwrittenState: RecordEncoder.Mark?
     /// For the last segment, if its disk has one and the log is synced.
     private var appender: (any DiskAppender)?
     private var encoder: RecordEncoder
@@ -131,6 +133,9 @@ public final class WriteAheadLog {
                 first.index > .zero && first.index <= lastIndex.next(), "entry \(first.index) after \(lastIndex)")
         }
         assert(zip(entries, entries.dropFirst()).allSatisfy { $0.term <= $1.term }, "terms fall from entry to entry")
+        // Saves that a full disk has put off become one. A hard state among them would pass for proof of a sync.
+        let formerState: RecordEncoder.Mark? = unwrittenState.take()
+        if let formerState { encoder.rewind(to: formerState) }
         var expected = entries.first?.index ?? lastIndex
         for entry in entries {
             precondition(entry.index == expected, "entry \(entry.index), expected \(expected)")
@@ -140,8 +145,11 @@ public final class WriteAheadLog {
         }
         if let hardState, !hardState.isEmpty {
             check(hardState)
-            encoder.append(hardState)
             self.hardState = hardState
+        }
+        if formerState != nil || hardState?.isEmpty == false {
+            unwrittenState = encoder.mark
+            encoder.append(self.hardState)
         }
         return try flush(sync: sync)
     }
@@ -163,6 +171,7 @@ public final class WriteAheadLog {
     public func saveSnapshot(_ snapshot: WALSnapshot) throws(WALError) -> SaveStatistics {
         try checkUsable()
         precondition(snapshot.index > .zero, "only a new log has a record of the empty snapshot")
+        unwrittenState = nil
         encoder.append(snapshot)
         lastIndex = max(lastIndex, snapshot.index)
         return try flush(sync: true)
@@ -189,6 +198,7 @@ public final class WriteAheadLog {
             if statistics.bytes == 0 { return statistics }
             try reserve(upTo: offset + Int64(statistics.bytes))
             next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
+            unwrittenState = nil
             directSince = try append(encoder.buffer)
         } catch {
             if error.reason == .noSpace { throw .noSpace(error) }

@@ -16,8 +16,8 @@ package struct CheckpointSchedule {
     /// What applying the entries again may add to a start.
     package static let replayLimit: Duration = .milliseconds(250)
 
-    /// Damage near the end of the log can pass for a torn write. The leader notices what a follower has lost; a lone
-    /// member notices it only if its file is ahead of what is left.
+    /// Damage near the end of the log can pass for a torn write. A member with peers then refuses to start if later
+    /// records prove the loss; a lone member, whose log is the only one, only if its file is ahead of what is left.
     private static let onlyCopyLimit: Duration = .seconds(1)
 
     private let shortest: Duration

@@ -9,6 +9,7 @@ struct PeerMessages {
     private var commitIndexes = CommitIndexCoalescer()
     var heldProposals = HeldProposals()
     private var lostLog: LostLogCheck = LostLogCheck()
+    private var forkedLog: ForkedLogCheck = ForkedLogCheck()
     private var contention: HeartbeatContention
     /// From the leader that this member follows.
     private(set) var lastHeartbeat: Instant?
@@ -104,6 +105,7 @@ struct PeerMessages {
         do throws(StepError) {
             try context.node.step(message)
             context.health.received(message, in: context.node.term, at: context.now)
+            if message.type == .append { forkedLog.appendReceived(message, context) }
             if message.type == .heartbeat {
                 lostLog.heartbeatAccepted()
                 if message.from == context.node.leader { lastHeartbeat = context.now }

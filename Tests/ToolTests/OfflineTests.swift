@@ -100,7 +100,7 @@ import Testing
             func warnings(_ target: String) async throws -> [Bool] {
                 var found: [Bool] = []
                 for words in [
-                    ["hashkv", file], ["snapshot", "status", file],
+                    ["hashkv", file], ["check", file], ["snapshot", "status", file],
                     ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", directory + target],
                 ] {
                     let result = try await Subprocess.run(tool("martletutl"), words)
@@ -109,12 +109,12 @@ import Testing
                 }
                 return found
             }
-            #expect(try await warnings("/whole") == [false, false, false])
+            #expect(try await warnings("/whole") == [false, false, false, false])
             let server = try await TestServer.start(
                 martlet, .init(dataDirectory: directory + "/old", arguments: ["--backend-batch-interval=1h"]))
             _ = try await ctl(server, "put", "late", "1")
             await server.crash()
-            #expect(try await warnings("/behind") == [true, true, true])
+            #expect(try await warnings("/behind") == [true, true, true, true])
         }
     }
 

@@ -51,5 +51,6 @@ struct Check: ParsableCommand {
             Terminal.print("problem: snapshot: \(error)")
             throw CommandFailure(status: 1)
         }
+        if let warning = DatabaseFile.lagWarning(for: path) { Terminal.note(warning) }
     }
 }

@@ -69,7 +69,15 @@ import Testing
         }
     }
 
-    /// The last writes are in the log alone, and compare revisions from before the bump.
+    @Test func namesAMemberThatHasNeverStarted() async throws {
+        try await withMember { server, _ in
+            _ = try await server.ctl("member add late --learner --peer-urls http://127.0.0.1:1")
+            await server.crash()
+            let plan = try await utl(["recover", server.options.dataDirectory, "--dry-run"]).succeeded()
+            #expect(plan.contains("Not seen: a member without a name ("), "\(plan)")
+        }
+    }
+
     @Test func refusesTheLogOfAnotherCluster() async throws {
         guard let program = Programs.martlet(for: "recover") else { return }
         try await withDirectory { directory in
@@ -85,6 +93,7 @@ import Testing
         }
     }
 
+    /// The last writes are in the log alone, and compare revisions from before the bump.
     @Test(arguments: [true, false]) func aBumpKeepsWhatOnlyTheLogHas(isMartlet: Bool) async throws {
         guard let program = isMartlet ? Programs.martlet(for: "recover") : Programs.etcd35(for: "recover") else {
             return

@@ -13,10 +13,12 @@ struct RecoveryReport {
             ["directory", "member", "ID", "term", "index", "state"],
             survivors.map {
                 let state: String = $0.isQuarantined ? "quarantined" : $0 === chosen ? "furthest" : ""
-                return [$0.directory, Self.word($0.name), $0.memberID, "\($0.term)", "\($0.index)", state]
+                return [$0.directory, Self.label($0.name), $0.memberID, "\($0.term)", "\($0.index)", state]
             })
         let seen: Set<String> = Set(survivors.map(\.memberID))
-        let absent: [String] = chosen.others.filter { !seen.contains($0.id) }.map { "\(Self.word($0.name)) (\($0.id))" }
+        let absent: [String] = chosen.others.filter { !seen.contains($0.id) }.map {
+            "\(Self.label($0.name)) (\($0.id))"
+        }
         var lines: [String] = [table.framed]
         if !absent.isEmpty {
             lines.append("Not seen: \(absent.joined(separator: ", ")).")
@@ -82,6 +84,9 @@ struct RecoveryReport {
         }
         return .object(members)
     }
+
+    /// A member that was added has no name until it has started.
+    private static func label(_ name: String) -> String { name.isEmpty ? "a member without a name" : word(name) }
 
     /// As a shell reads it; control characters do not reach the terminal.
     private static func word(_ text: String) -> String {

@@ -44,6 +44,15 @@ import Testing
         #expect(!result.signalled && result.status != 0 && error.hasPrefix("Error: "), "\(error)")
     }
 
+    /// Martlet's alarm ends without a defragmentation, and a full disk gives the same error.
+    @Test func saysWhatHelpsAgainstAFullStore() async throws {
+        try await RunningMember.with(arguments: ["--quota-backend-bytes=65536"]) { member in
+            let error = try await member.ctl("put a", input: String(repeating: "x", count: 100_000)).errorText
+            #expect(error.contains("database space exceeded") && error.contains("etcd also needs `defrag`"), "\(error)")
+            #expect(error.contains("disk is full"))
+        }
+    }
+
     @Test func defragmentsAMemberWithoutALeader() async throws {
         guard let martlet = Programs.martlet(for: "defrag") else { return }
         try await withDirectory { directory in

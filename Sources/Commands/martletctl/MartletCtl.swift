@@ -86,7 +86,11 @@ extension CommandFailure {
         case .timedOut, .unavailable:
             self.init(
                 code, "\(error)\nCheck --endpoints, its scheme and --cacert; `endpoint status` works without a quorum.")
-        case .noSpace: self.init(code, "\(error)\nFree space with `compaction` and `defrag`, then `alarm disarm`.")
+        case .noSpace:
+            self.init(
+                code,
+                "\(error)\nIf `alarm list` shows NOSPACE, delete keys and run `compaction`; etcd also needs `defrag` and "
+                    + "`alarm disarm`. If it does not, the member's disk is full.")
         default: self.init(code, "\(error)")
         }
     }

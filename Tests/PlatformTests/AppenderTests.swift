@@ -39,6 +39,27 @@ import Testing
         #expect(try Data(file.read(at: 0, count: limit)) == Data(expected))
     }
 
+    /// The zeros double the bytes that reach the disk, which only short writes win back.
+    @Test(arguments: [(500, true), (20_000, false)]) func fillsAheadOfShortWritesOnly(count: Int, fills: Bool) throws {
+        let directory = try TemporaryDirectory()
+        let file = try LinuxDisk().open(directory.path + "/log", .create)
+        try file.allocate(upTo: 8 << 20)
+        guard let appender = file.makeAppender() else {
+            return print("skipped: direct writes (the temporary directory is on neither ext4 nor XFS)")
+        }
+        let bytes = [UInt8](repeating: 1, count: count)
+        for offset in stride(from: 0, to: 100 * count, by: count) {
+            try #require(try appender.append(bytes.span.bytes, at: Int64(offset), limit: 8 << 20))
+        }
+        try file.syncData()
+        let descriptor = open(directory.path + "/log", O_RDONLY)
+        defer { close(descriptor) }
+        // SEEK_HOLE: blocks that are only reserved count as a hole.
+        let written = lseek(descriptor, 0, 4)
+        #expect(written >= 100 * count && written <= 100 * count + (256 << 10))
+        #expect((written > 100 * count + 4096) == fills)
+    }
+
     @Test func otherFileSystemsHaveNone() throws {
         #expect(try LinuxDisk().open("/dev/null", .readWrite).makeAppender() == nil)
     }

@@ -162,6 +162,27 @@ import Testing
         #expect(throws: WALError.noSegment(directory: directory, index: .zero)) { try open(on: disk) }
     }
 
+    /// The member stopped before it had saved the commit index of a leader's snapshot, and got the entries instead.
+    @Test(arguments: [5, 7, 9, 12, 18] as [UInt64])
+    func opensAtASnapshotThatWasRecordedAheadOfItsEntries(index: UInt64) throws {
+        let disk = try makeDisk()
+        let first = try create(on: disk)
+        try fill(first, upTo: 2)
+        let snapshot = WALSnapshot(index: LogIndex(index), term: Term(1))
+        try first.saveSnapshot(snapshot)
+        try first.close()
+        let second = try open(on: disk).log
+        for next in 3...18 as ClosedRange<UInt64> {
+            let state = HardState(term: Term(1), vote: MemberID(1), commit: LogIndex(next))
+            try second.save(hardState: state, entries: [entry(next)], sync: true)
+        }
+        try second.close()
+        #expect(try WriteAheadLog.validSnapshots(on: disk, directory: directory).last == snapshot)
+        let (third, contents) = try open(on: disk, at: snapshot)
+        #expect(contents.entries == (index + 1..<19).map { entry($0) })
+        #expect(third.firstLocked == 0)
+    }
+
     @Test("Only snapshots up to the last commit are valid; the others cannot be opened at either")
     func snapshotRules() throws {
         let disk = try makeDisk()

@@ -32,20 +32,16 @@ extension WriteAheadLog {
         for (a, b) in zip(names, names.dropFirst()) where b.sequence != a.sequence + 1 {
             throw .missingSegment(file: b.description, expected: a.sequence + 1, found: b.sequence)
         }
-        var segments: [SegmentFile] = []
-        for name in names {
-            do throws(DiskError) {
-                segments.append(
-                    try SegmentFile.openLocked(name, on: disk, at: join(directory, name.description)))
-            } catch {
-                throw error.reason == .locked ? .locked(file: error.path) : .disk(error)
-            }
-        }
+        var segments = try lock(names, on: disk, directory)
         var reading = Reading(start: snapshot)
         var reader = try RecordReader(segments)
         while let record = try reader.next() { try reading.take(record, from: reader) }
         guard reader.offset > 0 else { throw .emptySegment(file: reader.fileName) }
-        guard reading.foundStart else { throw .snapshotNotFound(directory: directory, index: snapshot.index) }
+        if !reading.foundStart {
+            // Locked, too: a purge must leave the record to the next start.
+            let first = try position(ofRecordOf: snapshot, in: all[...start], on: disk, directory)
+            segments = try lock(all[first..<start], on: disk, directory) + segments
+        }
         guard let data = reading.metadata else { throw .metadataMissing(directory: directory) }
         let metadata: WALMetadata
         do throws(WireError) {
@@ -75,6 +71,33 @@ extension WriteAheadLog {
                 segments: segments, offset: end, crc: reader.crc.value, metadata: data,
                 hardState: reading.hardState, lastIndex: max(reading.lastIndex, snapshot.index)))
         return (log, contents)
+    }
+
+    private static func lock(
+        _ names: ArraySlice<SegmentName>, on disk: any Disk, _ directory: String
+    ) throws(WALError) -> [SegmentFile] {
+        var segments: [SegmentFile] = []
+        for name in names {
+            do throws(DiskError) {
+                segments.append(try SegmentFile.openLocked(name, on: disk, at: join(directory, name.description)))
+            } catch {
+                throw error.reason == .locked ? .locked(file: error.path) : .disk(error)
+            }
+        }
+        return segments
+    }
+
+    /// Searches the segments before the last of `names`. A member that has recorded a leader's snapshot, and stopped
+    /// before it saved the commit index, may get the entries up to it afterwards, in segments behind the record.
+    private static func position(
+        ofRecordOf snapshot: WALSnapshot, in names: ArraySlice<SegmentName>, on disk: any Disk, _ directory: String
+    ) throws(WALError) -> Int {
+        for position in names.indices.dropLast().reversed() {
+            guard names[position].sequence + 1 == names[position + 1].sequence else { break }
+            let found = try scan(names[position], isLast: false, headOnly: false, on: disk, directory).snapshots
+            if found.contains(where: { $0.index == snapshot.index && $0.term == snapshot.term }) { return position }
+        }
+        throw .snapshotNotFound(directory: directory, index: snapshot.index)
     }
 
     /// Bytes per read and write.

@@ -52,6 +52,8 @@ import Testing
                 #expect(reader.append(Array(buffer.readableBytesView), limit: 70_000) == nil)
             }
             #expect(reader.isComplete && !reader.hasSurplus, "seed \(seed)")
+            // The allocator may round up to a page.
+            #expect(reader.bytes.capacity <= message.count + 4096, "seed \(seed)")
             #expect(try reader.message(encoding: .identity, limit: 70_000) == message, "seed \(seed)")
         }
     }

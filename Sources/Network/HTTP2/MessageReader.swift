@@ -51,6 +51,8 @@ package struct MessageReader {
         }
         let count = min(length - bytes.count, chunk.endIndex - index)
         if count > 0 {
+            // An array would double beyond the message's end.
+            if bytes.count + count > bytes.capacity { bytes.reserveCapacity(min(length, 2 * (bytes.count + count))) }
             bytes.append(contentsOf: chunk[index..<index + count])
             index += count
         }

@@ -87,7 +87,7 @@ struct BackendChanges: Sendable {
     }
 
     mutating func removeAll() {
-        rows.removeAll(retaining: BackendChanges.retainedBytes)
+        rows = RowBuffer()
         removedRows.removeAll(keepingCapacity: true)
         for i in tables.indices { tables[i].removeAll() }
         operations = 0

@@ -40,6 +40,8 @@ struct RowBuffer: Sendable {
 
     var isEmpty: Bool { rows.isEmpty }
     var count: Int { rows.count }
+    /// The bytes allocated for the larger of the two arrays.
+    var capacity: Int { max(bytes.capacity, rows.capacity * MemoryLayout<Row>.stride) }
 
     mutating func append(
         _ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>
@@ -110,9 +112,9 @@ struct RowBuffer: Sendable {
         return true
     }
 
-    /// Removes all rows. Keeps the memory unless its capacity exceeds `retained` bytes.
-    mutating func removeAll(retaining retained: Int) {
-        bytes.removeAll(keepingCapacity: bytes.capacity <= retained)
-        rows.removeAll(keepingCapacity: rows.capacity * MemoryLayout<Row>.stride <= retained)
+    /// Removes all rows, and keeps their memory.
+    mutating func removeAll() {
+        bytes.removeAll(keepingCapacity: true)
+        rows.removeAll(keepingCapacity: true)
     }
 }

@@ -11,6 +11,8 @@ struct BreachCase: Sendable, CustomTestStringConvertible {
         case goAway(UInt32)
         /// The stream is reset with this code; the connection serves on.
         case reset(UInt32)
+        /// One of the two, depending on nghttp2's version. RFC 9113, 5.4.1, lets any stream error end the connection.
+        case resetOrGoAway(UInt32)
         /// Nothing happens.
         case ignored
     }
@@ -54,7 +56,7 @@ private let cases: [BreachCase] = [
         name: "connection window above 2^31 − 1", bytes: Frame.windowUpdate(0, 0x7fff_ffff), outcome: .goAway(3)),
     BreachCase(
         name: "stream window above 2^31 − 1",
-        bytes: Frame.headers(1, Call.fields(hold)) + Frame.windowUpdate(1, 0x7fff_ffff), outcome: .reset(3)),
+        bytes: Frame.headers(1, Call.fields(hold)) + Frame.windowUpdate(1, 0x7fff_ffff), outcome: .resetOrGoAway(3)),
     BreachCase(
         name: "PUSH_PROMISE from a client", bytes: Frame.raw(type: 5, flags: 4, stream: 1, [0, 0, 0, 2]),
         outcome: .goAway(1)),
@@ -100,7 +102,10 @@ private let cases: [BreachCase] = [
             if let goAway = frames.goAway { #expect(goAway.error == code) } else { #expect(code == 11) }
             #expect(!connection.isOpen)
             #expect(connection.service.closed == 1)
-        case .reset(let code):
+        case .resetOrGoAway(let code) where frames.goAway != nil:
+            #expect(frames.goAway?.error == code)
+            #expect(!connection.isOpen)
+        case .reset(let code), .resetOrGoAway(let code):
             let stream = CallResult(frames)
             #expect(stream.reset == code)
             let next = CallResult(try connection.send(Call.unary(31, echo, [9])), stream: 31)

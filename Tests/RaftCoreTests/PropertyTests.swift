@@ -30,6 +30,11 @@ import Testing
         for voters in 1...7 { #expect(counts.runsByVoters[voters] > 0, "no cluster of \(voters) voters") }
     }
 
+    /// A removed node raises a learner's term.
+    @Test func aLearnerAheadOfItsLeaderIsAKnownStandstill() throws {
+        #expect(try Self.run(seed: 1_798_379_613_238, steps: 10_000).deadlocks == 1)
+    }
+
     @Test func sameSeedSameRun() throws {
         let (a, b) = (try Self.run(seed: 5, steps: 2000), try Self.run(seed: 5, steps: 2000))
         #expect(a.summary == b.summary)

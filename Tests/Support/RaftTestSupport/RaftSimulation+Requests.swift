@@ -85,7 +85,7 @@ extension RaftSimulation {
             // A proposal to a leader that lost its leadership must be repeated.
             if round % 100 == 99 { target = nil }
         }
-        if !agreesOnMembership {
+        if !agreesOnMembership || hasLearnerAheadOfLeader {
             events.deadlocks += 1
             return
         }
@@ -101,6 +101,19 @@ extension RaftSimulation {
     private var agreesOnMembership: Bool {
         let up = nodes.filter(\.isUp)
         return up.allSatisfy { $0.machine.confState == up[0].machine.confState }
+    }
+
+    /// Without pre-votes and quorum checks a node ignores a leader of an earlier term. A voter then campaigns, but a
+    /// learner whose term a removed node has raised waits for the next election. etcd's raft does the same.
+    private var hasLearnerAheadOfLeader: Bool {
+        guard !options.preVote, !options.checkQuorum else { return false }
+        let up = nodes.filter(\.isUp)
+        guard let leader = up.filter(\.raw.isLeader).max(by: { $0.raw.term < $1.raw.term }) else { return false }
+        let (ahead, others) = (
+            up.filter { $0.raw.term > leader.raw.term }, up.filter { $0.raw.term <= leader.raw.term }
+        )
+        return !ahead.isEmpty && ahead.allSatisfy { leader.machine.confState.learners.contains($0.raw.id) }
+            && others.allSatisfy { $0.machine.index == leader.raw.lastIndex }
     }
 
     /// The members of the newest configuration. A removed node is shut down, as by an operator, after all members have

@@ -24,7 +24,7 @@ package struct RaftSimulationCounts: Sendable {
     private var counts = [Int](repeating: 0, count: Event.allCases.count)
     /// Number of runs by number of initial voters.
     package private(set) var runsByVoters = [Int](repeating: 0, count: 8)
-    /// Runs that ended with members that could no longer agree on the membership, which etcd's rules allow.
+    /// Runs that ended in one of the two standstills that etcd's rules allow: see `heal`.
     package internal(set) var deadlocks = 0
 
     package init() {}

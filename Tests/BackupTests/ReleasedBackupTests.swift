@@ -6,7 +6,7 @@ import Testing
 
 /// A backup that a release has written, as `Tests/Released` records it.
 @Suite struct ReleasedBackupTests {
-    @Test(arguments: ["24c0f6e"]) func restoresWhole(release: String) async throws {
+    @Test(arguments: ["24c0f6e", "0.1.0"]) func restoresWhole(release: String) async throws {
         guard let martlet = Programs.martlet(for: "released backups") else { return }
         try await withDirectory { directory in
             let archive = "\(PackageFiles.root)/Tests/Released/backup-\(release).tar.gz"

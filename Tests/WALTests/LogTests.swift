@@ -343,11 +343,11 @@ import Testing
         #expect(try after.list("/data") == ["wal"])
     }
 
-    @Test("An attempt of etcd is removed with its prepared segments, and nothing else is")
+    @Test("An attempt of etcd is removed with its test for writing, and nothing else is")
     func attemptOfEtcd() throws {
         let disk = try makeDisk()
         try disk.createDirectory("/data/wal.tmp")
-        for name in ["0000000000000000-0000000000000000.wal", "0.tmp", "1.tmp", "notes"] {
+        for name in ["0000000000000000-0000000000000000.wal", ".touch", "notes"] {
             try disk.install([1], at: "/data/wal.tmp/" + name)
         }
         #expect(throws: WALError.self) { try create(on: disk) }

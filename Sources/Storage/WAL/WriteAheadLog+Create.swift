@@ -75,10 +75,8 @@ extension WriteAheadLog {
     private static func removeAttempt(on disk: any Disk, _ directory: String, _ segment: String) throws(DiskError) {
         precondition(directory.hasSuffix(".tmp"), "\(directory) may hold a log")
         guard try disk.exists(directory) else { return }
-        // etcd prepares the next segment there, too.
-        for file in [segment, join(directory, "0.tmp"), join(directory, "1.tmp")] where try disk.exists(file) {
-            try disk.remove(file)
-        }
+        // etcd tests each directory that it makes by writing `.touch`.
+        for file in [segment, join(directory, ".touch")] where try disk.exists(file) { try disk.remove(file) }
         try disk.remove(directory)
     }
 

@@ -293,6 +293,9 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
         DirectoryKind("what a founding that was killed leaves of the log alone") { shop in
             try shop.add("member/wal.tmp/0000000000000000-0000000000000000.wal", "half")
         },
+        DirectoryKind("the files with which a founding that was killed tested its folders") { shop in
+            for folder in ["", "member/", "member/snap/", "member/wal.tmp/"] { try shop.add(folder + ".touch") }
+        },
         stopped("no folder of the database") { try $0.remove("member/snap") },
         stopped("no database") { try $0.remove("member/snap/db") },
         stopped("a database without bytes") { try $0.add("member/snap/db") },
@@ -310,7 +313,7 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
                 "member/wal.tmp/0.tmp", "member/wal/0.tmp", "member/wal/1.tmp", "member/snap/tmp12345",
                 "member/wal/0000000000000000-0000000000000000.wal.broken", "member/snap/db.tmp.12345",
                 "member/snap/0000000000000009-0000000000000999.snap.broken", "member/snap/0000000000000999.snap.db",
-                "member/notes", "notes",
+                "member/notes", "notes", ".touch", "member/.touch", "member/snap/.touch",
             ] { try shop.add(name, "left over") }
         },
     ]

@@ -51,6 +51,11 @@ import Testing
                         tokens[user] = (try? await client.logIn(AuthStep.users[user], password)) ?? tokens[user]
                     }
                 }
+                // So it does with a simple token, if it has not yet applied the last change. A read waits for that,
+                // also one that is then refused.
+                if isWithin35, step.path == "Lease/LeaseRevoke" {
+                    _ = try await client.call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("a".utf8) })
+                }
                 let answer = try await client.call(step.path, step.request, token: step.user.flatMap { tokens[$0] })
                 recent = recent.suffix(60) + ["\(number) at \(cluster.members[member]): \(step.text): \(answer)"]
                 guard case .message(let bytes) = answer else { continue }

@@ -178,7 +178,8 @@ public final class BufferedBackend {
     }
 
     /// Adopts the version that the commit of the frozen batch has produced.
-    public func committed(_ result: consuming CommitResult) {
+    /// - Parameter keepsMemory: whether the batch's memory is kept for a later one, which pays if that follows soon.
+    public func committed(_ result: consuming CommitResult, keepsMemory: Bool = true) {
         precondition(isCommitting, "no commit is running")
         precondition(
             committedIndex <= frozenIndex && frozenIndex <= consistentIndex,
@@ -189,7 +190,7 @@ public final class BufferedBackend {
         committedIndex = frozenIndex
         commits += 1
         isCommitting = false
-        if frozen.rows.capacity <= BackendChanges.retainedBytes { spareRows = frozen.rows }
+        if keepsMemory, frozen.rows.capacity <= BackendChanges.retainedBytes { spareRows = frozen.rows }
         frozen.removeAll()
     }
 }

@@ -51,8 +51,8 @@ import Testing
                         tokens[user] = (try? await client.logIn(AuthStep.users[user], password)) ?? tokens[user]
                     }
                 }
-                // So it does with a simple token, if it has not yet applied the last change. A read waits for that,
-                // also one that is then refused.
+                // etcd 3.5.1 also refuses a revocation that a member received before it had applied the last change of
+                // the users. A linearizable read lets the member catch up, even if the read is refused.
                 if isWithin35, step.path == "Lease/LeaseRevoke" {
                     _ = try await client.call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("a".utf8) })
                 }

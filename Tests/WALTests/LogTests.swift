@@ -350,7 +350,8 @@ import Testing
         for name in ["0000000000000000-0000000000000000.wal", ".touch", "notes"] {
             try disk.install([1], at: "/data/wal.tmp/" + name)
         }
-        #expect(throws: WALError.self) { try create(on: disk) }
+        let refusal = #expect(throws: WALError.self) { try create(on: disk) }
+        #expect(refusal?.description.contains("/data/wal.tmp holds other files; move them away") == true)
         try disk.remove("/data/wal.tmp/notes")
         try fill(try create(on: disk))
         #expect(try disk.list("/data") == ["wal"])

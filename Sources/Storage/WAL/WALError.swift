@@ -49,6 +49,8 @@ public enum WALError: Error, Equatable, Sendable {
 extension WALError: CustomStringConvertible {
     public var description: String {
         switch self {
+        case .disk(let error) where error.reason == .directoryNotEmpty:
+            "\(error): \(error.path) holds other files; move them away"
         case .disk(let error), .noSpace(let error): error.description
         case .exists(let directory): "wal: file already exists: \(directory) holds a log"
         case .notFound(let directory): "wal: file not found: no segment in \(directory)"

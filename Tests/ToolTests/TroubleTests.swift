@@ -31,6 +31,18 @@ import Testing
                     ])
                 #expect(error.isEmpty ? result.status == 0 : result.errorText.contains(error), "\(result.errorText)")
             }
+            // In TLS 1.3 a member refuses a client only after the client's handshake has ended.
+            let foreign = try await stranger.issue("foreign", commonName: "u")
+            for (shown, error) in [
+                ([], "remote error: tls: certificate required"),
+                (["--cert", foreign.certificate, "--key", foreign.key], "remote error: tls: unknown certificate"),
+            ] {
+                let result = try await Subprocess.run(
+                    tool("martletctl"),
+                    ["--endpoints", "https://127.0.0.1:\(options.clientPort)", "--cacert", root.certificate] + shown
+                        + ["--command-timeout", "2s", "get", "a"])
+                #expect(result.errorText.contains(error), "\(result.errorText)")
+            }
             await server.stop()
         }
     }

@@ -54,7 +54,9 @@ import Testing
         let methods = Set(MartletClientAPI.Method.allCases.map(\.path))
         for route in routes where route[0] == "gRPC" { #expect(methods.contains(route[1])) }
         try await withDirectory { directory in
-            try await running([.init(dataDirectory: directory)]) { ready in
+            var configuration = EmbeddedMember.Configuration(dataDirectory: directory)
+            configuration.servesConsole = true
+            try await running([configuration]) { ready in
                 for route in routes + [["POST", "/v3/never/released"]] where route[0] != "gRPC" {
                     let socket = try await HTTPSocket(port: ready[0].port)
                     // A body that is no JSON is refused by each route that exists, and changes nothing.

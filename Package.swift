@@ -379,7 +379,10 @@ var targets: [Target] = [
         ["MartletConnections", "LoggingTestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging]),
     tests(
         "TLSTests",
-        ["Base", "Platform", "MartletPlatformLinux", "MartletTLS", "TestSupport", nioCore, nioPosix, logging]),
+        [
+            "Base", "Platform", "MartletPlatformLinux", "MartletProxy", "MartletTLS", "TestSupport", nioCore, nioPosix,
+            logging,
+        ]),
     tests(
         "HTTP2Tests",
         [

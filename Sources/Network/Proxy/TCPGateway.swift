@@ -2,7 +2,6 @@ package import Base
 internal import Glibc
 package import Logging
 package import MartletConnections
-internal import MartletHTTP2
 package import MartletTLS
 package import NIOCore
 internal import NIOPosix
@@ -22,20 +21,19 @@ package final class TCPGateway: Sendable {
             self.weight = weight
         }
 
-        /// Whether it answers with a certificate that `tls` accepts.
-        package func isVerified(by tls: ClientTLS, on loop: any EventLoop) async -> Bool {
-            guard url.isSecure,
-                let connection = try? await Endpoints([url], tls: tls).connect(to: url, .init(), on: loop).get()
-            else { return false }
-            defer { _ = connection.close() }
-            let answer: EventLoopFuture<[UInt8]> = connection.call(
-                path: "/etcdserverpb.KV/Range", message: [], deadline: .now() + .seconds(5))
-            do { _ = try await answer.get() } catch {
-                // A member that wants a client's certificate says so after it has shown its own.
-                return (error as? GRPCStatus)?.code == GRPCStatus.invalidArgument
-                    || "\(error)".contains("CERTIFICATE_REQUIRED")
-            }
-            return true
+        /// Throws unless it ends a handshake with a certificate that `tls` accepts. Whether it would then serve a
+        /// client without a certificate does not matter.
+        package func verify(by tls: ClientTLS, on loop: any EventLoop) async throws {
+            guard url.isSecure else { throw ValueError("it does not use TLS") }
+            try await tls.ready(on: loop).get()
+            let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TCPGateway.connectTimeout)
+            try await HostLookups.system.connect(bootstrap, to: url.host, port: url.port, on: loop).flatMap { channel in
+                let verified: EventLoopPromise<Void> = loop.makePromise()
+                // A channel that has closed already gives its handlers no event.
+                channel.closeFuture.whenComplete { _ in verified.fail(ChannelError.eof) }
+                do { try tls.install(on: channel, host: url.host, verified: verified) } catch { verified.fail(error) }
+                return verified.futureResult.always { _ in channel.close(promise: nil) }
+            }.get()
         }
     }
 

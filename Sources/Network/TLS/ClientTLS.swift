@@ -94,9 +94,10 @@ package final class ClientTLS: Sendable {
 
     /// Puts the handlers first in a channel that is about to connect. Blocks on the disk the first time, unless it is
     /// `ready`.
-    /// - Parameter host: name or address for which the server's certificate must be valid, unless the settings say
-    ///   another one.
-    package func install(on channel: any Channel, host: String) throws {
+    /// - Parameters:
+    ///   - host: name or address for which the server's certificate must be valid, unless the settings say another one.
+    ///   - verified: succeeds when the handshake has ended and the server has passed the checks.
+    package func install(on channel: any Channel, host: String, verified: EventLoopPromise<Void>? = nil) throws {
         let pipeline = channel.pipeline.syncOperations
         let host = serverName.isEmpty ? host : serverName
         // An address is not sent as a name (RFC 6066 section 3).
@@ -108,13 +109,14 @@ package final class ClientTLS: Sendable {
         guard verifiesServers, let verifier else {
             return try pipeline.addHandlers(
                 NIOSSLClientHandler(context: context.latest().context, serverHostname: name),
-                HandshakeGuard(side: .client, check: check, logger: logger), position: .first)
+                HandshakeGuard(side: .client, check: check, logger: logger, verified: verified), position: .first)
         }
         check.host = host
         let chain = VerifiedChain(verifier)
         try pipeline.addHandlers(
             NIOSSLClientHandler(
                 context: context.latest().context, serverHostname: name, customVerificationCallback: chain.verify),
-            HandshakeGuard(side: .client, check: check, chain: chain, logger: logger), position: .first)
+            HandshakeGuard(side: .client, check: check, chain: chain, logger: logger, verified: verified),
+            position: .first)
     }
 }

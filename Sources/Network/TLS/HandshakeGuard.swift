@@ -31,12 +31,19 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
     private let check: CertificateCheck?
     private let chain: VerifiedChain?
     private let logger: Logger
+    private let verified: EventLoopPromise<Void>?
     private var state = State.handshaking
     private var wantsRead = false
     private var timer: Scheduled<Void>?
 
-    /// - Parameter chain: the verification of the peer, if there is one.
-    init(side: Side, check: CertificateCheck?, chain: VerifiedChain? = nil, logger: Logger) {
+    /// - Parameters:
+    ///   - chain: the verification of the peer, if there is one.
+    ///   - verified: succeeds when the peer has passed, and fails when it is refused or leaves.
+    init(
+        side: Side, check: CertificateCheck?, chain: VerifiedChain? = nil, logger: Logger,
+        verified: EventLoopPromise<Void>? = nil
+    ) {
+        self.verified = verified
         self.side = side
         self.check = check
         self.chain = chain
@@ -90,6 +97,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         if !waiting.isEmpty { context.fireChannelReadComplete() }
         if wantsRead { context.read() }
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
+        verified?.succeed()
     }
 
     private func fail(_ reason: String, _ context: ChannelHandlerContext) {
@@ -110,6 +118,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         if case .server(let endpoint) = side {
             logger.warning("rejected connection on \(endpoint) endpoint", metadata: fields)
         }
+        verified?.fail(TLSHandshakeError(text))
         context.fireErrorCaught(TLSHandshakeError(text))
         context.close(promise: nil)
     }
@@ -157,6 +166,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         case .handshaking, .checking:
             state = .refused
             timer?.cancel()
+            verified?.fail(TLSHandshakeError("EOF"))
             // Not logged: port scanners and health checks of load balancers connect and disconnect like this.
             context.fireErrorCaught(TLSHandshakeError("EOF"))
         case .open, .refused: break

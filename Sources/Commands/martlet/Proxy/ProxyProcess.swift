@@ -61,8 +61,15 @@ struct ProxyProcess {
             (settings.trustedCAFile, settings.serverName) = (flags.text("trusted-ca-file"), flags.text("discovery-srv"))
             let tls: ClientTLS = try ClientTLS(
                 settings, offering: ["h2"], disk: LinuxDisk(), system: system, logger: logger)
-            for target in exchange(&targets, with: []) where await target.isVerified(by: tls, on: group.next()) {
-                targets.append(target)
+            for target in exchange(&targets, with: []) {
+                do {
+                    try await target.verify(by: tls, on: group.next())
+                    targets.append(target)
+                } catch {
+                    logger.warning(
+                        "left out a discovered endpoint",
+                        metadata: ["address": "\(target.url.address)", "error": "\(NetworkErrorText.text(error))"])
+                }
             }
             guard !targets.isEmpty else { throw ValueError("no discovered endpoint has a certificate for the domain") }
         }

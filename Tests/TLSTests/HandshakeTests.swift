@@ -44,6 +44,23 @@ import Testing
         }
     }
 
+    /// In TLS 1.3 a server's refusal arrives after the client's handshake has ended.
+    @Test(arguments: [true, false]) func aRefusedClientLearnsWhyInGosWords(verifiesServer: Bool) async throws {
+        try await TLSFiles.with("refusals") { files in
+            let server = try await echoServer(files.settings())
+            let other = try #require(try await TestAuthority.make(in: files.directory, name: "other", for: ""))
+            let foreign = files.settings(try await other.issue("foreign", commonName: "mallory"))
+            let none = files.settings { ($0.certificateFile, $0.keyFile) = ("", "") }
+            for (var settings, reason) in [(none, "certificate required"), (foreign, "unknown certificate")] {
+                settings.trustsAllServers = !verifiesServer
+                let client = try client(settings)
+                let error = await #expect(throws: TLSHandshakeError.self) { try await talk(to: server.port, client) }
+                #expect(error?.description.hasPrefix("remote error: tls: \(reason)") == true)
+            }
+            await server.close()
+        }
+    }
+
     @Test(arguments: ["P-384", "P-521", "ed25519", "rsa:2048"], [TLSProtocol.tls12, .tls13])
     func everyKindOfKeyThatGoTakes(key: String, _ version: TLSProtocol) async throws {
         try await TLSFiles.with("kinds of keys") { files in

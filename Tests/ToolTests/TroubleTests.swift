@@ -42,6 +42,7 @@ import Testing
                     ["--endpoints", "https://127.0.0.1:\(options.clientPort)", "--cacert", root.certificate] + shown
                         + ["--command-timeout", "2s", "get", "a"])
                 #expect(result.errorText.contains(error), "\(result.errorText)")
+                #expect(result.errorText.contains("--cert and --key"), "\(result.errorText)")
             }
             await server.stop()
         }

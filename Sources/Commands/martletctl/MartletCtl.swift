@@ -85,7 +85,9 @@ extension CommandFailure {
                 isLogin ? .noConnection : code, "\(error)\nName a user: --user NAME:PASSWORD, or --cert and --key.")
         case .timedOut, .unavailable:
             self.init(
-                code, "\(error)\nCheck --endpoints, its scheme and --cacert; `endpoint status` works without a quorum.")
+                code,
+                "\(error)\nCheck --endpoints, its scheme, --cacert, --cert and --key; "
+                    + "`endpoint status` works without a quorum.")
         case .noSpace:
             self.init(
                 code,

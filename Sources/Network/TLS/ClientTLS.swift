@@ -109,7 +109,8 @@ package final class ClientTLS: Sendable {
         guard verifiesServers, let verifier else {
             return try pipeline.addHandlers(
                 NIOSSLClientHandler(context: context.latest().context, serverHostname: name),
-                HandshakeGuard(side: .client, check: check, logger: logger, verified: verified), position: .first)
+                HandshakeGuard(side: .client, check: check, logger: logger, verified: verified),
+                LateRefusalHandler(), position: .first)
         }
         check.host = host
         let chain = VerifiedChain(verifier)
@@ -117,6 +118,6 @@ package final class ClientTLS: Sendable {
             NIOSSLClientHandler(
                 context: context.latest().context, serverHostname: name, customVerificationCallback: chain.verify),
             HandshakeGuard(side: .client, check: check, chain: chain, logger: logger, verified: verified),
-            position: .first)
+            LateRefusalHandler(), position: .first)
     }
 }

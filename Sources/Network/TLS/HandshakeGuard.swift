@@ -209,4 +209,11 @@ package enum HandshakeFailure {
         let text = "\(error)"
         return reasons.first { text.contains($0.0) }?.1 ?? NetworkErrorText.text(error)
     }
+
+    /// The other side's alert; nil for other errors, whose types their handlers need.
+    static func refusal(_ error: any Error) -> TLSHandshakeError? {
+        guard error is BoringSSLError else { return nil }
+        let reason = text(error)
+        return reason.hasPrefix("remote error") ? TLSHandshakeError(reason) : nil
+    }
 }

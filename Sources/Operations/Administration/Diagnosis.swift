@@ -106,7 +106,7 @@ extension Examination {
                     knowsMembers
                         ? "Start it. If it runs, restart it, and check the network to it."
                             + (hasQuorum ? " If its data are lost: `martletctl member replace \(id)`." : "")
-                        : "Start it, or check --endpoints, its scheme and --cacert.")
+                        : "Start it, or check --endpoints, its scheme, --cacert, --cert and --key.")
             }
             return found
         }

@@ -39,7 +39,7 @@ import Testing
                 saying: "\(directory)/nowhere: no such file or directory (--discovery-cacert)")
             // Nobody that the system knows vouches for the service; it knows nobody without a certificate; and it
             // speaks no plain text.
-            let missing = service == .etcd ? "tls: bad certificate" : "CERTIFICATE_REQUIRED"
+            let missing = service == .etcd ? "tls: bad certificate" : "remote error: tls: certificate required"
             for (flags, endpoint, text) in [
                 (shown, "https://\(server.endpoint)", "tls: failed to verify certificate"),
                 (trusted, server.endpoint, missing),

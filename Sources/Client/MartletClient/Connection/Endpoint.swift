@@ -5,11 +5,6 @@ internal import NIOCore
 internal import NIOPosix
 internal import Synchronization
 
-#if os(Linux)
-    internal import MartletTLS
-    internal import NIOSSL
-#endif
-
 /// The address of one member, whether it serves, and the link to it.
 final class Endpoint: Sendable {
     /// What the client does for all its endpoints.
@@ -131,10 +126,6 @@ func innermostCause(of error: any Error) -> String {
     switch error {
     case let error as RPCError: error.cause.map(innermostCause) ?? error.message
     case let error as RuntimeError: error.cause.map(innermostCause) ?? error.message
-    #if os(Linux)
-        // In TLS 1.3 a member's refusal arrives after the client's handshake, so no guard has put it into words.
-        case is NIOSSLError, is BoringSSLError: HandshakeFailure.text(error)
-    #endif
     default: "\(error)"
     }
 }

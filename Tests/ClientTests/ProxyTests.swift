@@ -139,6 +139,7 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
                     "role grant-permission r read k",
                     "user grant-role reader r", "auth enable")
                 #expect(await refusal(anonymous) == .unauthenticated)
+                #expect(try await front.page("/health").contains(#""health":"true""#))
                 early.task.cancel()
                 try await withClient(configuration("reader")) { reader in
                     let watcher = collect(try await reader.watch("k"))
@@ -328,6 +329,33 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
             _ = try await authority.revoke([], file: "list")
             try await eventually { try await front.page("/health").contains(#""health":"true""#) }
         }
+    }
+
+    /// A member's refusal of the proxy's read counts as health. The same words from a failed connection must not.
+    @Test(arguments: ["permission denied", "user name is empty"])
+    func isNotHealthyWithoutAConnection(words: String) async throws {
+        let directory = try PackageFiles.temporaryDirectory("proxy")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        guard let martlet = Server.martlet.program,
+            let authority = try await TestAuthority.make(in: directory, for: "proxy")
+        else { return }
+        let pair = try await authority.issue("member", commonName: words, names: ["DNS:elsewhere"])
+        var options = TestServer.Options(dataDirectory: directory + "/member")
+        options.security = TestSecurity(authority: authority.certificate, server: pair, client: pair)
+        let member = try await TestServer.start(martlet, options)
+        let pages = "http://127.0.0.1:\(LoopbackPorts.next())"
+        let process = try ChildProcess(
+            martlet.path,
+            [
+                "grpc-proxy", "start", "--listen-addr=127.0.0.1:\(LoopbackPorts.next())", "--metrics-addr=\(pages)",
+                "--endpoints=https://127.0.0.1:\(options.clientPort)", "--cacert=\(authority.certificate)",
+            ], outputPath: directory + "/log", errorPath: directory + "/log")
+        defer { process.signal(.kill) }
+        let front = Front(pid: process.pid, endpoint: pages)
+        try await eventually { try await !front.page("/health").isEmpty }
+        let page = try await front.page("/health")
+        #expect(page.contains(#""health":"false""#) && page.contains(words), "\(page)")
+        await member.stop()
     }
 
     @Test func refusesWhatWouldBeWrong() async throws {

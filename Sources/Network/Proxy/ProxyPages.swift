@@ -82,9 +82,8 @@ final class ProxyPages: ChannelInboundHandler {
                 (result: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
                 var reason: String = refusesClients ? "--client-crl-file cannot be read" : ""
                 // The proxy has no user, and a member that misses one is well.
-                if case .failure(let status) = result, !status.message.contains("user name is empty"),
-                    !status.message.contains("permission denied")
-                {
+                let refusals: [String] = ["etcdserver: user name is empty", "etcdserver: permission denied"]
+                if case .failure(let status) = result, !refusals.contains(status.message) {
                     reason = "GET ERROR:\(status.message)"
                 }
                 let body: JSON = .object([

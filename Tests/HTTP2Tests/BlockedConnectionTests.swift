@@ -2,6 +2,7 @@ import HTTP2TestSupport
 import MartletHTTP2
 import NIOCore
 import NIOEmbedded
+import Synchronization
 import Testing
 
 /// A connection whose socket takes no more output.
@@ -11,6 +12,53 @@ import Testing
         var reads = 0
 
         func read(context: ChannelHandlerContext) { reads += 1 }
+    }
+
+    private final class WriteSizes: ChannelOutboundHandler, Sendable {
+        typealias OutboundIn = ByteBuffer
+        let sizes = Mutex<[Int]>([])
+
+        func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+            sizes.withLock { $0.append(Self.unwrapOutboundIn(data).readableBytes) }
+            context.write(data, promise: promise)
+        }
+    }
+
+    private static let frameBytes = 9 + 16_384
+
+    /// Whether the socket has room is asked between two writes. What it has not taken counts against the client's
+    /// memory, beside the responses that it was copied from.
+    @Test func responsesAreWrittenInSmallPartsWhateverTheWindow() throws {
+        let connection = try RawConnection()
+        _ = try connection.send(Frame.preface + Frame.settings([(4, 1 << 24)]) + Frame.windowUpdate(0, 1 << 24))
+        let writes = WriteSizes()
+        try connection.channel.pipeline.syncOperations.addHandler(writes, position: .first)
+        let streams: [UInt32] = [1, 3, 5]
+        let frames = try connection.send(
+            streams.flatMap { Call.unary($0, TestService.Method.size.path, size(1 << 20)) })
+        for stream in streams {
+            let body = frames.filter { $0.type == 0 && $0.stream == stream }.flatMap(\.payload)
+            #expect(body.elementsEqual(Call.message(pattern(1 << 20))))
+            #expect(CallResult(frames, stream: stream).grpc == "0")
+        }
+        let largest = try #require(writes.sizes.withLock { $0.max() })
+        #expect(largest < HTTP2ServerConfiguration().maxWriteBytes + Self.frameBytes)
+    }
+
+    @Test func requestsAreWrittenInSmallPartsWhateverTheWindow() async throws {
+        let writes = WriteSizes()
+        var configuration = ClientConfiguration()
+        configuration.secure = { try $0.pipeline.syncOperations.addHandler(writes) }
+        try await withServer { live in
+            let client = try await live.client(configuration)
+            // The server's windows are known after this.
+            _ = try await client.call(.echo, [1]).get()
+            let message = pattern(1 << 20)
+            for echo in (0..<3).map({ _ in client.call(.echo, message) }) { #expect(try await echo.get() == message) }
+            try await client.close().get()
+        }
+        let largest = try #require(writes.sizes.withLock { $0.max() })
+        #expect(largest < configuration.maxWriteBytes + Self.frameBytes)
     }
 
     @Test func isReadUpToALimitAndAgainAfterProgress() throws {

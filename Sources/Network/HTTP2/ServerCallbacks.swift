@@ -69,7 +69,7 @@ func registerServerCallbacks(_ callbacks: OpaquePointer?) {
             server.writeBody(
                 slot: Int(source.pointee.fd), count: count,
                 frameHeader: UnsafeBufferPointer(start: frameHeader, count: 9))
-            return 0
+            return server.session.resultOfBody
         } ?? NGHTTP2_ERR_CALLBACK_FAILURE.rawValue
     }
 }

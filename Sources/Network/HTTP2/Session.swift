@@ -18,6 +18,10 @@ final class Session {
     private let pointer: OpaquePointer
     /// The output buffer of ``fill(_:limit:)``, to which the callback for bodies appends.
     var output = ByteBuffer()
+    private var outputLimit: Int = 0
+
+    /// What that callback returns. Unless it is paused, nghttp2 goes on with bodies until the windows are used up.
+    var resultOfBody: Int32 { output.readableBytes < outputLimit ? 0 : NGHTTP2_ERR_PAUSE.rawValue }
 
     /// A session whose callbacks have no receiver until ``report(to:)``.
     /// - Throws: when nghttp2 finds no memory.
@@ -83,11 +87,12 @@ final class Session {
     func fill(_ buffer: inout ByteBuffer, limit: Int) throws(HTTP2Error) -> Bool {
         swap(&output, &buffer)
         defer { swap(&output, &buffer) }
+        outputLimit = limit
         while output.readableBytes < limit {
             var chunk: UnsafePointer<UInt8>?
             let count = nghttp2_session_mem_send(pointer, &chunk)
             if count < 0 { try Self.check(Int32(count)) }
-            guard count > 0 else { return false }
+            guard count > 0 else { return output.readableBytes >= limit }
             // SAFETY: `chunk` points at `count` bytes that stay until the next call into the session.
             output.writeBytes(UnsafeBufferPointer(start: chunk, count: count))
         }

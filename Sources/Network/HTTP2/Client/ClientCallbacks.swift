@@ -54,10 +54,9 @@ func registerClientCallbacks(_ callbacks: OpaquePointer?) {
     nghttp2_session_callbacks_set_send_data_callback(callbacks) { _, _, frameHeader, count, source, userData in
         // SAFETY: see the head of the file; a frame header is nine bytes.
         guard let source, let client = connection(userData) else { return NGHTTP2_ERR_CALLBACK_FAILURE.rawValue }
-        client.writeBody(
+        return client.writeBody(
             slot: Int(source.pointee.fd), count: count,
             frameHeader: UnsafeBufferPointer(start: frameHeader, count: 9))
-        return 0
     }
 }
 

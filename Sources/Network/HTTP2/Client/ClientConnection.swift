@@ -269,11 +269,13 @@ final class ClientConnection: ChannelInboundHandler {
         calls[slot]?.request.nextFrame(limit: limit) ?? .last(0, .success)
     }
 
-    func writeBody(slot: Int, count: Int, frameHeader: some Collection<UInt8>) {
+    /// - Returns: the result for nghttp2.
+    func writeBody(slot: Int, count: Int, frameHeader: some Collection<UInt8>) -> Int32 {
         guard let session = sessionIfOpen else { preconditionFailure("a body without a session") }
         session.output.writeBytes(frameHeader)
         calls[slot]?.request.write(count, to: &session.output)
         queuedBytes -= count
+        return session.resultOfBody
     }
 
     // MARK: The channel's events

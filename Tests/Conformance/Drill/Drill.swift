@@ -94,9 +94,11 @@ struct Drill {
             try await cluster.moveLeadership(to: row.part == .leader ? Self.victim : Self.victim + 1)
             try await backups?.awaitHealth()
             if let backups { group.addTask { await backups.run() } }
+            try await backups?.writeDue()
             let start = ContinuousClock.now
             let figures = row.isEtcd ? try await runAtEtcd() : try await runUnderLoad(seed: seed)
             try await cluster.wait("the mirrors to catch up", atMost: .seconds(30)) { programs.areMirrorsCurrent }
+            try await backups?.writeDue()
             let isCutOff = [.frozen, .silent].contains(row.fault) || row.isEtcd && row.fault == .hangingDisk
             return figures + (try programs.judge(during: start..<start + .seconds(row.seconds), isCutOff: isCutOff))
         }

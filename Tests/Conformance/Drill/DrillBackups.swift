@@ -24,6 +24,9 @@ final class DrillBackups: Sendable {
         /// Each put has a new lease, whose seconds are its value. The entries are those at its revision.
         var writes: [(revision: Int64, acknowledged: Instant, entries: [KeyValue]?)] = []
         var claims: [(backup: Int, asked: Instant, age: Double, revision: Int64)] = []
+        /// Of the writes that were made while all was well.
+        var dueRevisions: [Int64] = []
+        var nextSeconds: Int = 1000
     }
 
     private static let keys = KeyRange.prefix("backup/")
@@ -71,9 +74,8 @@ final class DrillBackups: Sendable {
     /// Until it is cancelled.
     func run() async {
         async let _ = client.run()
-        for number in 1000... {
-            guard (try? await Task.sleep(for: .seconds(1))) != nil else { return }
-            try? await write(number)
+        while (try? await Task.sleep(for: .seconds(1))) != nil {
+            _ = try? await write()
             for backup in backups.indices {
                 let asked = Instant.now
                 guard let (age, revision) = try? await claim(of: backup) else { continue }
@@ -82,12 +84,33 @@ final class DrillBackups: Sendable {
         }
     }
 
-    private func write(_ seconds: Int) async throws {
+    /// Makes a write that every backup must be able to restore. Only while no member is sick and nobody compacts: a
+    /// backup that falls behind a compaction has a gap, which may hold all the writes of ``run()``.
+    func writeDue() async throws {
+        try await awaitHealth()
+        let start = Instant.now
+        while true {
+            if let revision = try? await write() {
+                state.withLock { $0.dueRevisions.append(revision) }
+                return try await awaitHealth()
+            }
+            guard .now - start < .seconds(30) else { throw Failed(description: "no write for the backups succeeds") }
+            try await Task.sleep(for: .milliseconds(200))
+        }
+    }
+
+    /// - Returns: its revision, if the entries at it are known.
+    private func write() async throws -> Int64? {
+        let seconds = state.withLock {
+            $0.nextSeconds += 1
+            return $0.nextSeconds
+        }
         let lease = try await client.grantLease(timeToLive: .seconds(seconds)).id
         let revision = try await client.put("backup/\(seconds % 20)", "\(seconds)", lease: lease)
         let acknowledged = Instant.now
         let entries = try? await client.page(Self.keys, limit: 100, at: revision).entries
         state.withLock { $0.writes.append((revision, acknowledged, entries)) }
+        return entries == nil ? nil : revision
     }
 
     private func claim(of backup: Int) async throws -> (age: Double, revision: Int64)? {
@@ -105,19 +128,19 @@ final class DrillBackups: Sendable {
         for number in backups.indices {
             while try await claim(of: number).map({ $0.age >= (.now - start) / .seconds(1) }) ?? true {
                 guard .now - start < .seconds(90) else {
-                    throw Failed(description: "backup \(number) lags: \(backups[number].log)")
+                    throw Failed(description: "backup \(number) lags:\n\(backups[number].log)")
                 }
                 try await Task.sleep(for: .milliseconds(200))
             }
         }
     }
 
-    /// After the fault.
+    /// After the fault, and ``writeDue()`` on both sides of it.
     /// - Returns: the figures.
     func judge() async throws -> String {
         try await awaitHealth()
         for backup in backups { backup.child.signal(.kill) }
-        let (writes, claims) = state.withLock { ($0.writes, $0.claims) }
+        let (writes, claims, dueRevisions) = state.withLock { ($0.writes, $0.claims, $0.dueRevisions) }
         guard writes.count > 10, claims.count > 10 else { throw Failed(description: "too few samples of the backups") }
         for claim in claims where claim.age.isFinite {
             let due = writes.last { $0.acknowledged < claim.asked - .seconds(claim.age) }?.revision ?? 0
@@ -127,7 +150,7 @@ final class DrillBackups: Sendable {
         }
         let oldest = claims.filter { $0.backup == 0 }.map(\.age).max() ?? .infinity
         guard oldest < Self.longestAge else {
-            throw Failed(description: "the backup was \(oldest) s old: \(backups[0].log)")
+            throw Failed(description: "the backup was \(oldest) s old:\n\(backups[0].log)")
         }
         var restores = 0
         for backup in backups {
@@ -137,8 +160,9 @@ final class DrillBackups: Sendable {
                 stretches.last { Int64($0[2]) ?? .max <= write.revision && write.revision <= Int64($0[3]) ?? 0 }
                     .map { (write, history: String($0[0])) }
             }
-            guard restorable.count > 2 else {
-                throw Failed(description: "little can be restored: \(listing)\(backup.log)")
+            let lost = Set(dueRevisions).subtracting(restorable.map(\.0.revision))
+            guard lost.isEmpty, !restorable.isEmpty else {
+                throw Failed(description: "\(backup.directory) lacks the revisions \(lost):\n\(listing)\(backup.log)")
             }
             // One from the fault, and the last.
             for (write, history) in [restorable[restorable.count / 2], restorable[restorable.count - 1]] {
@@ -170,7 +194,7 @@ final class DrillBackups: Sendable {
         for entry in found {
             let seconds = try await client.status(of: entry.lease ?? .init(rawValue: 0))?.timeToLive.components.seconds
             guard entry.value != "\(seconds ?? 0)" else { continue }
-            throw Failed(description: "a lease of \(entry.value) s has \(seconds ?? 0) at \(target): \(backup.log)")
+            throw Failed(description: "a lease of \(entry.value) s has \(seconds ?? 0) at \(target):\n\(backup.log)")
         }
         await server.crash()
     }

@@ -24,21 +24,23 @@ import Testing
         // The rows with etcd have little load, and run beside the others.
         async let ofEtcd = run(tables[1], seed: seed, until: start + .seconds(seconds))
         let results = await run(tables[0], seed: seed, until: start + .seconds(seconds)) + ofEtcd
-        let (wall, failed) = ((ContinuousClock.now - start).components.seconds, results.count { !$0 })
-        report("rows=\(results.count) of \(names.count) failed=\(failed) wall=\(wall)s seed=\(seed)")
-        #expect(failed == 0 && !results.isEmpty)
+        let (wall, failed) = ((ContinuousClock.now - start).components.seconds, results.compactMap(\.self))
+        report("rows=\(results.count) of \(names.count) failed=\(failed.count) wall=\(wall)s seed=\(seed)")
+        #expect(!results.isEmpty)
+        // At the end, since a row's own report may be far up in a log of which only the tail is kept.
+        for failure in failed { Issue.record("\(failure)") }
     }
 
-    /// - Returns: for each row that had time, whether it has passed.
-    private func run(_ rows: [DrillRow], seed: UInt64, until end: ContinuousClock.Instant) async -> [Bool] {
-        var results: [Bool] = []
+    /// - Returns: for each row that had time, the first line of its failure, if it has failed.
+    private func run(_ rows: [DrillRow], seed: UInt64, until end: ContinuousClock.Instant) async -> [String?] {
+        var results: [String?] = []
         for row in rows where ContinuousClock.now + .seconds(row.seconds) <= end {
             do {
                 report("ok \(row.name): \(try await Drill.run(row, seed: seed))")
-                results.append(true)
+                results.append(nil)
             } catch {
                 report("FAILED \(row.name): \(error)\n  make drill DRILL_SEED=\(seed) DRILL_ONLY=\"^\(row.name)\"")
-                results.append(false)
+                results.append("\(row.name): " + "\(error)".prefix { !$0.isNewline })
             }
         }
         return results

@@ -24,7 +24,51 @@ import Testing
         }
     }
 
+    /// Is full after every write, and completes none by itself.
+    private final class SlowSocket: ChannelOutboundHandler {
+        typealias OutboundIn = ByteBuffer
+        var pending: [EventLoopPromise<Void>] = []
+
+        func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
+            if let promise { pending.append(promise) }
+            context.write(data, promise: nil)
+            (context.channel as? EmbeddedChannel)?.isWritable = false
+        }
+    }
+
     private static let frameBytes = 9 + 16_384
+
+    /// Its socket has room for one write, and far more than that waits.
+    private func slowReader() throws -> (RawConnection, SlowSocket) {
+        let (connection, socket) = (try RawConnection(), SlowSocket())
+        _ = try connection.send(Frame.preface + Frame.settings([(4, 1 << 24)]) + Frame.windowUpdate(0, 1 << 24))
+        try connection.channel.pipeline.syncOperations.addHandler(socket, position: .first)
+        _ = try connection.send([1, 3].flatMap { Call.unary($0, TestService.Method.size.path, size(1 << 20)) })
+        connection.channel.isWritable = true
+        return (connection, socket)
+    }
+
+    @Test func aRefusedStreamIsResetWhileResponsesStillWait() throws {
+        let (connection, _) = try slowReader()
+        var frames = try connection.send(
+            Frame.headers(5, Call.fields(TestService.Method.echo.path))
+                + Frame.data(5, Call.message([], length: 1 << 30)))
+        connection.channel.isWritable = true
+        connection.channel.pipeline.fireChannelWritabilityChanged()
+        connection.loop.run()
+        frames += try connection.received()
+        // HEADERS, then RST_STREAM.
+        #expect(frames.filter { $0.stream == 5 }.map(\.type) == [1, 3])
+    }
+
+    @Test func aGoAwayHasTimeToLeaveWhileResponsesStillWait() throws {
+        let (connection, socket) = try slowReader()
+        let frames = try connection.send((0..<10).flatMap { _ in Frame.ping() })
+        #expect(frames.contains { $0.type == 7 })
+        #expect(connection.isOpen)
+        for write in socket.pending { write.succeed() }
+        #expect(!connection.isOpen)
+    }
 
     /// Whether the socket has room is asked between two writes. What it has not taken counts against the client's
     /// memory, beside the responses that it was copied from.

@@ -273,15 +273,15 @@ public final class ServerConnection {
         isWriting = true
         defer { isWriting = false }
         do throws(HTTP2Error) {
-            var more = true
-            while more && context.channel.isWritable && context.channel.isActive {
+            var unsent = Session.Unsent.anyFrames
+            while unsent != .nothing && context.channel.isWritable && context.channel.isActive {
                 loop.output.clear()
-                more = try session.fill(&loop.output, limit: configuration.maxWriteBytes)
+                unsent = try session.fill(&loop.output, limit: configuration.maxWriteBytes)
                 if loop.output.readableBytes > 0 { context.writeAndFlush(NIOAny(loop.output), promise: nil) }
-                if !more { more = resetRefusedStreams() }
+                if unsent != .anyFrames, resetRefusedStreams() { unsent = .anyFrames }
             }
             if loop.output.capacity > 2 * configuration.maxWriteBytes { loop.output = ByteBuffer() }
-            if session.isFinished || (isSentAway && !more) {
+            if session.isFinished || (isSentAway && unsent != .anyFrames) {
                 closeBehindOutput()
             } else if isSentAway {
                 // The client does not read either, so the GOAWAY cannot be delivered.

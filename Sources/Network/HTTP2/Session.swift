@@ -81,10 +81,12 @@ final class Session {
         if result < 0 { try Self.check(Int32(result)) }
     }
 
+    /// What may still wait to be sent. nghttp2 sends bodies only when no other frame waits.
+    enum Unsent { case nothing, bodies, anyFrames }
+
     /// Appends pending output to `buffer`, until it holds `limit` bytes or a little more.
-    /// - Returns: false when there is (for now) no more.
     /// - Throws: when the connection has failed.
-    func fill(_ buffer: inout ByteBuffer, limit: Int) throws(HTTP2Error) -> Bool {
+    func fill(_ buffer: inout ByteBuffer, limit: Int) throws(HTTP2Error) -> Unsent {
         swap(&output, &buffer)
         defer { swap(&output, &buffer) }
         outputLimit = limit
@@ -92,11 +94,11 @@ final class Session {
             var chunk: UnsafePointer<UInt8>?
             let count = nghttp2_session_mem_send(pointer, &chunk)
             if count < 0 { try Self.check(Int32(count)) }
-            guard count > 0 else { return output.readableBytes >= limit }
+            guard count > 0 else { return output.readableBytes < limit ? .nothing : .bodies }
             // SAFETY: `chunk` points at `count` bytes that stay until the next call into the session.
             output.writeBytes(UnsafeBufferPointer(start: chunk, count: count))
         }
-        return true
+        return .anyFrames
     }
 
     /// The session is over: a GOAWAY was sent or received, and no stream is open.

@@ -357,7 +357,7 @@ final class ClientConnection: ChannelInboundHandler {
             var more = true
             while more && context.channel.isWritable && context.channel.isActive {
                 output.clear()
-                more = try session.fill(&output, limit: configuration.maxWriteBytes)
+                more = try session.fill(&output, limit: configuration.maxWriteBytes) != .nothing
                 if output.readableBytes > 0 { context.writeAndFlush(NIOAny(output), promise: nil) }
             }
             if output.capacity > 2 * configuration.maxWriteBytes { output = ByteBuffer() }

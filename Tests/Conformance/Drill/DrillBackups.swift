@@ -84,19 +84,22 @@ final class DrillBackups: Sendable {
         }
     }
 
-    /// Makes a write that every backup must be able to restore. Only while no member is sick and nobody compacts: a
+    /// Makes two writes that every backup must be able to restore. Only while no member is sick and nobody compacts: a
     /// backup that falls behind a compaction has a gap, which may hold all the writes of ``run()``.
     func writeDue() async throws {
         try await awaitHealth()
         let start = Instant.now
-        while true {
+        var revisions: [Int64] = []
+        while revisions.count < 2 {
+            guard .now - start < .seconds(30) else { throw Failed(description: "writes for the backups keep failing") }
             if let revision = try? await write() {
-                state.withLock { $0.dueRevisions.append(revision) }
-                return try await awaitHealth()
+                revisions.append(revision)
+            } else {
+                try await Task.sleep(for: .milliseconds(200))
             }
-            guard .now - start < .seconds(30) else { throw Failed(description: "no write for the backups succeeds") }
-            try await Task.sleep(for: .milliseconds(200))
         }
+        state.withLock { $0.dueRevisions += revisions }
+        try await awaitHealth()
     }
 
     /// - Returns: its revision, if the entries at it are known.
@@ -161,8 +164,11 @@ final class DrillBackups: Sendable {
                     .map { (write, history: String($0[0])) }
             }
             let lost = Set(dueRevisions).subtracting(restorable.map(\.0.revision))
-            guard lost.isEmpty, !restorable.isEmpty else {
+            guard lost.isEmpty else {
                 throw Failed(description: "\(backup.directory) lacks the revisions \(lost):\n\(listing)\(backup.log)")
+            }
+            guard restorable.count > 2 else {
+                throw Failed(description: "little can be restored:\n\(listing)\(backup.log)")
             }
             // One from the fault, and the last.
             for (write, history) in [restorable[restorable.count / 2], restorable[restorable.count - 1]] {

@@ -132,7 +132,7 @@ import Testing
             content.members = list.members.map {
                 "\($0.id) \($0.name) \($0.peerUrls) \($0.clientUrls) \($0.isLearner)"
             }.sorted()
-            return list.members.count { !$0.name.isEmpty } >= servers.count
+            return list.members.count { !$0.clientUrls.isEmpty } >= servers.count
         }
         let leases: Etcdserverpb_LeaseLeasesResponse = try await DirectoryWorkshop.ask(
             "Lease/LeaseLeases", Etcdserverpb_LeaseLeasesRequest(), of: servers[0])

@@ -184,7 +184,7 @@ private final class Emergency {
     func run(_ line: String) async throws -> (status: Int32, output: String) {
         // As in the operator's shell, it lasts.
         if line.hasPrefix("unset ") { for name in line.split(separator: " ") { variables[String(name)] = nil } }
-        let script = examples.reduce(line) { $0.replacing($1.key, with: $1.value) }
+        let script = line.substituting(examples)
         let child = try ChildProcess(
             "/bin/bash", ["-c", "PATH=\"$0:$PATH\"; { \(script)\n} <<<yes", tool("")],
             environment: variables,

@@ -51,17 +51,30 @@ import Testing
         }
     }
 
+    /// A free port may begin like the member's port in the file.
+    @Test(arguments: ["haproxy", "nginx"], [22000, 23790]) func anyPortFitsTheFile(name: String, port: Int) throws {
+        let text = try configuration(name, at: port, to: 23788, authority: "/ca.pem", in: "/proxy")
+        #expect(Set(text.matches(of: /127\.0\.0\.1:(\d+)/).map { Int($0.1) }) == [port, 23788])
+        #expect(Set(text.matches(of: /\S+\.pem/).map(\.0)) == ["/ca.pem", "/proxy/proxy.pem"])
+    }
+
+    private func configuration(_ name: String, at port: Int, to member: Int, authority: String, in directory: String)
+        throws -> String
+    {
+        let path = PackageFiles.root + "/deploy/proxies/" + (name == "nginx" ? "nginx.conf" : "haproxy.cfg")
+        return try String(contentsOfFile: path, encoding: .utf8).substituting([
+            "/etc/martlet/authority.pem": authority, "/etc/martlet": directory, ":12379": ":\(port)",
+            ":2379": ":\(member)",
+        ])
+    }
+
     private func start(
         _ name: String, at port: Int, to member: Int, _ security: TestSecurity, in directory: String
     ) throws -> ChildProcess {
         func read(_ path: String) throws -> String { try String(contentsOfFile: path, encoding: .utf8) }
         try (read(security.server.certificate) + read(security.server.key))
             .write(toFile: directory + "/proxy.pem", atomically: false, encoding: .utf8)
-        var text = try read(PackageFiles.root + "/deploy/proxies/" + (name == "nginx" ? "nginx.conf" : "haproxy.cfg"))
-            .replacing("/etc/martlet/authority.pem", with: security.authority).replacing(
-                "/etc/martlet", with: directory
-            )
-            .replacing(":12379", with: ":\(port)").replacing(":2379", with: ":\(member)")
+        var text = try configuration(name, at: port, to: member, authority: security.authority, in: directory)
         let path = directory + "/proxy.conf"
         if name == "nginx" {
             let folders = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map { "\($0)_temp_path \(directory);" }

@@ -1,8 +1,10 @@
 import ClusterSimulation
+import MartletEtcdProto
 import MartletMemberCore
 import MartletMemberRuntime
 import PlatformSim
 import Simulation
+import SwiftProtobuf
 import Testing
 
 /// A cluster that is being founded, in virtual time.
@@ -23,6 +25,26 @@ import Testing
         #expect(version(0) == "3.0.0")
         try cluster.restart(2)
         #expect(try cluster.run { _ in (0...2).allSatisfy { version($0) == "3.7.0" } })
+    }
+
+    /// etcd's Go client takes the list for its endpoints, also an empty one, and then has nobody to ask again.
+    @Test(arguments: [false, true]) func aMemberThatServesListsItsClientURLs(isLinearizable: Bool) throws {
+        let cluster = try SimulatedCluster(3)
+        cluster.crash(2, .loseUnsynced)
+        for i in 0...1 {
+            cluster.crash(i, .loseUnsynced)
+            cluster.configure(i) { $0.clientURLs = ["http://m\(i + 1):2379"] }
+            try cluster.restart(i)
+        }
+        func urls(at i: Int) throws -> [String: [String]] {
+            let answer = try ask(.memberList(linearizable: isLinearizable), at: i, cluster).get()
+            let members = try Etcdserverpb_MemberListResponse(serializedBytes: answer).members
+            return Dictionary(uniqueKeysWithValues: members.map { ($0.name, $0.clientUrls) })
+        }
+        #expect(try urls(at: 0) == ["m1": ["http://m1:2379"], "m2": [], "m3": []])
+        #expect(try urls(at: 1) == ["m1": [], "m2": ["http://m2:2379"], "m3": []])
+        #expect(try cluster.run { $0[0].core.statistics().members.count { !$0.clientURLs.isEmpty } == 2 })
+        #expect(try urls(at: 0) == ["m1": ["http://m1:2379"], "m2": ["http://m2:2379"], "m3": []])
     }
 
     /// As large as the database each, and of no use to anybody.

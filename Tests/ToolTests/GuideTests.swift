@@ -132,7 +132,10 @@ private final class Emergency {
     func cause(_ section: String, _ client: EtcdClient) async throws {
         switch section {
         case "Something is wrong":
-            try await eventually { try await client.members().allSatisfy { !$0.clientURLs.isEmpty } }
+            // Each member lists its own URLs before the others do.
+            for (_, member) in client.eachEndpoint {
+                try await eventually { try await member.members().allSatisfy { !$0.clientURLs.isEmpty } }
+            }
             #expect(try await run("martletctl user add root:secret && martletctl auth enable").status == 0)
             let lost = try #require(try await client.members().first { $0.name == "m3" })
             examples["8e9e05c52164694d"] = String(lost.id, radix: 16)

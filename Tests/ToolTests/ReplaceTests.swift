@@ -13,8 +13,13 @@ import Testing
             let founders = (0..<3).map { "m\($0)=\(options[$0].peerURL)" }.joined(separator: ",")
             for index in 0..<4 { (options[index].name, options[index].initialCluster) = ("m\(index)", founders) }
             let servers = try options.prefix(3).map { try TestServer(program, $0) }
+            // Each member lists its own URLs before the others do.
+            for server in servers {
+                try await RunningMember.connected(to: [server.endpoint]) { client in
+                    try await eventually { try await client.members().allSatisfy { !$0.clientURLs.isEmpty } }
+                }
+            }
             try await RunningMember.connected(to: [servers[1].endpoint]) { client in
-                try await eventually { try await client.members().allSatisfy { !$0.clientURLs.isEmpty } }
                 let old = try #require(try await client.members().first { $0.name == "m0" })
                 let replace = "member replace \(String(old.id, radix: 16)) "
                 let leaving = RunningMember(server: servers[0], client: client)

@@ -113,8 +113,8 @@ struct VersionAgreement {
         if needsDecision(context) { decide(form, deadline, context) }
     }
 
-    /// Clients need not wait for members whose version is unknown: until this member can publish itself, the list of
-    /// members shows it without name and client URLs.
+    /// Clients need not wait for members whose version is unknown: until this member can publish itself, only its own
+    /// list of members shows its client URLs.
     private mutating func serveUnpublished(_ context: MemberContext) {
         guard !isServing, context.startup.isCaughtUp, let since = context.leader.knownSince,
             context.now - since >= Self.publicationPatience

@@ -161,6 +161,18 @@ extension MemberContext {
         return header
     }
 
+    /// The members for responses about the cluster. This member may serve before it has published itself, and is listed
+    /// with its client URLs even then: etcd's Go client takes them for its endpoints, and never recovers from none.
+    var listedMembers: [Etcdserverpb_Member] {
+        applier.cluster.members.map { member in
+            var entry = member.message
+            if member.id == localID, member.clientURLs.isEmpty {
+                (entry.name, entry.clientUrls) = (configuration.name, configuration.clientURLs)
+            }
+            return entry
+        }
+    }
+
     func answer(_ response: some SwiftProtobuf.Message, to address: RequestToken) {
         responses.answer(address) { out throws(EtcdError) in
             do { out.append(contentsOf: try response.serializedBytes() as [UInt8]) } catch {

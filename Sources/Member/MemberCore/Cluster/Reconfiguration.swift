@@ -412,7 +412,7 @@ struct Reconfiguration {
     private func respond(
         _ answer: PendingRequests.MembershipAnswer, to address: RequestToken, _ context: MemberContext
     ) {
-        let members = context.applier.cluster.members.map(\.message)
+        let members = context.listedMembers
         switch answer {
         case .added(let id):
             assert(context.applier.cluster[id] != nil, "the response lacks member \(id), which was added")

@@ -70,15 +70,7 @@ extension Member {
     func answerMemberList(to address: RequestToken) {
         var response = Etcdserverpb_MemberListResponse()
         response.header = context.clusterHeader
-        response.members = context.applier.cluster.members.map { member in
-            var entry = member.message
-            // A member may serve before it has published itself. etcd's Go client takes the list for its endpoints,
-            // and never recovers from one without any.
-            if member.id == context.localID, member.clientURLs.isEmpty {
-                (entry.name, entry.clientUrls) = (context.configuration.name, context.configuration.clientURLs)
-            }
-            return entry
-        }
+        response.members = context.listedMembers
         context.answer(response, to: address)
     }
 

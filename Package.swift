@@ -1,22 +1,19 @@
 // swift-tools-version: 6.2
 import PackageDescription
 
-/// Every target of ours compiles under these; `STYLE.md` says why.
-let strict: [SwiftSetting] = [
-    .swiftLanguageMode(.v6),
-    .enableUpcomingFeature("ExistentialAny"),
-    .enableUpcomingFeature("InternalImportsByDefault"),
-    .enableUpcomingFeature("MemberImportVisibility"),
-    .treatAllWarnings(as: .error),
-]
-
-/// Generated code follows its generator's style, so warnings do not stop it.
+/// Generated code follows its generator's style, so warnings never stop it.
 let generated: [SwiftSetting] = [
     .swiftLanguageMode(.v6),
     .enableUpcomingFeature("ExistentialAny"),
     .enableUpcomingFeature("InternalImportsByDefault"),
     .enableUpcomingFeature("MemberImportVisibility"),
 ]
+
+/// Only `.ci/run` sets this: a newer compiler or dependency brings new warnings, which must not stop a user's build.
+let warningsAreErrors: Bool = Context.environment["MARTLET_WARNINGS"] == "error"
+
+/// Every other target of ours compiles under these; `STYLE.md` says why.
+let strict: [SwiftSetting] = generated + (warningsAreErrors ? [.treatAllWarnings(as: .error)] : [])
 
 let protobuf: Target.Dependency = .product(name: "SwiftProtobuf", package: "swift-protobuf")
 let crypto: Target.Dependency = .product(name: "Crypto", package: "swift-crypto")

@@ -9,6 +9,7 @@ import subprocess
 import tempfile
 import threading
 import time
+from pathlib import Path
 
 
 class Failure(Exception):
@@ -59,6 +60,16 @@ class Server:
         for process in processes:
             process.kill()
             process.wait()
+
+    @classmethod
+    def kill_below(cls, folder: Path) -> None:
+        """Ends the processes that have their data in a folder."""
+        with cls.lock:
+            processes = list(cls.processes or [])
+        for process in processes:
+            if any(str(word).startswith(f"--data-dir={folder}/") for word in process.args):
+                process.kill()
+                process.wait()
 
     def start(self, *options, cluster=None, state="new"):
         """Starts the process. `cluster` lists the initial members; without it the server is the only one."""

@@ -32,6 +32,10 @@ help: ## This list
 deps: ## Install the system libraries that are missing, or say how
 	@.ci/deps
 
+.PHONY: system
+system: ## Install the Debian packages that .ci/run and `make soak` need (needs root)
+	.ci/system
+
 .PHONY: peers
 peers: ## Fetch the released etcd programs that end-to-end tests compare with
 	@.ci/peers
@@ -51,15 +55,36 @@ build: server ## Release binaries in .build/release
 	.ci/build $(SHIPPED) --product martletctl
 	.ci/build $(SHIPPED) --product martlet-bench
 
+# The programs that smoke, tutorial, allocations and drill run. With TOOLS=debug they are the release server and the
+# tools of `make test`, which spares the optimised build of the tools' dependencies.
+TOOLS := release
+.PHONY: programs
+ifeq ($(TOOLS),debug)
+PROGRAMS := .build/mixed
+programs: server testbuild
+	@mkdir -p $(PROGRAMS) && ln -sf ../release/martlet ../debug/martlet{ctl,utl,-bench} $(PROGRAMS)/
+else
+PROGRAMS := .build/release
+programs: build
+endif
+
+.PHONY: smoke
+smoke: programs ## Put, watch, kill, restore and replace a member with the release server
+	.ci/smoke $(PROGRAMS)/martlet
+
 .PHONY: allocations
-allocations: build ## Count the allocations of raft's core, and a request's allocations and system calls (needs strace)
+allocations: programs ## Count the allocations of raft's core, and a request's allocations and system calls (needs strace)
 	.ci/build $(SHIPPED) --product RaftBenchmark
 	Benchmarks/RaftBenchmark/allocations
-	Benchmarks/requests/counts
+	Benchmarks/requests/counts $(PROGRAMS)
 
 .PHONY: package
 package: build ## A Debian package and an archive in .build/package, for machines without Swift
 	deploy/package .build/release .build/package
+
+.PHONY: installation
+installation: build ## Install the package, the archive and `make install`, and run each (the package needs root)
+	.ci/package
 
 # The folder may still hold the image of an earlier version.
 IMAGE := .build/package/martlet-$$(deploy/version)-*.oci.tar
@@ -91,6 +116,10 @@ test: deps ## All tests, end-to-end tests against real etcd included; ONLY=PATTE
 	$(MAKE) --no-print-directory -j2 fixtures seaweedfs testbuild
 	Tests/run '$(ONLY)'
 
+.PHONY: scripts
+scripts: ## Test the scripts of the build, of CI and of a release
+	Tests/scripts
+
 .PHONY: seaweedfs
 seaweedfs: ## Fetch the object store that tests of backups write to (needs micromamba)
 	@[ -x .build/peers/seaweedfs/bin/weed ] || ! command -v micromamba >/dev/null || \
@@ -102,6 +131,7 @@ testbuild: deps
 
 .PHONY: sim
 sim: deps ## The simulator, .build/sim/release/martlet-sim; see docs/internals/simulation.md
+	@.ci/versions
 	MARTLET_TARGETS=martlet-sim $(SWIFT) build $(SIMULATOR) --product martlet-sim
 
 KUBE_APISERVER := .build/peers/kubernetes/bin/kube-apiserver
@@ -130,8 +160,8 @@ containers: image peers ## Run the image as kubeadm and a compose file do, and t
 	done
 
 .PHONY: tutorial
-tutorial: build ## Run the commands of docs/tutorial.md, and compare their output with the page (needs root)
-	Tests/tutorial .build/release
+tutorial: programs ## Run the commands of docs/tutorial.md, and compare their output with the page (needs root)
+	Tests/tutorial $(PROGRAMS)
 
 .PHONY: chart
 chart: image $(HELM) $(KUBE_APISERVER) ## Install the Helm chart at kube-apiserver, and run its pods (needs root and micromamba)
@@ -155,11 +185,11 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 	LD_LIBRARY_PATH=$(CURDIR)/.build/peers/nghttp2/only Tests/run '^HTTP2Tests'
 
 # Rows are begun as long as they fit into so many seconds.
-DRILL_SECONDS ?= 1200
+DRILL_SECONDS ?= 1380
 .PHONY: drill
-drill: build peers testbuild ## Release programs through faults that last (15 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN
+drill: programs peers testbuild ## Release programs through faults that last (under 25 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN
 	@for tool in ip:iproute2 curl openssl strace; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
-	MARTLET_BINARY=$(CURDIR)/.build/release/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
+	MARTLET_BINARY=$(CURDIR)/$(PROGRAMS)/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
 	    .build/debug/martletPackageTests.xctest --testing-library swift-testing --filter '^Conformance\.DrillTests/'
 
 .PHONY: powercuts
@@ -178,10 +208,19 @@ longsim: sim ## The simulator on new seeds, and on the bugs that it must find
 	.build/sim/release/martlet-sim soak --seconds $${SIMULATION_SOAK_SECONDS:-1200}
 	.build/sim/release/martlet-sim bugs
 
+.PHONY: plan
+plan: deps ## Resolve and plan the build of `make consumer`, without compiling the dependencies
+	.ci/consumer --plan
+
+.PHONY: consumer
+consumer: deps ## Build and run somebody else's package that depends on the last commit of this one
+	.ci/consumer
+
 # A part that fails does not keep the others from running.
+SOAK := system installation containers tutorial docs consumer longtests kubernetes chart nghttp2 longsim
 .PHONY: soak
-soak: ## longtests, kubernetes, chart, nghttp2 and longsim, also after one has failed
-	$(MAKE) --no-print-directory --keep-going -j1 longtests kubernetes chart nghttp2 longsim
+soak: ## The checks that take too long for CI, also after one has failed (needs root and micromamba)
+	$(MAKE) --no-print-directory --keep-going -j1 $(SOAK)
 
 # The newest etcd at hand, unless PEER=PATH names one.
 PEER ?= $$(command -v "$${MARTLET_ETCD37:-/nonexistent}/etcd" || command -v etcd || echo "$$(cat .build/peers/etcd-3.5.path)/etcd")
@@ -204,9 +243,12 @@ transcripts: ## Run raft's transcripts alone; ARGS=--rewrite shows differences, 
 	@MARTLET_TARGETS=martlet-transcripts .ci/build $(TESTED) --product martlet-transcripts
 	@.build/debug/martlet-transcripts $(ARGS)
 
-.PHONY: docs
-docs: testbuild ## Compare the libraries with the released ones, and build their documentation into .build/docs
+.PHONY: symbols
+symbols: testbuild ## Compare the libraries' public symbols with the released ones
 	.ci/symbols
+
+.PHONY: docs
+docs: symbols ## The libraries' documentation in .build/docs
 	for catalog in Sources/*/*/*.docc; do \
 	    name=$$(basename $$catalog .docc); \
 	    docc convert $$catalog --additional-symbol-graph-dir .build/docs/symbols/$$name --warnings-as-errors \
@@ -226,6 +268,7 @@ FOR_TESTS := Tests/Support/EtcdProtoTestSupport/Generated
 .PHONY: proto
 proto: ## Generate the Swift messages and the services' descriptors from proto/ (needs protoc)
 	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler"; exit 1; }
+	@.ci/versions
 	$(SWIFT) package resolve
 	$(SWIFT) build --package-path $(GENERATOR) --scratch-path .build/generator --product protoc-gen-swift
 	protoc --plugin=protoc-gen-swift=.build/generator/debug/protoc-gen-swift --proto_path=proto \

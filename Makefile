@@ -55,14 +55,14 @@ build: server ## Release binaries in .build/release
 	.ci/build $(SHIPPED) --product martletctl
 	.ci/build $(SHIPPED) --product martlet-bench
 
-# The programs that smoke, tutorial, allocations and drill run. With TOOLS=debug they are the release server and the
-# tools of `make test`, which spares the optimised build of the tools' dependencies.
+# The programs that smoke, tutorial and drill run. With TOOLS=debug they are the release server and the tools of
+# `make test`, which spares the optimised build of the tools' dependencies.
 TOOLS := release
 .PHONY: programs
 ifeq ($(TOOLS),debug)
 PROGRAMS := .build/mixed
 programs: server testbuild
-	@mkdir -p $(PROGRAMS) && ln -sf ../release/martlet ../debug/martlet{ctl,utl,-bench} $(PROGRAMS)/
+	@mkdir -p $(PROGRAMS) && ln -sfr .build/release/martlet .build/debug/martlet{ctl,utl} $(PROGRAMS)/
 else
 PROGRAMS := .build/release
 programs: build
@@ -72,11 +72,16 @@ endif
 smoke: programs ## Put, watch, kill, restore and replace a member with the release server
 	.ci/smoke $(PROGRAMS)/martlet
 
-.PHONY: allocations
-allocations: programs ## Count the allocations of raft's core, and a request's allocations and system calls (needs strace)
+# The load generators of `make allocations`. Always optimised: with a debug client the allocated bytes vary more.
+.PHONY: loads
+loads: server
+	.ci/build $(SHIPPED) --product martlet-bench
 	.ci/build $(SHIPPED) --product RaftBenchmark
+
+.PHONY: allocations
+allocations: loads ## Count the allocations of raft's core, and a request's allocations and system calls (needs strace)
 	Benchmarks/RaftBenchmark/allocations
-	Benchmarks/requests/counts $(PROGRAMS)
+	Benchmarks/requests/counts
 
 .PHONY: package
 package: build ## A Debian package and an archive in .build/package, for machines without Swift

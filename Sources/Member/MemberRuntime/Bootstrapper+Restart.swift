@@ -106,7 +106,7 @@ extension Bootstrapper {
                     .info, "repaired WAL",
                     [
                         "path": repair?.file ?? walDirectory, "cut-at": "\(repair?.offset ?? 0)",
-                        "copy": repair?.copy ?? "",
+                        "copy": repair.map { $0.copy.isEmpty ? "none: the disk is full" : $0.copy } ?? "",
                     ]))
             return try WriteAheadLog.open(
                 on: disk, clock: clock, directory: walDirectory, at: snapshot, options: walOptions)

@@ -84,9 +84,13 @@ package struct Bootstrapper {
         if configuration.walDirectory != nil { try makeDirectory(parent(of: walDirectory)) }
         let probe = "\(configuration.dataDirectory)/.touch"
         do {
-            try disk.open(probe, .truncate).close()
-            // Another member that starts here has the same probe.
-            do throws(DiskError) { try disk.remove(probe) } catch { if error.reason != .notFound { throw error } }
+            do throws(DiskError) {
+                try disk.open(probe, .truncate).close()
+                try disk.remove(probe)
+            } catch {
+                // Another member that starts here has the same probe. A full XFS creates no file; a restart needs none.
+                guard error.reason == .noSpace || error.reason == .notFound else { throw error }
+            }
             // Incomplete databases from peers, and those of interrupted defragmentations.
             for name in try disk.list(configuration.snapshotDirectory)
             where name.hasPrefix("tmp") || name.hasPrefix("db.tmp.") && name.dropFirst(7).first?.isNumber == true {
@@ -219,6 +223,7 @@ package struct Bootstrapper {
         options.syncs = !configuration.unsafeNoSync
         options.writesDirectly = configuration.writesLogDirectly
         options.segmentSize = configuration.logSegmentBytes
+        options.keepsAllSegments = configuration.maxWALs == 0
         #if DEBUG
             options.trustsPageCache = configuration.has(.trustPageCache)
         #endif

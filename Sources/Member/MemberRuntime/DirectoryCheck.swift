@@ -26,7 +26,8 @@ public struct DirectoryCheck {
 
     private let disk: any Disk
     private let configuration: MemberConfiguration
-    private var commit = LogIndex.zero
+    private var hardState: HardState = HardState()
+    private var commit: LogIndex { hardState.commit }
     private var lastIndex = LogIndex.zero
     private var snapshots: [WALSnapshot] = []
     private var hole: WALHole?
@@ -69,6 +70,7 @@ public struct DirectoryCheck {
                     records += 1
                     try take(record, reader)
                 }
+                if reader.offset == 0 { throw .emptySegment(file: reader.fileName) }
             } catch {
                 let level: Finding.Level = error.isRepairable ? .warning : .problem
                 report(level, "log: \(error)" + (error.isRepairable ? "; a server repairs it at its start" : ""))
@@ -83,18 +85,12 @@ public struct DirectoryCheck {
     }
 
     private mutating func take(_ record: RecordReader.Record, _ reader: RecordReader) throws(WALError) {
-        do throws(WireError) {
-            switch RecordType(rawValue: record.type) {
-            case .entry: lastIndex = try Entry(decoding: reader.buffer, in: record.data).index
-            case .state: commit = try HardState(decoding: reader.buffer, in: record.data).commit
-            case .snapshot: snapshots.append(try WALSnapshot(decoding: reader.buffer, in: record.data))
-            case .metadata, .crc, nil: break
-            }
-        } catch {
-            throw .malformed(file: reader.fileName, offset: record.offset, reason: error)
+        switch try reader.content(of: record, after: hardState) {
+        case .entry(let entry): lastIndex = entry.index
+        case .state(let state): hardState = state
+        case .snapshot(let snapshot): snapshots.append(snapshot)
+        case .metadata, .crc: break
         }
-        guard RecordType(rawValue: record.type) == nil else { return }
-        throw .unknownRecordType(file: reader.fileName, offset: record.offset, type: record.type)
     }
 
     // MARK: Snapshots

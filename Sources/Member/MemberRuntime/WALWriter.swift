@@ -76,6 +76,8 @@ package final class WALWriter {
                     waiting = [.append(sequence: merged.sequence, hardState: nil, entries: [], sync: merged.sync)]
                 }
                 waiting += work[taken...]
+                // A prepared segment lends only once.
+                if pipeline.lendRoom() { return try perform([], completed: completed, cut: cut) }
                 if pipeline.makeRoom() { cut() }
             }
             throw error

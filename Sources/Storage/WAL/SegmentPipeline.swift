@@ -17,16 +17,18 @@ public final class SegmentPipeline: Sendable {
     private let disk: any Disk
     private let directory: String
     private let size: Int64
+    private let keepsAllSegments: Bool
     private let state = Mutex(State())
     /// Apart from the state, whose lock is held during an allocation.
     private let overdue = Atomic<Bool>(false)
     private let isRoomWanted = Atomic<Bool>(false)
 
-    init(disk: any Disk, directory: String, size: Int64) {
+    init(disk: any Disk, directory: String, size: Int64, keepsAllSegments: Bool) {
         precondition(size > 0, "segments of \(size) bytes")
         self.disk = disk
         self.directory = directory
         self.size = size
+        self.keepsAllSegments = keepsAllSegments
     }
 
     /// Allocates a segment unless one is ready: a file of zeros of the segment's size, with its blocks reserved. A cut
@@ -34,7 +36,7 @@ public final class SegmentPipeline: Sendable {
     public func prepare() throws(DiskError) {
         try state.withLock { state throws(DiskError) in
             if state.closed { return }
-            if state.ready == nil { state.ready = try make(&state) }
+            state.ready = try wholeSegment(&state)
             overdue.store(false, ordering: .relaxed)
         }
     }
@@ -43,6 +45,19 @@ public final class SegmentPipeline: Sendable {
     public var isOverdue: Bool { overdue.load(ordering: .relaxed) }
 
     func markOverdue() { overdue.store(true, ordering: .relaxed) }
+
+    /// Frees half of the prepared segment on a full disk. The other half remains for deletions and compactions, so the
+    /// disk does not count as full. The next cut needs the whole segment again.
+    /// - Returns: false if no whole segment is prepared.
+    package func lendRoom() -> Bool {
+        state.withLock { state in
+            guard let ready = state.ready, ready.size == size, (try? ready.file.truncate(to: size / 2)) != nil else {
+                return false
+            }
+            state.ready?.size = size / 2
+            return true
+        }
+    }
 
     /// Frees the space of one segment on a full disk: the prepared one, or the oldest that the log does not need.
     /// - Returns: false if there is none. The log's next save then frees the unwritten part of its last segment.
@@ -55,9 +70,8 @@ public final class SegmentPipeline: Sendable {
                 try? ready.file.close()
                 return (try? disk.remove(ready.path)) != nil
             }
-            guard let count = try? WriteAheadLog.segmentNames(on: disk, directory).count, count > 1 else {
-                return false
-            }
+            guard !keepsAllSegments, let count = try? WriteAheadLog.segmentNames(on: disk, directory).count, count > 1
+            else { return false }
             return (try? WriteAheadLog.purge(on: disk, directory: directory, keeping: count - 1))?.isEmpty == false
         }
         if isFreed { markOverdue() } else { isRoomWanted.store(true, ordering: .relaxed) }
@@ -72,14 +86,29 @@ public final class SegmentPipeline: Sendable {
     func take() throws(DiskError) -> PreparedSegment {
         try state.withLock { state throws(DiskError) in
             precondition(!state.closed, "a closed log has no next segment")
-            if let ready = state.ready.take() { return ready }
-            return try make(&state)
+            let segment: PreparedSegment = try wholeSegment(&state)
+            state.ready = nil
+            return segment
         }
     }
 
+    private func wholeSegment(_ state: inout State) throws(DiskError) -> PreparedSegment {
+        guard var ready = state.ready else { return try make(&state) }
+        if ready.size < size { try ready.file.grow(from: ready.size, to: size) }
+        ready.size = size
+        return ready
+    }
+
+    /// Removes the prepared segments that a kill has left. The caller has locked the log.
+    static func removeLeftovers(on disk: any Disk, directory: String) {
+        for number in 0...1 { try? disk.remove(path(number, in: directory)) }
+    }
+
+    private static func path(_ number: Int, in directory: String) -> String { join(directory, "\(number % 2).tmp") }
+
     private func make(_ state: inout State) throws(DiskError) -> PreparedSegment {
         precondition(state.ready == nil, "with two prepared segments one could replace the file that a cut is using")
-        let path = join(directory, "\(state.made % 2).tmp")
+        let path = Self.path(state.made, in: directory)
         // A crash may have left a file with records under this name.
         let file = try disk.open(path, .truncate)
         do throws(DiskError) {
@@ -91,7 +120,7 @@ public final class SegmentPipeline: Sendable {
             throw error
         }
         state.made += 1
-        return PreparedSegment(path: path, file: file)
+        return PreparedSegment(path: path, file: file, size: size)
     }
 
     /// Removes the prepared segment. Later calls of `prepare` do nothing.
@@ -108,4 +137,16 @@ public final class SegmentPipeline: Sendable {
 struct PreparedSegment: Sendable {
     var path: String
     var file: any DiskFile
+    var size: Int64
+}
+
+extension DiskFile {
+    /// Allocates all blocks up to `length`, or none: ext4 keeps those that it has found, which are the disk's last.
+    /// - Parameter size: the file's.
+    func grow(from size: Int64, to length: Int64) throws(DiskError) {
+        do throws(DiskError) { try allocate(upTo: length) } catch {
+            if error.reason == .noSpace { try? truncate(to: size) }
+            throw error
+        }
+    }
 }

@@ -52,9 +52,11 @@ extension WriteAheadLog {
         let contents = WALContents(metadata: metadata, hardState: reading.hardState, entries: reading.entries)
         let tail = segments[segments.count - 1].file
         let end = reader.offset
+        SegmentPipeline.removeLeftovers(on: disk, directory: directory)
+        var reserved: Int64 = end
         try onDisk { () throws(DiskError) in
             if options.renewsTail { try rewrite(tail, upTo: end) }
-            try clearTail(tail, from: end)
+            reserved = try clearTail(tail, from: end)
             guard options.syncs else { return }
             // Before new records are written: a crash must not mix their sectors with the old ones.
             try tail.syncData()
@@ -68,7 +70,7 @@ extension WriteAheadLog {
         let log = WriteAheadLog(
             disk: disk, clock: clock, directory: directory, options: options,
             opened: Opened(
-                segments: segments, offset: end, crc: reader.crc.value, metadata: data,
+                segments: segments, offset: end, reserved: reserved, crc: reader.crc.value, metadata: data,
                 hardState: reading.hardState, lastIndex: max(reading.lastIndex, snapshot.index)))
         return (log, contents)
     }
@@ -117,16 +119,18 @@ extension WriteAheadLog {
         precondition(offset == end, "\(file.path) was rewritten up to \(offset) instead of \(end)")
     }
 
-    /// Zeroes the file from `end` on and keeps its size.
-    private static func clearTail(_ file: any DiskFile, from end: Int64) throws(DiskError) {
+    /// Zeroes the file from `end` on. It keeps its size if the disk has room: XFS needs more blocks than it frees.
+    /// - Returns: its size, up to which the blocks are allocated.
+    private static func clearTail(_ file: any DiskFile, from end: Int64) throws(DiskError) -> Int64 {
         let size = try file.size()
-        if size == end { return }
+        if size == end { return end }
         try file.truncate(to: end)
         do throws(DiskError) {
-            try file.allocate(upTo: size)
+            try file.grow(from: end, to: size)
+            return size
         } catch {
-            // On a full disk the log must still open, although it cannot reserve its space.
             guard error.reason == .noSpace else { throw error }
+            return end
         }
     }
 
@@ -225,39 +229,16 @@ private struct Reading {
     init(start: WALSnapshot) { self.start = start }
 
     mutating func take(_ record: RecordReader.Record, from reader: RecordReader) throws(WALError) {
-        guard let type = RecordType(rawValue: record.type) else {
-            throw .unknownRecordType(file: reader.fileName, offset: record.offset, type: record.type)
-        }
-        switch type {
+        switch try reader.content(of: record, after: hardState) {
         case .crc: break
-        case .metadata:
-            let data = Array(reader.buffer[record.data])
+        case .metadata(let data):
             if let metadata, metadata != data {
                 throw .metadataConflict(file: reader.fileName, offset: record.offset)
             }
             metadata = data
-        case .state:
-            let state = try reader.decode(record) { bytes, range throws(WireError) in
-                try HardState(decoding: bytes, in: range)
-            }
-            // The checksum does not cover a record's type. An entry reads as a hard state of term 0 or 1.
-            guard state.term >= min(hardState.term, Term(2)) else {
-                throw .wrongRecordType(file: reader.fileName, offset: record.offset)
-            }
-            hardState = state
-        case .entry:
-            let entry = try reader.decode(record) { bytes, range throws(WireError) in
-                try Entry(decoding: bytes, in: range)
-            }
-            // A hard state of term 2 reads as this entry, which no member stores. Later terms are no entry types.
-            if entry.type == .confChangeV2, entry.data.isEmpty {
-                throw .wrongRecordType(file: reader.fileName, offset: record.offset)
-            }
-            try take(entry, record, reader)
-        case .snapshot:
-            let snapshot = try reader.decode(record) { bytes, range throws(WireError) in
-                try WALSnapshot(decoding: bytes, in: range)
-            }
+        case .state(let state): hardState = state
+        case .entry(let entry): try take(entry, record, reader)
+        case .snapshot(let snapshot):
             guard snapshot.index == start.index else { return }
             guard snapshot.term == start.term else {
                 throw .snapshotMismatch(

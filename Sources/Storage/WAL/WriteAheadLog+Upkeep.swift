@@ -4,7 +4,7 @@ public import Platform
 public struct WALRepair: Sendable, Equatable {
     /// The path of the truncated segment.
     public var file: String
-    /// The path of the copy made before.
+    /// The path of the copy made before; empty if the disk had no room for it.
     public var copy: String
     /// The end of its last valid record, and the file's new size.
     public var offset: Int64
@@ -14,7 +14,7 @@ public struct WALRepair: Sendable, Equatable {
 
 extension WriteAheadLog {
     /// Truncates a log that ends inside a record, as after a crash during a write, to its last valid record. The
-    /// segment is first copied to `<name>.broken`, which replaces an older copy.
+    /// segment is first copied to `<name>.broken`, which replaces an older copy, if the disk has room.
     ///
     /// - Returns: nil if the last segment ends with a whole record.
     /// - Throws: any other damage, which cannot be repaired.
@@ -38,8 +38,12 @@ extension WriteAheadLog {
         let end = reader.offset
         return try onDisk { () throws(DiskError) in
             let size = try segment.file.size()
-            let copy = path + ".broken"
-            try copyFile(segment.file, size: size, on: disk, to: copy)
+            var copy = path + ".broken"
+            do throws(DiskError) { try copyFile(segment.file, size: size, on: disk, to: copy) } catch {
+                guard error.reason == .noSpace else { throw error }
+                try? disk.remove(copy)
+                copy = ""
+            }
             try segment.file.truncate(to: end)
             try segment.file.sync()
             try disk.syncDirectory(directory)

@@ -20,6 +20,8 @@ public final class WriteAheadLog {
         public var syncs = true
         /// Whether a log that is synced uses its file's `DiskAppender`.
         package var writesDirectly: Bool = true
+        /// Whether old segments stay even on a full disk.
+        package var keepsAllSegments: Bool = false
         #if DEBUG
             /// A deliberate error for tests: the log takes the page cache's content for durable when it is opened.
             package var trustsPageCache = false
@@ -71,8 +73,10 @@ public final class WriteAheadLog {
     private var segments: [SegmentFile]
     /// The offset of the next record in the last segment.
     private var offset: Int64
-    /// How many bytes of the last segment have their blocks allocated.
+    /// The size of the last segment, all of whose blocks are allocated.
     private var reserved: Int64
+    /// False once the disk had no room for more of the last segment than a write needs.
+    private var reservesAhead: Bool = true
     /// Where the hard state begins that ends the encoder's frames, as long as no write of them has been tried.
     private var unwrittenState: RecordEncoder.Mark?
     /// For the last segment, if its disk has one and the log is synced.
@@ -86,7 +90,7 @@ public final class WriteAheadLog {
         var segments: [SegmentFile]
         var offset: Int64
         /// How many bytes of the last segment have their blocks allocated.
-        var reserved: Int64 = 0
+        var reserved: Int64
         var crc: UInt32
         var metadata: [UInt8]
         var hardState: HardState
@@ -103,7 +107,8 @@ public final class WriteAheadLog {
         self.clock = clock
         self.directory = directory
         self.options = options
-        pipeline = SegmentPipeline(disk: disk, directory: directory, size: options.segmentSize)
+        pipeline = SegmentPipeline(
+            disk: disk, directory: directory, size: options.segmentSize, keepsAllSegments: options.keepsAllSegments)
         segments = opened.segments
         offset = opened.offset
         reserved = opened.reserved
@@ -197,9 +202,9 @@ public final class WriteAheadLog {
             if pipeline.takeRequestForRoom() { try giveUpRoom(behind: offset + Int64(statistics.bytes)) }
             if statistics.bytes == 0 { return statistics }
             try reserve(upTo: offset + Int64(statistics.bytes))
-            next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
             unwrittenState = nil
             directSince = try append(encoder.buffer)
+            next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
         } catch {
             if error.reason == .noSpace { throw .noSpace(error) }
             isUsable = false
@@ -257,12 +262,20 @@ public final class WriteAheadLog {
         pipeline.markOverdue()
     }
 
-    /// Allocates the blocks for a write: a full disk must not interrupt it.
+    /// Allocates the blocks for a write: a full disk must not interrupt it. A segment that is shorter than its size
+    /// grows in steps, since each allocation makes the next sync commit the file system's journal.
     private func reserve(upTo end: Int64) throws(DiskError) {
         guard end > reserved else { return }
-        let length = pipeline.isOverdue ? end : max(end, options.segmentSize)
-        try tail.file.allocate(upTo: length)
-        reserved = length
+        let ahead: Int64 = min(end + options.segmentSize / 16, options.segmentSize)
+        if reservesAhead, ahead > end, !pipeline.isOverdue {
+            reservesAhead = (try? tail.file.grow(from: reserved, to: ahead)) != nil
+            if reservesAhead {
+                reserved = ahead
+                return
+            }
+        }
+        try tail.file.grow(from: reserved, to: end)
+        reserved = end
     }
 
     /// Truncates the last segment to its data and creates the next one. The order matters: the old one is durable
@@ -285,7 +298,7 @@ public final class WriteAheadLog {
         segments.append(try SegmentFile.openLocked(name, on: disk, at: path))
         appender = makeAppender()
         offset = Int64(headSize)
-        reserved = options.segmentSize
+        (reserved, reservesAhead) = (prepared.size, true)
     }
 
     // MARK: Closing

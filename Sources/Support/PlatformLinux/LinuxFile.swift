@@ -158,9 +158,14 @@ final class LinuxFile: DiskFile {
 
     func allocate(upTo length: Int64) throws(DiskError) {
         try use("fallocate") { descriptor throws(DiskError) in
+            var status: stat = stat()
+            guard fstat(descriptor, &status) == 0 else { throw lastError("fstat", path) }
+            // XFS demands free space for the whole range, also for the blocks that the file has.
+            let start: off_t = off_t(status.st_blocks) * 512 >= status.st_size ? status.st_size : 0
+            guard start < length else { return }
             // Returns its error instead of setting errno. Writes zeros if the file system has no fallocate.
             while true {
-                let result = posix_fallocate(descriptor, 0, off_t(length))
+                let result = posix_fallocate(descriptor, start, off_t(length) - start)
                 if result == 0 { return }
                 guard result == EINTR else { throw systemError(result, "fallocate", path) }
             }

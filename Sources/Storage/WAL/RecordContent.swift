@@ -1,0 +1,49 @@
+internal import Base
+internal import MartletEtcdProto
+internal import MartletRaftProto
+package import RaftCore
+
+/// The decoded data of a record.
+package enum RecordContent {
+    case crc
+    case metadata([UInt8])
+    case state(HardState)
+    case entry(Entry)
+    case snapshot(WALSnapshot)
+}
+
+extension RecordReader {
+    /// Decodes the record that `next` returned last. The checksum does not cover a record's type, so an entry with a
+    /// damaged one is refused here.
+    /// - Parameter hardState: the last one before the record.
+    package func content(of record: Record, after hardState: HardState) throws(WALError) -> RecordContent {
+        switch RecordType(rawValue: record.type) {
+        case nil: throw .unknownRecordType(file: fileName, offset: record.offset, type: record.type)
+        case .crc: return .crc
+        case .metadata: return .metadata(Array(buffer[record.data]))
+        case .state:
+            let state: HardState = try decode(record) { bytes, range throws(WireError) in
+                try HardState(decoding: bytes, in: range)
+            }
+            // An entry reads as a hard state of term 0 or 1.
+            guard state.term >= min(hardState.term, Term(2)) else {
+                throw .wrongRecordType(file: fileName, offset: record.offset)
+            }
+            return .state(state)
+        case .entry:
+            let entry: Entry = try decode(record) { bytes, range throws(WireError) in
+                try Entry(decoding: bytes, in: range)
+            }
+            // A hard state of term 2 reads as this entry, which no member stores. Later terms are no entry types.
+            if entry.type == .confChangeV2, entry.data.isEmpty {
+                throw .wrongRecordType(file: fileName, offset: record.offset)
+            }
+            return .entry(entry)
+        case .snapshot:
+            let snapshot: WALSnapshot = try decode(record) { bytes, range throws(WireError) in
+                try WALSnapshot(decoding: bytes, in: range)
+            }
+            return .snapshot(snapshot)
+        }
+    }
+}

@@ -12,7 +12,8 @@ struct RecoveryReport {
         let table: Table = Table(
             ["directory", "member", "ID", "term", "index", "state"],
             survivors.map {
-                let state: String = $0.isQuarantined ? "quarantined" : $0 === chosen ? "furthest" : ""
+                let role: String? = $0.isQuarantined ? "quarantined" : $0 === chosen ? "furthest" : nil
+                let state: String = [role, $0.loss == nil ? nil : "damaged"].compactMap(\.self).joined(separator: ", ")
                 return [$0.directory, Self.label($0.name), $0.memberID, "\($0.term)", "\($0.index)", state]
             })
         let seen: Set<String> = Set(survivors.map(\.memberID))
@@ -20,17 +21,26 @@ struct RecoveryReport {
             "\(Self.label($0.name)) (\($0.id))"
         }
         var lines: [String] = [table.framed]
+        for loss in survivors.compactMap(\.loss) { lines.append("Warning: \(loss).") }
         if !absent.isEmpty {
             lines.append("Not seen: \(absent.joined(separator: ", ")).")
             lines.append("Writes that only these members hold are gone after a recovery, even acknowledged ones.")
             lines.append(
                 "If one of them has survived with a higher term, or the same and a higher index, recover there.")
         }
-        if Set(survivors.filter(\.isVoter).map(\.memberID)).count > chosen.voters / 2 {
+        if Set(survivors.filter { $0.isVoter && $0.loss == nil }.map(\.memberID)).count > chosen.voters / 2 {
             lines.append("These survivors are a quorum: if they can be started, do that instead, and nothing is lost.")
         }
+        if let lack { lines.append(lack) }
         lines.append("Plan: make \(chosen.directory) a new cluster of one, with a new ID, and keep its old files.")
         return lines.joined(separator: "\n")
+    }
+
+    /// Nil if the chosen survivor is as far as every damaged log is known to have been.
+    private var lack: String? {
+        guard let last = survivors.compactMap(\.loss?.entries.upperBound).max(), last > chosen.index else { return nil }
+        return
+            "The new cluster lacks the entries from \(chosen.index + 1) to at least \(last), even acknowledged writes."
     }
 
     static func bumpOffer(_ bump: UInt64) -> String {
@@ -51,6 +61,7 @@ struct RecoveryReport {
             "  martlet --name \(Self.word(recovery.name)) --data-dir \(Self.word(chosen.directory))\(log) "
                 + "--initial-advertise-peer-urls \(urls) ...",
         ]
+        if let lack { lines.insert(lack, at: 1) }
         guard !chosen.others.isEmpty else { return lines.joined(separator: "\n") }
         lines.append(
             "\nKeep the old members stopped. Add others one at a time. Start each with an empty data directory")
@@ -66,11 +77,13 @@ struct RecoveryReport {
 
     func json(_ outcome: Recovery.Outcome?) -> JSON {
         let rows: [JSON] = survivors.map {
-            .object([
-                .init("directory", .string($0.directory)), .init("name", .string($0.name)),
-                .init("memberID", .string($0.memberID)), .init("term", .number("\($0.term)")),
-                .init("index", .number("\($0.index)")), .init("quarantined", .bool($0.isQuarantined)),
-            ])
+            let loss: [JSON.Member] = $0.loss.map { [.init("lostUpTo", .number("\($0.entries.upperBound)"))] } ?? []
+            return .object(
+                [
+                    .init("directory", .string($0.directory)), .init("name", .string($0.name)),
+                    .init("memberID", .string($0.memberID)), .init("term", .number("\($0.term)")),
+                    .init("index", .number("\($0.index)")), .init("quarantined", .bool($0.isQuarantined)),
+                ] + loss)
         }
         var members: [JSON.Member] = [.init("survivors", .array(rows)), .init("furthest", .string(chosen.directory))]
         if let outcome {

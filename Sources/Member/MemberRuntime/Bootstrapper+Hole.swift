@@ -18,7 +18,8 @@ extension Bootstrapper {
             throw MemberError(
                 .corruption,
                 "failed to read WAL, cannot be repaired: \(hole); the log is in \(walDirectory) and has not been "
-                    + "changed: start the other members, and replace this one by one that starts empty")
+                    + "changed: start the other members, and replace this one by one that starts empty; if they "
+                    + "are gone for good, use `martletutl recover`")
         }
         lines.append(
             LogLine(.warn, "the log has lost acknowledged entries", ["dir": walDirectory, "error": "\(hole)"]))

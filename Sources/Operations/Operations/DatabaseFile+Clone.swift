@@ -13,7 +13,11 @@ extension DatabaseFile {
         defer { try? file.close() }
         let applied: LogIndex = LogIndex(try file.schema().consistentIndex)
         let log: StoredLog = try StoredLog(walDirectory, after: applied)
-        guard log.commit <= applied || log.entries.first?.index == applied.next() else {
+        if let loss = log.loss {
+            throw OperationError("\(loss); copy another member, or go on without them by `martletutl recover`")
+        }
+        let last: LogIndex = log.entries.last?.index ?? applied
+        guard log.hardState.commit <= last, log.entries.count == last - applied else {
             throw OperationError("the log does not continue \(path); start and stop the server, and try again")
         }
         var restore: Restore = Restore(dataDirectory: directory)

@@ -20,7 +20,9 @@ extension DatabaseFile {
             let file: BackendFile = try DatabaseFile(path, patience: .nanoseconds(1)).openBackend()
             defer { try? file.close() }
             let index: LogIndex = try BufferedBackend(try file.read()).consistentIndex
-            let count: Int = try StoredLog(log, after: index).entries.count { $0.type == .normal && !$0.data.isEmpty }
+            let stored: StoredLog = try StoredLog(log, after: index)
+            if let loss = stored.loss { return "warning: \(path) lacks all entries behind \(index), and \(loss)" }
+            let count: Int = stored.entries.count { $0.type == .normal && !$0.data.isEmpty }
             guard count > 0 else { return nil }
             return "warning: \(path) lacks the last \(count == 1 ? "entry" : "\(count) entries") of the log in \(log); "
                 + "for all changes \(advice)"

@@ -18,9 +18,11 @@ package final class Survivor {
     /// Empty if the membership does not say.
     package let name: String
     package let peerURLs: [String]
-    /// Of the last entry of its log.
+    /// Of the last entry that it still has.
     package let term: UInt64
     package let index: UInt64
+    /// Nil unless its log has a hole.
+    package let loss: LogLoss?
     package let isQuarantined: Bool
     package let isVoter: Bool
     /// The number of voters of its cluster.
@@ -53,7 +55,8 @@ package final class Survivor {
         database = DatabaseFile(inDirectory: directory, patience: patience)
         file = try database.openBackend()
         let backend: BufferedBackend = try BufferedBackend(try file.read())
-        let log: StoredLog = try StoredLog(logDirectory, after: backend.consistentIndex)
+        let log: StoredLog = try Self.readLog(logDirectory, beside: database.path, backend.consistentIndex)
+        loss = log.loss
         guard let owner = log.owner else { throw OperationError("\(logDirectory) has no log") }
         // Entries of an older term behind a leader's snapshot have been replaced by it.
         entries = log.entries.filter { $0.index <= log.snapshot.index || $0.term >= log.snapshot.term }
@@ -75,10 +78,24 @@ package final class Survivor {
         }
         (memberID, clusterID) = ("\(owner.memberID)", "\(owner.clusterID)")
         (name, peerURLs, isVoter) = (own?.name ?? "", own?.peerURLs ?? [], replay.cluster.local?.isLearner == false)
-        (term, index) = (end.term.rawValue, max(end.index, backend.consistentIndex).rawValue)
+        // A hole may lie before the backend's last entry.
+        term = (end.index < backend.consistentIndex ? max(end.term, backend.consistentTerm) : end.term).rawValue
+        index = max(end.index, backend.consistentIndex).rawValue
         isQuarantined = try backend.get(MartletKey.quarantine, in: .martlet) != nil
         voters = replay.cluster.members.count { !$0.isLearner }
         others = replay.cluster.members.filter { $0.id != owner.memberID }.map { ("\($0.id)", $0.name, $0.peerURLs) }
+    }
+
+    private static func readLog(_ directory: String, beside path: String, _ applied: LogIndex) throws -> StoredLog {
+        do { return try StoredLog(directory, after: applied) } catch let error as WALError {
+            switch error {
+            case .disk, .notFound: throw error
+            default:
+                throw OperationError(
+                    "cannot read the log in \(directory): \(error); if no other member has survived, `martletutl "
+                        + "snapshot restore --skip-hash-check \(path)` goes on without the entries behind \(applied)")
+            }
+        }
     }
 
     deinit { try? file.close() }

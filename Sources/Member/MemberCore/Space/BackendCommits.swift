@@ -1,7 +1,7 @@
 package import Base
 internal import MartletApply
 package import MartletBackend
-internal import MartletEtcdProto
+package import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
 internal import RaftCore
@@ -14,7 +14,7 @@ package struct BackendCopyOrder: Sendable {
     package var storageVersion: String
     /// Only the file's hash is wanted, for which the version that the member itself reads is enough.
     package var isToHash = false
-    /// From then on a full disk does not delay the copy any longer: it lacks the entries that are not in the file.
+    /// From then on a full disk fails the request.
     var patience = Instant(nanoseconds: 0)
 }
 
@@ -150,22 +150,25 @@ struct BackendCommits {
                 patience: context.now + DiskSpace.retryInterval * 2))
     }
 
-    /// Takes out the copies that the backend thread can make now, and answers requests for hashes.
+    /// Takes out the copies that the backend thread can make now, and answers requests for hashes. Refuses those whose
+    /// entries a full disk keeps out of the file.
     mutating func takeCopies(isDiskFull: Bool, _ context: MemberContext) -> [BackendCopyOrder] {
         guard !copies.isEmpty else { return [] }
         let committed = context.applier.backend.committedIndex
-        func isReady(_ order: BackendCopyOrder) -> Bool {
-            order.index <= committed || isDiskFull && !order.isToHash && context.now >= order.patience
+        func isDecided(_ order: BackendCopyOrder) -> Bool {
+            order.index <= committed || isDiskFull && context.now >= order.patience
         }
         var ready: [BackendCopyOrder] = []
-        for order in copies where isReady(order) {
-            if order.isToHash { answerHash(to: order.address, context) } else { ready.append(order) }
-            guard order.index > committed else { continue }
-            context.log(
-                .warn, "the disk is full: a snapshot lacks the newest entries",
-                ["snapshot-index": "\(committed)", "applied-index": "\(order.index)"])
+        for order in copies where isDecided(order) {
+            if order.index > committed {
+                context.responses.refuse(order.address, .fileBehindOnFullDisk)
+            } else if order.isToHash {
+                answerHash(to: order.address, context)
+            } else {
+                ready.append(order)
+            }
         }
-        copies.removeAll(where: isReady)
+        copies.removeAll(where: isDecided)
         copiesUnderWay += ready.count
         let backend = context.applier.backend
         assert(copies.allSatisfy { $0.index <= backend.consistentIndex }, "a copy waits for what is not applied")
@@ -204,4 +207,12 @@ struct BackendCommits {
         for order in copies { context.responses.refuse(order.address, error) }
         copies = []
     }
+}
+
+extension EtcdError {
+    /// Not `UNAVAILABLE`, after which `etcdctl snapshot save` asks the same member again, without an end.
+    package static let fileBehindOnFullDisk: EtcdError = EtcdError(
+        .resourceExhausted,
+        "martlet: the disk of this member is full, and its database file lacks the newest changes; free space, "
+            + "use another member, or start this one from a copy of its data directory on another disk")
 }

@@ -262,6 +262,58 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
         }
     }
 
+    /// Two clusters of one stand for the sides of a partition.
+    @Test func leavesAMemberWithoutALeader() async throws {
+        try await withCluster(.martlet) { first, one in
+            let first = first
+            try await withCluster(.martlet) { second, other in
+                try await Front.run("grpc-proxy", before: first + second) { _, client in
+                    try await client.put("k", "")
+                    let (used, spare) = try await one.get("k") != nil ? (one, other) : (other, one)
+                    let absent = Etcdserverpb_MemberAddRequest.with {
+                        $0.peerUrls = ["http://127.0.0.1:\(LoopbackPorts.next())"]
+                    }
+                    let _: Etcdserverpb_MemberAddResponse = try await used.call(
+                        "Cluster/MemberAdd", absent, as: .change)
+                    try await eventually { (try? await client.withTimeout(.seconds(1)).put("k", "")) != nil }
+                    #expect(try await spare.get("k") != nil)
+                }
+            }
+        }
+    }
+
+    @Test func readsFromALearner() async throws {
+        try await withCluster(.martlet) { members, direct in
+            var options = TestServer.Options(dataDirectory: members[0].options.dataDirectory + "-learner")
+            options.initialCluster = "m0=\(members[0].options.peerURL),m1=\(options.peerURL)"
+            options.joins = true
+            let request = Etcdserverpb_MemberAddRequest.with { ($0.peerUrls, $0.isLearner) = ([options.peerURL], true) }
+            let _: Etcdserverpb_MemberAddResponse = try await direct.call("Cluster/MemberAdd", request, as: .change)
+            try await direct.put("k", "")
+            let learner = try await TestServer.start(members[0].program, options)
+            members.append(learner)
+            try await Front.run("grpc-proxy", before: [learner]) { _, client in
+                let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.serializable) = (Data("k".utf8), true) }
+                let response: Etcdserverpb_RangeResponse = try await client.call("KV/Range", range, as: .local)
+                #expect(response.count == 1)
+            }
+        }
+    }
+
+    @Test func aResponseThatIsTooLargeLeavesTheOutcomeOpen() async throws {
+        try await withCluster(.martlet) { members, direct in
+            try await direct.put("k", ByteString(String(repeating: "v", count: 5_000)))
+            try await Front.run("grpc-proxy", before: members, ["--max-recv-bytes=1000"]) { _, client in
+                let put = Etcdserverpb_PutRequest.with { ($0.key, $0.prevKv) = (Data("k".utf8), true) }
+                let error = await failure {
+                    let _: Etcdserverpb_PutResponse = try await client.call("KV/Put", put, as: .change)
+                }
+                let version = try await direct.get("k")?.version
+                #expect(version == 2 && error?.isOutcomeUnknown == true)
+            }
+        }
+    }
+
     @Test func aWriteWaitsForAMemberThatRestarts() async throws {
         try await withCluster(.martlet) { members, _ in
             let old = members[0]

@@ -17,6 +17,8 @@ final class MemberChoice {
     private static let shortWait: TimeAmount = .milliseconds(250)
     /// The health service's response with that status.
     private static let notServing: [UInt8] = [0x08, 0x02]
+    /// A range request with only that flag.
+    private static let serializable: [UInt8] = [0x38, 0x01]
 
     private let loop: any EventLoop
     private let endpoints: Endpoints
@@ -116,15 +118,16 @@ final class MemberChoice {
         }
     }
 
-    /// A read without a key needs no user: a member that serves refuses it as invalid.
+    /// A read without a key needs no user: a member that serves refuses it as invalid. Before that it refuses it for a
+    /// missing leader, and as a learner unless it is serializable.
     private func probe(
         _ connection: GRPCClientConnection?, requiresLeader: Bool, within time: TimeAmount = patience,
         _ finish: @escaping (GRPCStatus?) -> Void
     ) {
         guard let connection else { return finish(GRPCStatus(code: GRPCStatus.unavailable, message: "closed")) }
         connection.call(
-            path: "/etcdserverpb.KV/Range", message: [], metadata: requiresLeader ? [("hasleader", "true")] : [],
-            deadline: .now() + time
+            path: "/etcdserverpb.KV/Range", message: requiresLeader ? [] : Self.serializable,
+            metadata: requiresLeader ? [("hasleader", "true")] : [], deadline: .now() + time
         ).assumeIsolated().whenComplete { result in
             if case .failure(let status as GRPCStatus) = result, status.code != GRPCStatus.invalidArgument {
                 return finish(status)

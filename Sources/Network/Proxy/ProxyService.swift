@@ -78,6 +78,18 @@ final class ProxyService: GRPCService {
         return Self.methods[number].definition.clientStreaming ? .streaming(number) : .unary(number)
     }
 
+    /// gRPC has one text for a request that the member refuses for its size, and for a response that the proxy does.
+    /// Clients take it for the former.
+    func clientStatus(for status: GRPCStatus) -> GRPCStatus {
+        let limit: Int = settings.client.maxMessageBytes
+        guard status.code == GRPCStatus.resourceExhausted, status.message.hasPrefix("grpc: received message larger"),
+            status.message.hasSuffix(" vs. \(limit))")
+        else { return status }
+        return GRPCStatus(
+            code: status.code,
+            message: "grpc-proxy: the response is larger than max (\(limit)); a change may have been applied")
+    }
+
     func connectionOpened(_ connection: ServerConnection) {}
     func connectionClosed(_ connection: ServerConnection) {}
 
@@ -166,7 +178,7 @@ private final class Relay: ProxiedCall {
                 // The member sends no more than its window until the client has taken this.
                 if isStreamed { upstream?.setPaused(true) }
                 downstream.send(response)
-            case .ended(let status): downstream.end(status)
+            case .ended(let status): downstream.end(downstream.service.clientStatus(for: status))
             }
         }
     }

@@ -117,26 +117,31 @@ package struct ChecksumComparator: Sendable {
         }
     }
 
-    /// For the window that ends at `index`: the members that have the hash of the majority, and those known to have
-    /// another one, both ordered by member. Nil while no hash has a majority of all members.
+    /// For the window that ends at `index`: a majority of all members, and those known to have another hash, both
+    /// ordered by member. Nil while there is no majority.
+    ///
+    /// Its members are not in quarantine, and agree in all windows. Windows are independent, so with a vote on one
+    /// alone each member could be outvoted in turn, until none serves.
     /// - Parameter memberCount: the number of members, this one included.
     func vote(
-        at index: LogIndex, own: [ApplyChecksum.Window], localID: MemberID, memberCount: Int
+        at index: LogIndex, own: PeerChecksums, localID: MemberID, memberCount: Int
     ) -> (majority: [MemberID], minority: [MemberID])? {
         assert(heard.allSatisfy { $0.member != localID }, "this member is among its peers")
-        var known = heard.compactMap { entry in
-            entry.account.windows.first { $0.index == index }.map { (member: entry.member, hash: $0.hash) }
+        func hash(_ account: PeerChecksums) -> UInt32? { account.windows.first { $0.index == index }?.hash }
+        func agree(_ a: PeerChecksums, _ b: PeerChecksums) -> Bool {
+            if case .agree = ApplyChecksum.compare(a.windows, b.windows) { true } else { false }
         }
-        if let window = own.first(where: { $0.index == index }) { known.append((localID, window.hash)) }
-        let winner = known.first { candidate in
-            known.count { $0.hash == candidate.hash } * 2 > memberCount
+        let known = (heard + [(member: localID, account: own)]).filter { hash($0.account) != nil }
+        let witnesses = known.filter { !$0.account.isQuarantined }
+        for first in witnesses {
+            var majority = [first]
+            for other in witnesses where other.member != first.member {
+                if majority.allSatisfy({ agree($0.account, other.account) }) { majority.append(other) }
+            }
+            guard majority.count * 2 > memberCount else { continue }
+            let minority = known.filter { hash($0.account) != hash(first.account) }
+            return (majority.map(\.member).sorted(), minority.map(\.member).sorted())
         }
-        guard let winner else { return nil }
-        func members(_ isMeant: (UInt32) -> Bool) -> [MemberID] {
-            known.filter { isMeant($0.hash) }.map(\.member).sorted()
-        }
-        let majority = members { $0 == winner.hash }
-        assert(majority.count * 2 > memberCount, "\(majority.count) of \(memberCount) members are no majority")
-        return (majority, members { $0 != winner.hash })
+        return nil
     }
 }

@@ -37,11 +37,11 @@ package enum CorruptionCheck {
 
     private static func quorum(of members: Int) -> Int { members / 2 + 1 }
 
-    /// Members grouped by their hash, restricted to those with the same compaction revision as this member. The members
-    /// of a group, and the groups, are ordered by member.
+    /// Members grouped by their hash, restricted to those with the same compaction revision as this member, and without
+    /// the peers in quarantine. The members of a group, and the groups, are ordered by member.
     private static func groups(_ own: Own, _ answers: [PeerHash]) -> [(hash: UInt32, members: [MemberID])] {
         var groups = [(hash: own.hash.hash, members: [own.member])]
-        for answer in answers {
+        for answer in answers where !answer.isQuarantined {
             guard let hash = answer.hash, hash.compactRevision == own.hash.compactRevision else { continue }
             if let i = groups.firstIndex(where: { $0.hash == hash.hash }) {
                 groups[i].members.append(answer.member)
@@ -73,7 +73,7 @@ package enum CorruptionCheck {
     /// start.
     package static func initial(_ own: MemberHash, _ answers: [PeerHash]) -> [MemberID] {
         answers.filter { answer in
-            guard let hash = answer.hash else { return false }
+            guard let hash = answer.hash, !answer.isQuarantined else { return false }
             return hash.compactRevision == own.compactRevision && hash.hash != own.hash
         }.map(\.member)
     }
@@ -97,7 +97,7 @@ package enum CorruptionCheck {
             ]
         }
         if let minority = vote(own, answers, members: members)?.minority, !minority.isEmpty { return minority }
-        for answer in answers {
+        for answer in answers where !answer.isQuarantined {
             guard let hash = answer.hash else { continue }
             if hash.newestRevision > later.revision {
                 return [
@@ -161,17 +161,27 @@ package enum CorruptionCheck {
 
     /// A member's check of itself, after another member has reported that it differs. One report is not enough: a
     /// quorum of the others must agree on other data.
-    package static func own(_ own: Own, _ answers: [PeerHash], members: Int) -> OwnVerdict {
-        if let vote = vote(own, answers, members: members) {
-            let healthy = databaseSources(answers, among: vote.majority)
-            guard let finding = vote.minority.first(where: { $0.member == own.member }) else {
-                return .confirmed(healthy: healthy)
-            }
-            return .divergent(finding.reason, healthy: healthy)
+    ///
+    /// Members in quarantine, this one included, help to confirm it only if no other member contradicts them. So two
+    /// with the same wrong data do not outvote the third, and a cluster whose members are all marked can serve again.
+    package static func own(
+        _ own: Own, _ answers: [PeerHash], members: Int, isQuarantined: Bool = false
+    ) -> OwnVerdict {
+        let comparable: [PeerHash] = answers.filter { $0.hash?.compactRevision == own.hash.compactRevision }
+        let equal: [PeerHash] = comparable.filter { $0.hash?.hash == own.hash.hash }
+        let isContradicted: Bool = comparable.contains { !$0.isQuarantined && $0.hash?.hash != own.hash.hash }
+        let votes: Int = isContradicted ? equal.count { !$0.isQuarantined } + (isQuarantined ? 0 : 1) : equal.count + 1
+        if votes >= quorum(of: members) {
+            return .confirmed(healthy: databaseSources(equal, among: equal.map(\.member)))
+        }
+        if let vote = vote(own, answers, members: members),
+            let finding = vote.minority.first(where: { $0.member == own.member })
+        {
+            return .divergent(finding.reason, healthy: databaseSources(answers, among: vote.majority))
         }
         // Members that have applied as many entries and have fewer revisions prove it, too.
         let behind = answers.filter { answer in
-            guard let state = answer.state else { return false }
+            guard let state = answer.state, !state.isQuarantined else { return false }
             return state.applied >= own.applied && state.revision < own.revision
         }
         guard behind.count >= quorum(of: members) else { return .unknown }

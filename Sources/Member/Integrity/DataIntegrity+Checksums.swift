@@ -13,13 +13,11 @@ extension DataIntegrity {
     package mutating func compareChecksums(_ own: [ApplyChecksum.Window], _ step: inout IntegrityStep) {
         let isQuarantined = step.quarantine != nil
         let update = checksums.update(own, isQuarantined: isQuarantined)
-        if update.isNew {
-            step.decide(
-                .sendChecksums(PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, windows: own)))
-        }
+        let account: PeerChecksums = PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, windows: own)
+        if update.isNew { step.decide(.sendChecksums(account)) }
         for found in update.divergences {
             noteDivergence(found, &step)
-            findSuspects(at: found.index, own, &step)
+            findSuspects(at: found.index, account, &step)
         }
     }
 
@@ -30,9 +28,7 @@ extension DataIntegrity {
         checksums.hear(account, of: member)
     }
 
-    private mutating func findSuspects(
-        at index: LogIndex, _ own: [ApplyChecksum.Window], _ step: inout IntegrityStep
-    ) {
+    private mutating func findSuspects(at index: LogIndex, _ own: PeerChecksums, _ step: inout IntegrityStep) {
         let count = step.memberCount
         guard let vote = checksums.vote(at: index, own: own, localID: step.localID, memberCount: count) else { return }
         for suspect in vote.minority where !suspects.contains(suspect) {

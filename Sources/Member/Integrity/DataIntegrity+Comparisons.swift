@@ -200,7 +200,8 @@ extension DataIntegrity {
     ) {
         assert(own.member == step.localID, "a member judges itself by its own hash")
         schedule.round = nil
-        switch CorruptionCheck.own(own, round.answers, members: step.memberCount) {
+        switch CorruptionCheck.own(own, round.answers, members: step.memberCount, isQuarantined: step.quarantine != nil)
+        {
         case .confirmed(let healthy):
             rowsConfirmed(healthy: healthy, &step)
             selfCheckEnded(.confirmed, &step)
@@ -235,12 +236,11 @@ extension DataIntegrity {
     ) {
         assert(step.isLeader, "only the leader acts on other members' data")
         for finding in findings {
-            let state = answers.first { $0.member == finding.member }?.state
-            step.decide(.log(.comparison(.differs(finding, isQuarantined: state?.isQuarantined ?? false))))
+            step.decide(.log(.comparison(.differs(finding))))
             if finding.member == step.localID, finding.isProven {
                 enterQuarantine(finding.reason, .rows, healthy: nil, &step)
-            } else if let state {
-                guard !state.isQuarantined, !schedule.reported.contains(finding.member) else { continue }
+            } else if answers.contains(where: { $0.member == finding.member && $0.state != nil }) {
+                guard !schedule.reported.contains(finding.member) else { continue }
                 schedule.reported.append(finding.member)
                 step.decide(.send(.reportDivergence(finding.member)))
             } else {

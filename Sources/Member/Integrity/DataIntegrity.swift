@@ -45,6 +45,8 @@ package struct DataIntegrity: Sendable {
     var hasResynchronised = false
     /// When a member in quarantine may hand over leadership again.
     var nextTransfer: Instant
+    /// Those to which it has tried that since it became the leader.
+    var triedSuccessors: [MemberID] = []
     package internal(set) var checksums = ChecksumComparator()
     var records = DivergenceRecords()
     /// Members that a majority contradicts, ordered by ID; each has been logged.

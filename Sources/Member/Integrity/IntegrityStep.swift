@@ -85,7 +85,7 @@ package enum IntegrityNotice: Sendable, Equatable {
         case compactionCompared(revision: Int64)
         /// No recorded compaction could be compared completely.
         case noCommonCompaction
-        case differs(CorruptionCheck.Finding, isQuarantined: Bool)
+        case differs(CorruptionCheck.Finding)
         /// The results of members that were asked to compare themselves.
         case peerQuarantined(MemberID)
         case peerConfirmed(MemberID)

@@ -56,4 +56,7 @@ public struct PeerHash: Sendable, Equatable {
     var hash: MemberHash? {
         if case .hash(let hash) = answer { hash } else { nil }
     }
+
+    /// Its data are known to be wrong, so they prove nothing against another member.
+    var isQuarantined: Bool { state?.isQuarantined ?? false }
 }

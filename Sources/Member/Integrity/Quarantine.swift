@@ -86,10 +86,18 @@ extension DataIntegrity {
     }
 
     /// A member in quarantine must not lead: it would send its data to members that need a snapshot.
-    /// - Parameter target: the voter that leads best instead; nil if none is reachable.
-    package mutating func transferLeadership(to target: MemberID?, _ step: inout IntegrityStep) {
-        assert(target != step.localID, "leadership would return to the member that gives it up")
-        guard step.quarantine != nil, step.isLeader, step.now >= nextTransfer, let target else { return }
+    ///
+    /// A leader takes no change while it hands over. So it skips those that would hand back, and after a failure tries
+    /// the next one.
+    /// - Parameter voters: the other voters that are reachable, the best first.
+    package mutating func transferLeadership(among voters: [MemberID], _ step: inout IntegrityStep) {
+        assert(!voters.contains(step.localID), "leadership would return to the member that gives it up")
+        guard step.quarantine != nil, step.isLeader else { return triedSuccessors = [] }
+        guard step.now >= nextTransfer else { return }
+        let targets: [MemberID] = voters.filter { !checksums.quarantined.contains($0) }
+        if targets.allSatisfy(triedSuccessors.contains) { triedSuccessors = [] }
+        guard let target = targets.first(where: { !triedSuccessors.contains($0) }) else { return }
+        triedSuccessors.append(target)
         nextTransfer = step.now + configuration.transferInterval
         step.decide(.transferLeadership(to: target))
     }

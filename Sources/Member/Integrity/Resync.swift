@@ -139,6 +139,8 @@ extension DataIntegrity {
         assert(!resync.holdsLog, "the fetched database is not in use yet")
         step.quarantine?.evidence = .rows
         if let quarantine = step.quarantine { step.decide(.storeQuarantine(quarantine)) }
+        // If the copy is not confirmed, another one needs a new proof of who is right.
+        step.quarantine?.healthy = nil
         hasResynchronised = true
         suspectSelf(step)
     }

@@ -160,8 +160,13 @@ extension IntegrityChecks {
 
     /// A member in quarantine must not lead.
     mutating func transferLeadership(_ context: MemberContext) {
-        let target = context.successor
-        handle(context) { $0.transferLeadership(to: target, &$1) }
+        let status: Status = context.node.status
+        func match(_ id: MemberID) -> LogIndex { status.progress[id]?.match ?? .zero }
+        // The longest log first: this member sends no snapshot to one that is far behind.
+        let voters: [MemberID] = context.node.configuration.voters.ids
+            .filter { $0 != context.localID && match($0) > .zero && context.peers.activity(of: $0) != nil }
+            .sorted { (match($1), $0) < (match($0), $1) }
+        handle(context) { $0.transferLeadership(among: voters, &$1) }
     }
 
     /// Reads the mark in the store, at the start and after the store has been replaced.
@@ -354,13 +359,10 @@ extension MemberContext {
             log(
                 .info, "finished compaction hash check",
                 ["number-of-hashes-checked": "0", "reason": "no compaction was recorded by all members"])
-        case .differs(let finding, let isQuarantined):
+        case .differs(let finding):
             log(
                 .warn, "found a member whose data differ",
-                [
-                    "member-id": "\(finding.member)", "reason": finding.reason, "is-proven": "\(finding.isProven)",
-                    "is-in-quarantine": "\(isQuarantined)",
-                ])
+                ["member-id": "\(finding.member)", "reason": finding.reason, "is-proven": "\(finding.isProven)"])
         case .peerQuarantined(let member):
             log(.warn, "the member whose data differ serves no clients any more", ["member-id": "\(member)"])
         case .peerConfirmed(let member):

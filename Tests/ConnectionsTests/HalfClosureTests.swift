@@ -59,7 +59,7 @@ import Testing
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let listener = Listener(group: group, limit: ConnectionLimit(maximum: 10))
         let listening = try await listener.bind(accepted: { channel in
-            try channel.pipeline.syncOperations.addHTTP1Requests(limitsRate: true)
+            try channel.pipeline.syncOperations.addHTTP1Requests()
             try channel.pipeline.syncOperations.addHandler(Slow())
         }) { $0.bind(host: "127.0.0.1", port: 0) }.get()
         let text = group.next().makePromise(of: String.self)

@@ -53,7 +53,7 @@ import Testing
     private static func install(_ responder: Responder, on channel: any Channel, throttled: Bool = true) throws {
         let pipeline = channel.pipeline.syncOperations
         if throttled {
-            try pipeline.addHTTP1Requests(limitsRate: false)
+            try pipeline.addHTTP1Requests()
         } else {
             try pipeline.configureHTTPServerPipeline(withErrorHandling: true)
         }
@@ -144,13 +144,13 @@ import Testing
         }
     }
 
-    @Test("While clients send requests without end the loop reads from its other sockets", arguments: [false, true])
-    func othersHaveTheirTurn(limitsRate: Bool) async throws {
+    @Test("While clients send requests without end the loop reads from its other sockets")
+    func othersHaveTheirTurn() async throws {
         let answered = Counter()
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let listener = Listener(group: group, limit: ConnectionLimit(maximum: 10))
         let listening = try await listener.bind(accepted: { channel in
-            try channel.pipeline.syncOperations.addHTTP1Requests(limitsRate: limitsRate)
+            try channel.pipeline.syncOperations.addHTTP1Requests()
             try channel.pipeline.syncOperations.addHandler(Tasks(answered))
         }) { $0.bind(host: "127.0.0.1", port: 0) }.get()
         let address = try #require(listening.localAddress)

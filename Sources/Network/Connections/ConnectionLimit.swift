@@ -3,7 +3,7 @@ internal import NIOCore
 internal import Synchronization
 
 /// How many connections one or more listeners may have open at a time. Connections above the limit wait in the kernel's
-/// queue until others are closed. Usable from any thread.
+/// queue until others are closed, except the first few of each listener. Usable from any thread.
 public final class ConnectionLimit: Sendable {
     /// Why listeners do not accept connections now.
     public enum Reason: Sendable {

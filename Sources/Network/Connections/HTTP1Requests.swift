@@ -5,18 +5,21 @@ extension ChannelPipeline.SynchronousOperations {
     /// Adds the handlers that decode requests over HTTP/1.1. Handlers behind them get `HTTPServerRequestPart`s, one
     /// request at a time: the next one comes when the client has read the response to the last. Invalid HTTP is
     /// answered with 400 and reported as an error, after which the handlers behind must close the connection.
-    /// - Parameter limitsRate: true limits the requests of all connections of an event loop together, to some 5,000 a
-    ///   second, for a loop with more important work. False limits only pipelined requests, which would keep the loop
-    ///   from reading anything else.
+    /// Pipelined requests take turns, since they would keep the loop from reading anything else.
     /// - Parameter switchesProtocol: whether a request ends HTTP on its connection. A handler behind then calls
     ///   ``replaceHTTP1Requests(and:by:)``.
-    public func addHTTP1Requests(
-        limitsRate: Bool, switchesProtocol: @escaping (HTTPRequestHead) -> Bool = { _ in false }
-    ) throws {
+    public func addHTTP1Requests(switchesProtocol: @escaping (HTTPRequestHead) -> Bool = { _ in false }) throws {
         try addHandlers(
             ReadAhead(), HTTPResponseEncoder(), HTTP1RequestDecoder(switchesProtocol: switchesProtocol),
             HTTPServerPipelineHandler(), NIOHTTPResponseHeadersValidator(), HTTPServerProtocolErrorHandler(),
-            HalfClosure(), RequestThrottle(limitsRate: limitsRate))
+            HalfClosure(), RequestThrottle())
+    }
+
+    /// As ``addHTTP1Requests(switchesProtocol:)``; `limitsRate` has no effect.
+    public func addHTTP1Requests(
+        limitsRate: Bool, switchesProtocol: @escaping (HTTPRequestHead) -> Bool = { _ in false }
+    ) throws {
+        try addHTTP1Requests(switchesProtocol: switchesProtocol)
     }
 
     /// Removes these handlers and the caller's, once the present read has been handled.

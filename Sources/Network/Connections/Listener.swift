@@ -78,25 +78,39 @@ private final class AcceptLimiter: ChannelInboundHandler {
     /// Accepted connections that their loops have not looked at. A loop reads from all its connections in each
     /// iteration, so clients that connect faster than it serves them would delay its others without bound.
     private static let handOverLimit: Int = 16
+    /// What a listener accepts although others have used up the limit that they share, so that clients cannot keep
+    /// probes from the port for metrics.
+    private static let guaranteed: Int = 8
 
     private let limit: ConnectionLimit
+    /// Counts the connections of this listener alone.
+    private let own: ConnectionLimit
     /// Set while the listener is paused.
     private var retry: Scheduled<Void>?
     private var handOvers: Int = 0
 
-    init(_ limit: ConnectionLimit) { self.limit = limit }
+    private var isFull: Bool { limit.isReached && own.isReached }
+
+    init(_ limit: ConnectionLimit) {
+        self.limit = limit
+        own = ConnectionLimit(maximum: min(Self.guaranteed, limit.maximum))
+    }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         limit.opened()
+        own.opened()
         let (listener, accepted): (any Channel, any Channel) = (context.channel, unwrapInboundIn(data))
-        accepted.closeFuture.whenComplete { [limit] _ in limit.closed() }
+        accepted.closeFuture.whenComplete { [limit, own] _ in
+            limit.closed()
+            own.closed()
+        }
         handOvers += 1
         if handOvers == Self.handOverLimit { update(listener) }
         accepted.eventLoop.submit {}.hop(to: context.eventLoop).assumeIsolated().whenComplete { [self] _ in
             handOvers -= 1
             if handOvers == Self.handOverLimit - 1 { update(listener) }
         }
-        if limit.isReached { pause(context.channel, because: .limit) }
+        if isFull { pause(context.channel, because: .limit) }
         context.fireChannelRead(data)
     }
 
@@ -115,7 +129,7 @@ private final class AcceptLimiter: ChannelInboundHandler {
         limit.report(reason)
         retry = channel.eventLoop.assumeIsolated().scheduleTask(in: Self.retryDelay) { [self] in
             retry = nil
-            if limit.isReached { return pause(channel, because: .limit) }
+            if isFull { return pause(channel, because: .limit) }
             update(channel)
         }
         update(channel)

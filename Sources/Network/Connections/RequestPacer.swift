@@ -1,8 +1,8 @@
 internal import NIOCore
 internal import NIOPosix
 
-/// Shares an event loop between all of its HTTP/1.1 connections, and leaves time for other work on it, such as raft on
-/// the peers' loop.
+/// Shares an event loop between the pipelined requests of its HTTP/1.1 connections, and leaves time for other work on
+/// it, such as raft on the peers' loop.
 ///
 /// NIO runs tasks as long as one is due, and reads no socket meanwhile. Requests whose responses are tasks could
 /// therefore occupy the loop. Used on its loop only.

@@ -19,14 +19,11 @@ final class RequestThrottle: ChannelDuplexHandler, RemovableChannelHandler {
     private var isPassing = false
     private var awaitsSlot = false
     private var hasHeldRead = false
-    private let limitsRate: Bool
     /// A response is being written, which may deliver the next request.
     private var isResponding = false
     /// No request has come since the last read of the socket. The next one shows that the loop has polled its sockets,
     /// so it passes without a slot.
     private var isFirstOfRead = true
-
-    init(limitsRate: Bool) { self.limitsRate = limitsRate }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if isResponding { isFirstOfRead = false }
@@ -81,7 +78,7 @@ final class RequestThrottle: ChannelDuplexHandler, RemovableChannelHandler {
 
     private func takeSlot(_ context: ChannelHandlerContext) -> Bool {
         defer { isFirstOfRead = false }
-        if isFirstOfRead, !limitsRate { return true }
+        if isFirstOfRead { return true }
         let pacer = RequestPacer.of(context.eventLoop)
         if pacer.take() { return true }
         awaitsSlot = true

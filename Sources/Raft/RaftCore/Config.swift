@@ -38,7 +38,7 @@ public struct Config: Sendable {
     public var checkQuorum = false
     /// Whether a leader checks its quorum at every tick. It then steps down one election timeout after a quorum last
     /// responded, and requests that another voter start an election. Otherwise it checks once in an election timeout,
-    /// and steps down after one to two. Requires `checkQuorum`.
+    /// and steps down after one to two. A new leader waits two for the first responses. Requires `checkQuorum`.
     public var checksQuorumEachTick = false
     /// Whether followers that lose their leader campaign in a fixed order (`ElectionOrder`) instead of after random
     /// times. After a failed campaign, and without a former leader, the time is random in any case.

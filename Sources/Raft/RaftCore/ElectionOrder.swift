@@ -78,13 +78,15 @@ extension Raft {
     /// own timeouts.
     mutating func checkQuorumEachTick() {
         precondition(role == .leader, "only a leader checks its quorum")
+        if !hasHeardQuorum { hasHeardQuorum = tracker.quorumActive }
         for p in 0..<tracker.progress.count where tracker.progress.ids[p] != id {
             tracker.progress[at: p].silentTicks += 1
             if tracker.progress[at: p].silentTicks >= config.electionTicks {
                 tracker.progress[at: p].recentActive = false
             }
         }
-        if tracker.quorumResponded(within: config.electionTicks) { return }
+        // The first responses need a whole round trip, for which the election has had up to two timeouts.
+        if tracker.quorumResponded(within: config.electionTicks * (hasHeardQuorum ? 1 : 2)) { return }
         warn("\(id) stepped down to follower since quorum is not active")
         if let mostUpToDateVoter {
             info("\(id) sends MsgTimeoutNow to \(mostUpToDateVoter), which may still hear it")

@@ -58,6 +58,8 @@ public struct ReadState: Sendable, Hashable {
     var preVoteRetries = 0
     /// Ticks for which this node does not campaign because another node does.
     var backoffTicks = 0
+    /// Whether a quorum has responded to this leader yet.
+    var hasHeardQuorum: Bool = false
     var random: SeededGenerator
     /// See `Raft+Received.swift`.
     var reportsReceivedEntries = false
@@ -195,6 +197,7 @@ public struct ReadState: Sendable, Hashable {
         heartbeatElapsed = 0
         preVoteRetries = 0
         backoffTicks = 0
+        hasHeardQuorum = false
         randomizedElectionTimeout = config.electionTicks + random.next(below: config.electionTicks)
         assert((config.electionTicks..<2 * config.electionTicks).contains(randomizedElectionTimeout))
         transferee = .none

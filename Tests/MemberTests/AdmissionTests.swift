@@ -105,7 +105,7 @@ import Testing
         try cluster.restart(follower)
         try cluster.step()
         try expect(.returning, at: follower, cluster) {
-            [.housekeeping, .status, .serializableRange, .otherStaleRead].contains($0) ? .served : .waits
+            [.housekeeping, .status].contains($0) ? .served : .waits
         }
     }
 

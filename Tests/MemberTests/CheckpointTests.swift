@@ -102,6 +102,6 @@ import Testing
         for member in 0..<3 { cluster.crash(member, .loseUnsynced) }
         try cluster.restart(1)
         _ = try cluster.run(upTo: .seconds(1)) { _ in false }
-        #expect(try KV.pairs(ask(KV.get("last", serializable: true), at: 1, cluster).get()) == ["last": "1"])
+        #expect(cluster[1].core.revision == 2)
     }
 }

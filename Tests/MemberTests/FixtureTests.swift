@@ -77,16 +77,16 @@ import Testing
             $0.revision = revision
             $0.serializable = true
         }
-        switch try answer(.range(try request.serializedBytes()), member) {
-        case .failure(let error):
-            #expect(error == .compacted)
-            return nil
-        case .success(let bytes):
-            return try Etcdserverpb_RangeResponse(serializedBytes: bytes).kvs.map {
-                ExpectedContent.KeyValue(
-                    key: Array($0.key), createRevision: $0.createRevision, modRevision: $0.modRevision,
-                    version: $0.version, value: Array($0.value), lease: $0.lease)
-            }
+        // A member without its quorum serves no read.
+        var bytes: [UInt8] = []
+        do {
+            let header = ResponseHeader(clusterID: member.core.clusterID, memberID: member.core.localID, term: .zero)
+            try member.core.applier.store.range(try request.serializedBytes(), header: header, into: &bytes)
+        } catch StoreError.rejected(.compacted) { return nil }
+        return try Etcdserverpb_RangeResponse(serializedBytes: bytes).kvs.map {
+            ExpectedContent.KeyValue(
+                key: Array($0.key), createRevision: $0.createRevision, modRevision: $0.modRevision,
+                version: $0.version, value: Array($0.value), lease: $0.lease)
         }
     }
 

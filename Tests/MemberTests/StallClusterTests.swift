@@ -11,8 +11,7 @@ import Testing
 /// A disk that hangs under one member of a cluster, in virtual time.
 @Suite("Stalled disk in a cluster") struct StallClusterTests {
     private static let electionTimeout = SimulatedMember.configuration().electionTimeout
-    private static let handsOver = "handing leadership over: the log has hung for an election timeout"
-    private static let stepsDown = "stepping down: the log hangs, and nobody has taken over"
+    private static let handsOver = "transferring leadership: this member is much slower than a quorum of the others"
 
     private func started(_ seed: UInt64) throws -> SimulatedCluster {
         let cluster = try SimulatedCluster(3, seed: seed) { $0.snapshotCount = 100_000 }
@@ -135,12 +134,11 @@ import Testing
         cluster.stalled = []
         try run(cluster, &writers, for: .seconds(2))
         #expect(cluster.leader == leader && cluster[leader].core.term == term, "seed \(seed)")
-        #expect(!cluster[stalled].lines.contains { $0.message == Self.stepsDown })
         try expectAll(writers, cluster, "seed \(seed)")
     }
 
     @Test(
-        "When all disks hang, nobody leads, terms stay, and one is elected afterwards",
+        "When all disks hang, the leader and the term stay, and writes go on afterwards",
         arguments: 1...4 as ClosedRange<UInt64>)
     func all(seed: UInt64) throws {
         let cluster = try started(seed)
@@ -154,13 +152,13 @@ import Testing
         let acknowledged = writers.map(\.acknowledged.count)
         try run(cluster, &writers, for: .seconds(20))
         #expect(writers.map(\.acknowledged.count) == acknowledged, "seed \(seed): acknowledged without a disk")
-        #expect((0..<3).allSatisfy { !cluster[$0].core.isLeader }, "seed \(seed)")
-        #expect((0..<3).allSatisfy { cluster[$0].core.term.rawValue <= term.rawValue + 1 }, "seed \(seed)")
+        #expect(cluster.leader == leader, "seed \(seed)")
+        #expect((0..<3).allSatisfy { cluster[$0].core.term == term }, "seed \(seed)")
         #expect(try leaderChanges(cluster) == changes, "seed \(seed): leadership flaps")
         cluster.stalled = []
         try run(cluster, &writers, for: .seconds(6))
         let now = try #require(cluster.leader)
-        #expect(cluster[now].core.term.rawValue <= term.rawValue + 3, "seed \(seed)")
+        #expect(now == leader && cluster[now].core.term == term, "seed \(seed)")
         #expect(writers[0].acknowledged.count > acknowledged[0], "seed \(seed): no writes afterwards")
         try expectAll(writers, cluster, "seed \(seed)")
     }
@@ -174,7 +172,6 @@ import Testing
         cluster.stalled = Set([0, 1, 2]).subtracting([leader])
         try run(cluster, &writers, for: .seconds(10))
         #expect(cluster.leader == leader && cluster[leader].core.term == term, "seed \(seed)")
-        #expect(!cluster[leader].lines.contains { $0.message == Self.stepsDown })
         cluster.stalled = []
         try run(cluster, &writers, for: .seconds(2))
         #expect(cluster.leader == leader, "seed \(seed)")

@@ -32,24 +32,6 @@ import Testing
         #expect(watch.stall(at: Self.instant(9000)) == .zero)
     }
 
-    @Test(
-        "Only a leader with others beside it hands over after an election timeout, and steps down half of one later",
-        arguments: [
-            (stall: UInt64(999), leader: true, others: true, verdict: WALStallDetector.Verdict.goOn),
-            (1000, true, true, .handOver), (1499, true, true, .handOver), (1500, true, true, .stepDown),
-            (60_000, true, true, .stepDown), (1000, false, true, .hold),
-            (60_000, true, false, .goOn), (60_000, false, false, .goOn),
-        ])
-    func verdict(stall: UInt64, leader: Bool, others: Bool, verdict: WALStallDetector.Verdict) {
-        var watch = WALStallDetector(now: Self.instant(0))
-        watch.handedOut(1, at: Self.instant(5000))
-        let now = Self.instant(5000 + stall)
-        #expect(
-            watch.verdict(at: now, electionTimeout: .seconds(1), isLeader: leader, hasOtherVoters: others) == verdict)
-        watch.finished(through: 1, at: now)
-        #expect(watch.verdict(at: now, electionTimeout: .seconds(1), isLeader: leader, hasOtherVoters: others) == .goOn)
-    }
-
     @Test("A lone member tells of the stall while it lasts, stays the leader, and answers when it is over")
     func loneMember() throws {
         let clock = ManualClock()
@@ -67,7 +49,7 @@ import Testing
         let fields = try #require(stalls.first?.fields)
         #expect(fields.contains { $0.name == "path" && $0.value.hasSuffix("0000000000000000-0000000000000000.wal") })
         #expect(fields.contains { $0.name == "stalled-for" && $0.value.hasPrefix("1") })
-        #expect(!member.lines.contains { $0.message.contains("stepping down") })
+        #expect(member.core.isLeader)
         try #require(member.run { $0.responses[1] != nil })
         #expect(try member.takeResponse(1)?.get() != nil)
     }

@@ -43,19 +43,15 @@ import Testing
         #expect(cluster[0].core.term.rawValue == term + 2, "each member has led once")
     }
 
-    /// Also when the writes pause, and the followers' slow syncs are some time ago.
-    @Test(arguments: [1, 3]) func slowSyncsMoveItOnlyToQuickerDisks(slow: Int) throws {
+    /// The followers' copies commit an entry, so another leader would gain nothing.
+    @Test func slowSyncsOfTheLeaderDelayNoClient() throws {
         let cluster = try SimulatedCluster.ready()
         let leader = try #require(cluster.leader)
-        for offset in 0..<slow { cluster[(leader + offset) % 3].syncTime = .milliseconds(300) }
-        for pause in [Duration.seconds(5), .milliseconds(1_500), .seconds(2)] {
-            for _ in 0..<14 {
-                try put("k", "v", at: leader, cluster)
-                try cluster.pass(.milliseconds(300))
-            }
-            try cluster.pass(pause)
-        }
-        #expect(cluster[leader].core.statistics().leaderChanges == (slow == 1 ? 2 : 1))
+        cluster[leader].syncTime = .milliseconds(300)
+        var load = SteadyLoad(at: leader, cluster)
+        try load.run(for: .seconds(6)) { cluster.stalled = $0 % 30 == 29 ? [] : [leader] }
+        #expect(load.errors.isEmpty && load.longestWait < .milliseconds(100))
+        #expect(cluster[leader].core.statistics().leaderChanges == 1)
     }
 
     @Test func onePauseMovesNothing() throws {

@@ -63,6 +63,8 @@ public struct MemberConfiguration: Sendable {
     /// make them smaller.
     package var readSlice = KeyValueStore.readSlice
     package var applySlice = MemberLimits.readsPerIteration
+    /// How many reads may wait for their slices. Tests make it smaller.
+    package var queuedReads: Int = MemberLimits.pendingRequests
     /// The fewest rows in the backend's file for which a range is answered with a plan; nil if the sinks take none.
     package var plannedRangeRows: Int?
     /// `--max-wals`, `--max-snapshots`: files kept; 0 for all.
@@ -134,6 +136,8 @@ public struct MemberConfiguration: Sendable {
     public var backendMapCapacity: Int?
     /// Bytes that a defragmentation copies between two commits. Tests make it smaller.
     package var defragmentationStepBytes = 4 << 20
+    /// Whether a sick member refuses clients and hands over. The simulator compares with a cluster that does not.
+    package var followsHealthPolicy: Bool = true
     #if DEBUG
         /// Faults to inject, for the simulation.
         package var fault: MemberFault?

@@ -42,6 +42,14 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case alarmForOwnBacklog
     /// Stays the leader however slow it is.
     case leadWhileSlow
+    /// Hands over and refuses clients without proof that the others do better.
+    case trustSilence
+    /// Steps down when its log hangs, although no other member can lead.
+    case stepDownForOwnDisk
+    /// A candidate's election timeout runs while it waits for its own disk.
+    case timeOutDuringOwnSync
+    /// Passes the checks of readiness while its log hangs.
+    case readyWithHangingLog
     /// Trims the log that a fetched database needs.
     case trimBehindFetchedDatabase
 

@@ -2,7 +2,7 @@ package import MartletEtcdProto
 
 /// What a member knows of its cluster and what it can do, as one value. ``Condition/admission(of:requiresLeader:)`` is
 /// the table of what a client's request gets.
-package struct MemberState: Sendable, Equatable {
+public struct MemberState: Sendable, Equatable {
     /// Several may hold at once. The first one in this order that does not serve a request decides.
     package enum Condition: UInt16, Sendable, CaseIterable {
         /// The process is about to end.
@@ -23,6 +23,8 @@ package struct MemberState: Sendable, Equatable {
         case quarantined
         /// The disk hangs or is full, and what waits for it in memory is near its bound.
         case diskStalled
+        /// The log hangs or is full, so the member counts for no quorum. It serves what the others commit.
+        case logStalled
         case learner
         /// A leader's snapshot is about to replace the store, which is far behind.
         case installingSnapshot
@@ -34,7 +36,9 @@ package struct MemberState: Sendable, Equatable {
     /// No condition holds.
     package static let serving: MemberState = MemberState()
 
-    private var bits: UInt16 = 0
+    package private(set) var bits: UInt16 = 0
+
+    package init(bits: UInt16) { self.bits = bits }
 
     package init(_ conditions: Condition...) { for condition in conditions { insert(condition) } }
 
@@ -49,6 +53,9 @@ package struct MemberState: Sendable, Equatable {
         bits & MemberState.unfit.bits == 0
     }
 
+    /// Whether the member refuses calls as a learner. One that has not caught up may have been promoted.
+    package var isServingLearner: Bool { contains(.learner) && servesClients }
+
     private static let unfit: MemberState = MemberState(
         .stopping, .removed, .replaying, .founding, .joining, .returning, .quarantined, .diskStalled)
 
@@ -58,12 +65,22 @@ package struct MemberState: Sendable, Equatable {
         if request.isFromPeer {
             return contains(.quarantined) ? Condition.quarantined.admission(of: kind, requiresLeader: false) : .serve
         }
+        // As in etcd, a learner's refusal goes before that for a missing leader.
+        if isServingLearner, case .refuse(let error) = Condition.learner.admission(of: kind, requiresLeader: false) {
+            return .refuse(error)
+        }
         for condition in Condition.allCases where contains(condition) {
             var admission: Admission = condition.admission(of: kind, requiresLeader: request.requiresLeader)
             if admission == .refuse(.diskStalled) { admission = Self.withStalledDisk(request.body) }
+            if condition == .logStalled, Self.listsAlarms(request.body) { admission = .refuse(.logStalled) }
             if admission != .serve { return admission }
         }
         return .serve
+    }
+
+    /// `endpoint health` is a read and this call, which in etcd needs the member's own log.
+    private static func listsAlarms(_ body: ClientRequest.Body) -> Bool {
+        if case .alarm(let bytes) = body { (try? AlarmCommand(bytes))?.action == .get } else { false }
     }
 
     private static func withStalledDisk(_ body: ClientRequest.Body) -> Admission {
@@ -100,10 +117,9 @@ extension MemberState.Condition {
         // The store lacks keys, and may lack the entry that has turned authentication on.
         case (.replaying, _), (.founding, _), (.joining, _): .hold
 
-        case (.returning, .readiness), (.returning, .status), (.returning, .serializableRange),
-            (.returning, .otherStaleRead):
-            .serve
-        case (.returning, .data), (.returning, .watch), (.returning, .backup), (.returning, .administration): .hold
+        // The store may lack changes that the member has acknowledged before it was killed.
+        case (.returning, .readiness), (.returning, .status): .serve
+        case (.returning, _): .hold
 
         // An operator needs these to find and replace the member.
         case (.quarantined, .status), (.quarantined, .administration): .serve
@@ -115,6 +131,9 @@ extension MemberState.Condition {
         case (.diskStalled, .readiness), (.diskStalled, .serializableRange), (.diskStalled, .otherStaleRead),
             (.diskStalled, .data), (.diskStalled, .watch), (.diskStalled, .backup), (.diskStalled, .administration):
             .refuse(.diskStalled)
+
+        case (.logStalled, .readiness): .refuse(.logStalled)
+        case (.logStalled, _): .serve
 
         case (.learner, .readiness), (.learner, .status), (.learner, .serializableRange), (.learner, .backup): .serve
         case (.learner, .otherStaleRead), (.learner, .data), (.learner, .watch), (.learner, .administration):

@@ -29,10 +29,11 @@ enum Startup {
     /// - Parameter mayCommit: false if the member cannot store the term that it needs for that.
     mutating func applied(_ index: LogIndex, _ cluster: RaftCluster, mayCommit: Bool = true) {
         guard case .replaying(let committed, let last) = self, index >= committed else { return }
-        if index < last, mayCommit, cluster.voters.map(\.id) == [cluster.localID] { return }
+        let isAlone: Bool = cluster.voters.map(\.id) == [cluster.localID]
+        if index < last, mayCommit, isAlone { return }
         guard let local = cluster.local, !local.name.isEmpty else { return self = .joining }
         // Only the member itself publishes its client URLs, through the log: a store that has them has every entry
         // that was committed before the member first ran. A founder's name is there from the first entry on.
-        self = local.clientURLs.isEmpty ? .founding : .returning
+        self = local.clientURLs.isEmpty ? .founding : isAlone && index >= last ? .caughtUp : .returning
     }
 }

@@ -128,7 +128,9 @@ struct Reconfiguration {
                 ["local-member-id": "\(context.localID)"])
             throw .notEnoughStartedMembers
         }
-        guard voters.count > 1, healthyCount(voters, context) < RaftCluster.quorum(of: voters.count + 1) else {
+        // A learner changes no quorum, and may be meant to replace a member with a sick disk.
+        let counted = isLearner ? voters : voters.filter { !isDown($0.id, context) }
+        guard voters.count > 1, healthyCount(counted, context) < RaftCluster.quorum(of: voters.count + 1) else {
             return
         }
         context.log(
@@ -149,15 +151,22 @@ struct Reconfiguration {
             throw .notEnoughStartedMembers
         }
         // A member that is down is not part of the active quorum.
-        if id != context.localID, context.peers.activity(of: id) == nil { return }
+        if isDown(id, context) || id != context.localID && context.peers.activity(of: id) == nil { return }
         let voters = context.applier.cluster.voters
-        guard healthyCount(voters, context) - 1 < RaftCluster.quorum(of: voters.count - 1) else { return }
+        let counted = voters.filter { !isDown($0.id, context) }
+        guard healthyCount(counted, context) - 1 < RaftCluster.quorum(of: voters.count - 1) else { return }
         context.log(
             .warn,
             "rejecting member remove request; local member has not been connected to all peers, reconfigure breaks "
                 + "active quorum",
             ["local-member-id": "\(context.localID)", "requested-member-remove": "\(id)"])
         throw .unhealthy
+    }
+
+    /// Whether a voter stores no entries, although it may be connected.
+    private func isDown(_ id: MemberID, _ context: MemberContext) -> Bool {
+        id == context.localID
+            ? context.health.own.isDown : context.health.isDown(id, among: context.node.configuration.voters.ids)
     }
 
     /// How many of these have been connected for the health interval; this member counts as connected.

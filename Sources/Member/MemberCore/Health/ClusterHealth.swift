@@ -38,18 +38,32 @@ struct ClusterHealth {
         reports.filter { members.contains($0.member) }.map { ($0.member, $0.report) }
     }
 
+    /// Whether a voter is known to count for no quorum, although it may be connected.
+    /// - Parameter voters: ascending.
+    func isDown(_ member: MemberID, among voters: [MemberID]) -> Bool {
+        voters.firstIndex(of: member).map { quorum.down >> $0 & 1 != 0 } ?? false
+    }
+
     /// Once a tick.
-    /// - Parameters:
-    ///   - voters: nil unless this member leads.
-    ///   - limit: older reports are dropped.
-    mutating func update(leading voters: [MemberID]?, at now: Instant, keepingFor limit: Duration) {
+    mutating func expireReports(olderThan limit: Duration, at now: Instant) {
         reports.removeAll { now - $0.time >= limit }
-        guard let voters else { return }
-        let all: [HealthReport] = [own] + reports(of: voters).map(\.report)
+    }
+
+    /// Once a tick, on a leader.
+    /// - Parameters:
+    ///   - voters: ascending.
+    ///   - isSilent: whether another voter has not responded for long.
+    mutating func conclude(as leader: MemberID, of voters: [MemberID], isSilent: (MemberID) -> Bool) {
+        let others: [(member: MemberID, report: HealthReport)] = reports(of: voters)
+        quorum.down = 0
+        for (place, id) in voters.enumerated() {
+            let isReported: Bool = others.contains { $0.member == id && $0.report.isDown }
+            if id == leader ? own.isDown : isReported || isSilent(id) { quorum.down |= 1 << place }
+        }
+        let all: [HealthReport] = [own] + others.map(\.report)
         // A new leader has heard too few.
         guard all.count * 2 > voters.count else { return }
-        quorum = QuorumHealth(
-            hasSpace: all.count { !$0.isDiskFull } * 2 > voters.count,
-            isStrained: all.count { !$0.isStrained } * 2 <= voters.count)
+        quorum.hasSpace = all.count { !$0.isDiskFull } * 2 > voters.count
+        quorum.isStrained = all.count { !$0.isStrained } * 2 <= voters.count
     }
 }

@@ -1,8 +1,10 @@
 internal import Platform
 
 /// What a follower tells its leader about itself, in the `rejectHint` of a heartbeat response. A program that does not
-/// know the field leaves it zero, and so counts as healthy. Format: docs/formats/peer.md.
+/// know the field leaves it zero. Format: docs/formats/peer.md.
 struct HealthReport: Equatable {
+    /// False for such a program.
+    private(set) var isMeasured: Bool = true
     var isDiskFull: Bool = false
     /// Its disk has lately fallen behind.
     var isStrained: Bool = false
@@ -10,6 +12,8 @@ struct HealthReport: Equatable {
     var declinesLeadership: Bool = false
     /// A write has run for an election timeout.
     var isStalled: Bool = false
+    /// It stores no entries, and so counts for no quorum.
+    var isDown: Bool = false
     /// Its longest recent sync or wait for the processor.
     var delay: Duration = .zero
 
@@ -17,28 +21,29 @@ struct HealthReport: Equatable {
 
     init(encoded: UInt64) {
         (isDiskFull, isStrained, declinesLeadership) = (encoded & 1 != 0, encoded & 2 != 0, encoded & 4 != 0)
-        isStalled = encoded & 8 != 0
+        (isStalled, isMeasured, isDown) = (encoded & 8 != 0, encoded != 0, encoded & 32 != 0)
         delay = .milliseconds(encoded >> 8 & 0xFFFF)
     }
 
     var encoded: UInt64 {
         let milliseconds = UInt64(min(delay.inNanoseconds / 1_000_000, 0xFFFF))
-        return milliseconds << 8 | (isDiskFull ? 1 : 0) | (isStrained ? 2 : 0) | (declinesLeadership ? 4 : 0)
-            | (isStalled ? 8 : 0)
+        let disk: UInt64 = (isDiskFull ? 1 : 0) | (isStrained ? 2 : 0) | (isStalled ? 8 : 0) | (isDown ? 32 : 0)
+        return milliseconds << 8 | disk | (declinesLeadership ? 4 : 0) | (isMeasured ? 16 : 0)
     }
 }
 
-/// What a leader concludes from the reports, in the `rejectHint` of its heartbeats. With zero, as from etcd, a member
-/// with a full or stalled disk refuses clients.
+/// What a leader concludes from the reports, in the `rejectHint` of its heartbeats. etcd sends zero.
 struct QuorumHealth: Equatable {
     /// The disks of a quorum are not full.
     var hasSpace: Bool = false
     /// No quorum keeps up, so clients would gain nothing by going to another member.
     var isStrained: Bool = false
+    /// A bit for each voter that counts for no quorum, in the order of their IDs.
+    var down: UInt32 = 0
 
-    init(hasSpace: Bool, isStrained: Bool) { (self.hasSpace, self.isStrained) = (hasSpace, isStrained) }
+    init(encoded: UInt64) {
+        (hasSpace, isStrained, down) = (encoded & 1 != 0, encoded & 2 != 0, UInt32(truncatingIfNeeded: encoded >> 8))
+    }
 
-    init(encoded: UInt64) { self.init(hasSpace: encoded & 1 != 0, isStrained: encoded & 2 != 0) }
-
-    var encoded: UInt64 { (hasSpace ? 1 : 0) | (isStrained ? 2 : 0) }
+    var encoded: UInt64 { UInt64(down) << 8 | (hasSpace ? 1 : 0) | (isStrained ? 2 : 0) }
 }

@@ -5,14 +5,27 @@ internal import Platform
 struct IndexWait {
     /// Zero while it keeps up. Otherwise the wait under way, or the last one if that was longer.
     private(set) var duration: Duration = .zero
+    /// The same, but the last wait counts until a later one has ended.
+    private(set) var latest: Duration = .zero
+    /// How long the index has been behind without moving.
+    private(set) var standstill: Duration = .zero
     private var mark: (index: LogIndex, since: Instant)?
     private var last: Duration = .zero
+    /// Whether it has been behind at every sample since the last wait.
+    private var staysBehind: Bool = false
+    private var moved: (index: LogIndex, time: Instant) = (.zero, Instant(nanoseconds: 0))
 
     mutating func update(reached: LogIndex, target: LogIndex, at now: Instant) {
-        if reached >= target { return self = IndexWait() }
-        if let mark, reached >= mark.index { (last, self.mark) = (now - mark.since, nil) }
-        let current: (index: LogIndex, since: Instant) = mark ?? (target, now)
-        mark = current
-        duration = max(last, now - current.since)
+        let (isBehind, hasMoved): (Bool, Bool) = (reached < target, reached != moved.index)
+        if hasMoved || !isBehind || mark == nil { moved = (reached, now) }
+        if let mark {
+            if reached >= mark.index || !isBehind { (last, staysBehind, self.mark) = (now - mark.since, isBehind, nil) }
+        } else if hasMoved {
+            last = .zero
+        }
+        if isBehind, mark == nil { mark = (target, now) }
+        let current: Duration = mark.map { now - $0.since } ?? .zero
+        (duration, latest) = (staysBehind ? max(last, current) : current, max(last, current))
+        standstill = now - moved.time
     }
 }

@@ -8,14 +8,14 @@ internal import RaftCore
 
 // A member whose disk or processor is slow: what it keeps in memory, and when it sends clients and leadership away.
 extension Member {
-    private var logPart: DiskBacklog.Part {
-        DiskBacklog.Part(
+    private var logPart: HealthPolicy.Backlog {
+        HealthPolicy.Backlog(
             stall: log.stall(at: context.now),
             share: Double(context.node.backlogBytes) / Double(context.configuration.logBacklogBytes))
     }
 
-    private var backendPart: DiskBacklog.Part {
-        DiskBacklog.Part(
+    private var backendPart: HealthPolicy.Backlog {
+        HealthPolicy.Backlog(
             stall: commits.stall(at: context.now),
             share: Double(backendBacklogBytes) / Double(context.configuration.backendBacklogBytes))
     }
@@ -45,7 +45,10 @@ extension Member {
     var droppedMessageType: MessageType? {
         let hangs: Bool = log.stall(at: context.now) >= context.configuration.electionTimeout
         guard isApplyQueueFull || isLogAtBound && hangs else { return nil }
-        return context.node.isLeader && health.backlog.refusesClients ? .propose : .append
+        guard context.node.isLeader else { return .append }
+        // No load stalls one write for so long.
+        let isStuck: Bool = max(logPart.stall, backendPart.stall) >= context.configuration.electionTimeout * 10
+        return isStuck || health.policy.refusesClients ? .propose : .append
     }
 
     /// Tells raft how far it may run ahead of the disk, before it gets messages and before it hands out work.
@@ -60,29 +63,47 @@ extension Member {
     /// Once a tick.
     /// - Parameter late: how long ago the tick was due.
     func checkHealth(late: Duration) {
-        let (now, timeout) = (context.now, context.configuration.electionTimeout)
-        health.slowness.ticked(late: late, at: now)
-        let voters: [MemberID] = context.node.configuration.voters.ids
+        let now: Instant = context.now
+        health.delays.ticked(late: late, at: now)
         let committed: LogIndex = max(context.node.committed, context.health.leaderCommit)
         health.commitWait.update(reached: committed, target: context.node.lastIndex, at: now)
         health.applyWait.update(reached: context.appliedIndex, target: committed, at: now)
-        let wasRefusing: Bool = health.backlog.refusesClients
-        let others: DiskBacklog.Others =
-            voters == [context.localID] ? .none : context.health.quorum.isStrained ? .strained : .keepingUp
-        health.backlog.update(log: logPart, backend: backendPart, lag: health.applyWait.duration, others, at: now)
-        if health.backlog.refusesClients != wasRefusing { backlogChanged() }
-        if !space.isDiskFull(at: now) { commits.reportStall(context) }
-        context.health.own.delay = health.slowness.delay(at: now)
-        context.health.own.isStalled = max(logPart.stall, backendPart.stall) >= timeout
-        context.health.own.isDiskFull = space.isDiskFull(at: now)
-        context.health.own.isStrained = health.backlog.isStrained(at: now)
-        context.health.own.declinesLeadership = context.quarantine != nil || health.slowness.declinesLeadership(at: now)
-        context.health.update(leading: context.node.isLeader ? voters : nil, at: now, keepingFor: timeout)
-        if context.node.isLeader, !context.configuration.has(.leadWhileSlow) { handOverIfSlow(among: voters) }
+        let own = HealthPolicy.Symptoms(
+            log: logPart, backend: backendPart, applyLag: health.applyWait.duration,
+            isDiskFull: space.isDiskFull(at: now), starvation: health.delays.starvation)
+        let others: HealthPolicy.Evidence = evidence(committed: committed)
+        let wasRefusing: Bool = health.policy.refusesClients
+        if context.configuration.followsHealthPolicy { health.policy.update(own, others, at: now) }
+        if health.policy.refusesClients != wasRefusing { backlogChanged() }
+        report(own)
+        if context.node.isLeader { lead(own, others) }
+    }
+
+    private func evidence(committed: LogIndex) -> HealthPolicy.Evidence {
+        if context.configuration.has(.trustSilence) { return .init(quorumWrite: .zero, quorumKeepsUp: true) }
+        let isAlone: Bool = context.node.configuration.voters.ids == [context.localID]
+        return HealthPolicy.Evidence(
+            quorumWrite: !isAlone && committed > context.node.stableIndex ? health.commitWait.latest : nil,
+            quorumKeepsUp: !isAlone && context.hasLeader && !context.health.quorum.isStrained)
+    }
+
+    /// Tells the log, the health checks and the leader.
+    private func report(_ own: HealthPolicy.Symptoms) {
+        let (now, timeout) = (context.now, context.configuration.electionTimeout)
+        log.reportStall(context)
+        if !own.isDiskFull { commits.reportStall(context) }
+        health.isLogStalled = own.log.stall >= timeout * 3 && !context.configuration.has(.readyWithHangingLog)
+        context.health.own.delay = max(health.delays.longest(at: now), own.log.stall)
+        context.health.own.isStalled = max(own.log.stall, own.backend.stall) >= timeout
+        context.health.own.isDown = health.isLogStalled || health.policy.refusesClients
+        context.health.own.isDiskFull = own.isDiskFull
+        context.health.own.isStrained = health.policy.isStrained(at: now)
+        context.health.own.declinesLeadership = context.quarantine != nil || health.policy.declinesLeadership(at: now)
+        context.health.expireReports(olderThan: timeout, at: now)
     }
 
     private func backlogChanged() {
-        guard health.backlog.refusesClients else {
+        guard health.policy.refusesClients else {
             return context.log(.info, "the member serves clients again", ["local-member-id": "\(context.localID)"])
         }
         context.log(
@@ -100,45 +121,49 @@ extension Member {
         for sink in watches.endAll() { context.responses.report(.ended(.diskStalled), to: sink) }
     }
 
-    /// Transfers leadership if the healthy others are a quorum without this member.
-    private func handOverIfSlow(among voters: [MemberID]) {
-        let isDiskSick: Bool = context.health.own.isDiskFull || health.backlog.refusesClients
-        guard
-            let (cause, delay) = isDiskSick
-                ? (.disk, context.configuration.electionTimeout) : health.slowness.verdict(at: context.now),
-            health.slowness.mayTransfer(at: context.now)
-        else { return }
-        let healthy = context.health.reports(of: voters).filter { _, report in
-            !report.isDiskFull && !report.isStrained && report.delay * Slowness.ratio <= delay
+    /// What only a leader does: it sums up the reports, and may hand over.
+    private func lead(_ own: HealthPolicy.Symptoms, _ others: HealthPolicy.Evidence) {
+        let (configuration, status): (MemberConfiguration, Status) = (context.configuration, context.node.status)
+        let voters: [MemberID] = status.configuration.voters.ids
+        context.health.conclude(as: context.localID, of: voters) {
+            status.progress[$0]?.silentTicks ?? 0 >= configuration.electionTicks * 3
         }
-        let willing: [MemberID] = healthy.filter { !$0.report.declinesLeadership }.map(\.member).sorted()
-        let status: Status = context.node.status
-        func match(_ id: MemberID) -> LogIndex { status.progress[id]?.match ?? .zero }
-        guard healthy.count * 2 > voters.count, status.basic.transferee == .none,
-            let target = willing.max(by: { match($0) < match($1) })
+        let mayBeSick: Bool = health.policy.isStrained(at: context.now) || own.isDiskFull || own.starvation != nil
+        guard mayBeSick, configuration.followsHealthPolicy, !configuration.has(.leadWhileSlow) else { return }
+        if configuration.has(.stepDownForOwnDisk), own.log.stall >= configuration.electionTimeout * 1.5 {
+            return context.node.stepDown()
+        }
+        let followers: [HealthPolicy.Follower] = context.health.reports(of: voters).sorted { $0.member < $1.member }
+            .map { id, report in
+                HealthPolicy.Follower(
+                    id: id, match: status.progress[id]?.match ?? .zero,
+                    report: configuration.has(.trustSilence) ? HealthReport() : report)
+            }
+        guard status.basic.transferee == .none,
+            let (target, cause) = health.policy.handOver(
+                own, others, to: followers, voters: voters.count, at: context.now)
         else { return }
         context.log(
             .warn, "transferring leadership: this member is much slower than a quorum of the others",
             [
-                "local-member-id": "\(context.localID)", "local-member-name": context.configuration.name,
+                "local-member-id": "\(context.localID)", "local-member-name": configuration.name,
                 "cause": cause.rawValue, "transferee-member-id": "\(target)",
             ])
         context.metrics.slowLeaderTransfers += 1
-        health.slowness.transferred(at: context.now)
         context.node.transferLeadership(to: target)
     }
 
     func addHealth(to metrics: inout MemberStatistics) {
         metrics.diskStall = max(logPart.stall, backendPart.stall)
         metrics.diskBacklogBytes = context.node.backlogBytes + backendBacklogBytes + entries.waitingBytes
-        metrics.refusesForDisk = health.backlog.refusesClients
+        metrics.refusesForDisk = health.policy.refusesClients
         metrics.isCommitStalled =
-            context.hasLeader && health.commitWait.duration >= context.configuration.electionTimeout * 3
+            context.hasLeader && health.commitWait.standstill >= context.configuration.electionTimeout * 3
     }
 
     /// The driver reports how long an iteration took.
     package func worked(for duration: Duration) {
-        health.slowness.worked(for: duration)
+        health.delays.worked(for: duration)
         // An entry that takes several iterations.
         if !entries.isEmpty { commits.schedule.applied(in: duration) }
     }

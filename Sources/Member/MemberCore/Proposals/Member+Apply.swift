@@ -79,9 +79,9 @@ extension Member {
         try leases.accept(LeaseWaiter(lease, read), context)
     }
 
-    /// This member has given up leadership within its term: it has lost the quorum, or its disk hangs. Another leader
-    /// may commit its proposals or not, and it may not learn which; its clients try another member instead of waiting
-    /// for their deadlines. See docs/internals/consensus.md.
+    /// This member has given up leadership within its term: it has lost the quorum. Another leader may commit its
+    /// proposals or not, and it may not learn which; its clients try another member instead of waiting for their
+    /// deadlines. See docs/internals/consensus.md.
     private func refuseUncommitted() {
         for address in context.proposals.pending.removeClients() {
             context.metrics.proposalsFailed += 1
@@ -93,7 +93,7 @@ extension Member {
     func logged(_ completion: WALCompletion) {
         precondition(completion.snapshot == nil || completion.received == nil, "an own snapshot is also a leader's")
         log.finished(completion, context)
-        if let seconds = completion.syncSeconds { health.slowness.synced(in: .seconds(seconds), at: context.now) }
+        if let seconds = completion.syncSeconds { health.delays.note(.seconds(seconds), at: context.now) }
         entries.timeline.synced(through: completion.sequence, at: context.now)
         send(context.node.appended(through: completion.sequence))
         if let snapshot = completion.snapshot {

@@ -16,7 +16,8 @@ extension Member {
         if reconfiguration.isRemoved { state.insert(.removed) }
         if !context.hasLeader { state.insert(context.leader.isExpected(at: context.now) ? .electing : .cutOff) }
         if context.quarantine != nil { state.insert(.quarantined) }
-        if health.backlog.refusesClients { state.insert(.diskStalled) }
+        if health.policy.refusesClients { state.insert(.diskStalled) }
+        if health.isLogStalled { state.insert(.logStalled) }
         if context.applier.cluster.local?.isLearner == true { state.insert(.learner) }
         if snapshots.isInstalling { state.insert(.installingSnapshot) }
         if space.isDiskFull(at: context.now) { state.insert(.diskFull) }

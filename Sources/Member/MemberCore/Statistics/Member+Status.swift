@@ -36,7 +36,7 @@ extension Member {
         if let quarantine = context.quarantine {
             response.errors.append("\(EtcdError.quarantined.message): \(quarantine.reason)")
         }
-        if health.backlog.refusesClients { response.errors.append(EtcdError.diskStalled.message) }
+        if health.policy.refusesClients { response.errors.append(EtcdError.diskStalled.message) }
         context.answer(response, to: address)
     }
 

@@ -1,21 +1,9 @@
 package import Platform
 
-/// Measures how long the WAL thread has been busy with its current work. A disk that hangs must be reported, and must
-/// not stall the whole cluster: docs/internals/consensus.md.
+/// Measures how long the WAL thread has been busy with its current work.
 package struct WALStallDetector: Sendable {
     /// Writes with a sync that take longer are reported.
     package static let slow: Duration = .seconds(1)
-
-    /// The consequences of a stall for this tick.
-    package enum Verdict: Sendable, Equatable {
-        case goOn
-        /// The leader transfers leadership to the follower with the most up-to-date log.
-        case handOver
-        /// The leader steps down: the others can continue without it, and it cannot commit.
-        case stepDown
-        /// The member sends neither heartbeats nor votes: it could not make its promises durable.
-        case hold
-    }
 
     /// Unfinished work, oldest first.
     private var outstanding: [(sequence: UInt64, since: Instant)] = []
@@ -52,18 +40,5 @@ package struct WALStallDetector: Sendable {
         guard stall >= nextReport else { return nil }
         while nextReport <= stall { nextReport = nextReport * 2 }
         return stall
-    }
-
-    /// After an election timeout a leader transfers leadership, which needs no disk. If that has not succeeded after
-    /// another half of the timeout, for instance because the other disk hangs, too, it steps down.
-    /// - Parameter hasOtherVoters: a single voter stays the leader, as there is no other candidate.
-    package func verdict(
-        at now: Instant, electionTimeout: Duration, isLeader: Bool, hasOtherVoters: Bool
-    ) -> Verdict {
-        assert(electionTimeout > .zero, "every write would be a stall")
-        let stall = stall(at: now)
-        guard hasOtherVoters, stall >= electionTimeout else { return .goOn }
-        guard isLeader else { return .hold }
-        return stall >= electionTimeout + electionTimeout / 2 ? .stepDown : .handOver
     }
 }

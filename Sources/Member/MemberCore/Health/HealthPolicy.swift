@@ -1,0 +1,142 @@
+internal import Base
+package import MartletEtcdProto
+internal import Platform
+internal import RaftCore
+
+/// What a member does about its own sickness: it refuses clients, and hands over its leadership. Either needs proof
+/// that a quorum of the others does better, so members that share a fault do neither. A pure state machine, fed once a
+/// tick: docs/operating/sick-members.md.
+struct HealthPolicy {
+    /// How far the log or the backend is behind.
+    struct Backlog {
+        /// Since its current write began.
+        var stall: Duration
+        /// Of its bound in memory; 1 or more at the bound.
+        var share: Double
+    }
+
+    /// What the member measures of itself.
+    struct Symptoms {
+        var log: Backlog
+        var backend: Backlog
+        /// How long committed entries wait to be applied.
+        var applyLag: Duration
+        var isDiskFull: Bool
+        /// The mean wait for the processor, while the member is starved.
+        var starvation: Duration?
+
+        /// At its bound the log holds up the entries that are applied, also if no single write is long.
+        var logDelay: Duration { log.share >= 1 ? max(log.stall, applyLag) : log.stall }
+    }
+
+    /// What the member knows of the others.
+    struct Evidence {
+        /// How long a quorum takes to store an entry; nil unless one has stored entries that this member's log lacks.
+        var quorumWrite: Duration?
+        /// Whether the disks of a quorum of the others keep up, as the leader sees it; false without one.
+        var quorumKeepsUp: Bool
+    }
+
+    /// A voter that responds to this leader.
+    struct Follower {
+        var id: MemberID
+        /// The last entry that it has acknowledged.
+        var match: LogIndex
+        var report: HealthReport
+    }
+
+    enum Cause: String {
+        case log = "its log hangs"
+        case disk = "its disk is full or stalled"
+        case processor = "it waits for the processor"
+    }
+
+    /// How many times quicker the others must be.
+    private static let ratio: Int = 4
+    /// How long a member declines leadership after it has given it up; it doubles with each further time.
+    private static let rest: Duration = .seconds(60)
+    private static let doublings: Int = 5
+
+    private let electionTimeout: Duration
+    /// The member sends its clients to the others.
+    private(set) var refusesClients: Bool = false
+    private var strainedUntil: Instant = Instant(nanoseconds: 0)
+    private var lastTransfer: (time: Instant, factor: Int)?
+
+    init(electionTimeout: Duration) { self.electionTimeout = electionTimeout }
+
+    /// Whether the disk has lately been behind.
+    func isStrained(at now: Instant) -> Bool { now < strainedUntil }
+
+    /// Keeps a load that slows each leader from moving the leadership round.
+    func declinesLeadership(at now: Instant) -> Bool {
+        lastTransfer.map { now - $0.time < Self.rest * $0.factor } ?? false
+    }
+
+    private func isLogOutrun(_ own: Symptoms, _ others: Evidence) -> Bool {
+        others.quorumWrite.map { $0 * Self.ratio <= own.logDelay } ?? false
+    }
+
+    // MARK: Clients
+
+    mutating func update(_ own: Symptoms, _ others: Evidence, at now: Instant) {
+        let (stall, share) = (max(own.log.stall, own.backend.stall), max(own.log.share, own.backend.share))
+        // Early and for long: disks under the same load do not stall at the same moment.
+        if stall >= electionTimeout / 2 || share >= 0.25 { strainedUntil = now + electionTimeout * 10 }
+        // Before the bound, so that the requests under way are still applied.
+        let isNearBound: Bool = stall >= electionTimeout && share >= 0.75
+        // A leader that is etcd stops sending long before the bound.
+        let isBehind: Bool = own.applyLag >= electionTimeout && (own.log.stall >= electionTimeout || share >= 1)
+        let hasRecovered: Bool = own.applyLag < electionTimeout / 2 && share < 0.5
+        // A leader that is etcd reports no strain, so for the log the acknowledgements must agree.
+        let isProven: Bool = others.quorumKeepsUp && (isLogOutrun(own, others) || own.backend.stall > own.log.stall)
+        refusesClients = isProven && (isNearBound || isBehind) || refusesClients && !hasRecovered
+    }
+
+    // MARK: Leadership
+
+    /// The member to which a leader hands over now, if any.
+    /// - Parameter voters: their number, with the leader.
+    mutating func handOver(
+        _ own: Symptoms, _ others: Evidence, to followers: [Follower], voters: Int, at now: Instant
+    ) -> (target: MemberID, cause: Cause)? {
+        // A transfer that fails holds up changes for an election timeout, so the next one waits longer each time.
+        if let lastTransfer, now - lastTransfer.time < electionTimeout * 2 * lastTransfer.factor { return nil }
+        for cause: Cause in [.log, .disk, .processor] {
+            let better: [Follower] = followers.filter { doesBetter($0.report, in: cause, own, others) }
+            let willing: [Follower] = better.filter { !$0.report.declinesLeadership }
+            // A sick disk stops the cluster in the end, so then any of them is better than none.
+            let candidates: [Follower] = willing.isEmpty && cause != .processor ? better : willing
+            guard better.count * 2 > voters, let target = candidates.max(by: { $0.match < $1.match }) else { continue }
+            let isRepeated: Bool = lastTransfer.map { now - $0.time < Self.rest * (2 << Self.doublings) } ?? false
+            lastTransfer = (now, isRepeated ? min((lastTransfer?.factor ?? 1) * 2, 1 << Self.doublings) : 1)
+            return (target.id, cause)
+        }
+        return nil
+    }
+
+    /// Whether the leader has this trouble, and a follower has not.
+    private func doesBetter(_ report: HealthReport, in cause: Cause, _ own: Symptoms, _ others: Evidence) -> Bool {
+        let delay: Duration = report.delay * Self.ratio
+        switch cause {
+        case .log: return own.logDelay >= electionTimeout && isLogOutrun(own, others) && delay <= own.logDelay
+        // etcd reports nothing, but it exits when its disk is full.
+        case .disk:
+            return (own.isDiskFull || refusesClients) && !report.isDiskFull && !report.isStrained
+                && delay <= electionTimeout
+        case .processor:
+            guard let starvation = own.starvation else { return false }
+            return report.isMeasured && !report.isDiskFull && !report.isStrained && delay <= starvation
+        }
+    }
+}
+
+extension EtcdError {
+    package static let diskStalled: EtcdError = EtcdError(
+        .unavailable, "martlet: the disk of this member is stalled or full; use another member")
+    package static let logStalled: EtcdError = EtcdError(
+        .unavailable, "martlet: the WAL of this member is stalled or full, so it counts for no quorum")
+    /// For a call that has had no effect. etcd's Go client repeats a change or a transaction at another member only
+    /// after this code with exactly this text.
+    package static let retryElsewhere: EtcdError = EtcdError(.unavailable, "there is no connection available")
+}

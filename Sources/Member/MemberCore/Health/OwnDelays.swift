@@ -1,0 +1,45 @@
+internal import Base
+internal import Platform
+
+/// How long a member waits for the processor and for its syncs, by its own measure.
+struct OwnDelays {
+    private let tick: Duration
+    private let electionTimeout: Duration
+    /// Late ticks with fewer than three punctual ones between them, and no pause: the others' reports are only of the
+    /// recent past.
+    private var streak: (count: Int, total: Duration, punctual: Int) = (0, .zero, 0)
+    private var lastLate: Instant = Instant(nanoseconds: 0)
+    private var peak: (delay: Duration, until: Instant) = (.zero, Instant(nanoseconds: 0))
+    /// The longest iteration since the last tick. The member's own work would delay any other leader as much.
+    private var work: Duration = .zero
+
+    init(tick: Duration, electionTimeout: Duration) { (self.tick, self.electionTimeout) = (tick, electionTimeout) }
+
+    mutating func worked(for duration: Duration) { work = max(work, duration) }
+
+    mutating func ticked(late: Duration, at now: Instant) {
+        let wait: Duration = max(.zero, late - exchange(&work, with: .zero))
+        if now - lastLate >= wait + electionTimeout || streak.punctual >= 3 { streak = (0, .zero, 0) }
+        if wait >= tick {
+            (streak, lastLate) = ((streak.count + 1, streak.total + wait, 0), now)
+        } else {
+            streak.punctual += 1
+        }
+        note(late, at: now)
+    }
+
+    mutating func note(_ delay: Duration, at now: Instant) {
+        // A delay that is nearly as long renews the peak: quick samples of the other kind must not replace it.
+        guard delay * 2 >= peak.delay || now >= peak.until else { return }
+        peak = (delay, now + electionTimeout * 2)
+    }
+
+    /// About the longest delay of the last two election timeouts.
+    func longest(at now: Instant) -> Duration { now < peak.until ? peak.delay : .zero }
+
+    /// The mean of at least three waits for the processor that add up to most of an election timeout.
+    var starvation: Duration? {
+        let lasts: Bool = streak.count >= 3 && streak.punctual < 3 && streak.total >= electionTimeout * 0.75
+        return lasts ? streak.total / streak.count : nil
+    }
+}

@@ -32,6 +32,7 @@ import Testing
         ],
         "corruptions": ["wrong values", "databases fetched"],
         "sicknesses": ["sicknesses", "calls refused for the disk"],
+        "delays": ["puts under a delay"],
         "leases": ["locks taken", "leases renewed"],
         "permissions": ["permitted puts", "refused puts"],
         "replacements": [
@@ -77,6 +78,17 @@ import Testing
         let scenario = try #require(Scenario.standard.first { $0.name == "strangers" })
         let violation = (1...5).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
         #expect("\(try #require(violation))".contains("a member answers only from what it knows"))
+    }
+
+    @Test(
+        .enabled(if: SeededBug.areAvailable, "debug builds only"),
+        arguments: [MemberFault.trustSilence, .stepDownForOwnDisk, .timeOutDuringOwnSync])
+    func harmUnderSharedDelaysIsFound(fault: MemberFault) throws {
+        var options = SimulationRun.Options()
+        options.bug = .member(fault)
+        let scenario = try #require(Scenario.standard.first { $0.name == "delays" })
+        let seed = try #require((1...60).first { SimulationRun.run(scenario, seed: $0, options).violation != nil })
+        try expectSuccess("delays", seed: seed)
     }
 
     /// The faults of a plan do not depend on each other, nor on how long the run takes.

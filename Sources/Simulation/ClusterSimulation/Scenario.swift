@@ -8,7 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses
+    case sicknesses, delays
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -27,6 +27,8 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .corruptions: "One member gets a wrong value, and the cluster repairs it; the number has no meaning."
         case .sicknesses:
             "One member is sick for minutes: the others stay quick, and it is quick or refuses; the number has no meaning."
+        case .delays:
+            "Disks or links of several members are slow together, and the cluster goes on; the number has no meaning."
         case .versionChanges:
             "The cluster's version is lowered, and raised by rolling restarts; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
@@ -90,6 +92,9 @@ package struct Scenario: Codable, Sendable {
         try check(
             workloads[.sicknesses] == nil || members > 2 && faults.isEmpty, .workloads,
             "`sicknesses` needs three members, and no other faults")
+        try check(
+            workloads[.delays] == nil || members > 2 && faults.isEmpty && workloads[.sicknesses] == nil, .workloads,
+            "`delays` needs three members, and no other faults")
         try check(seconds > 0 && seconds <= 3_600, .seconds, "a run takes more than 0 and at most 3600 s")
         try check(workloads.values.allSatisfy { (1...100).contains($0) }, .workloads, "1 to 100 clients of a kind")
         try check(
@@ -205,6 +210,7 @@ package struct Scenario: Codable, Sendable {
             case .recoveries: return Recoveries(group(.seconds(6)), world)
             case .corruptions: return Corruptions(group(.seconds(1)), world)
             case .sicknesses: return Sicknesses(group(), world)
+            case .delays: return SharedDelays(group(), world)
             case .versionChanges: return VersionChanges(group(.seconds(1)), world)
             case .replacements: return Replacements(group(.milliseconds(500)), world)
             }

@@ -37,6 +37,11 @@
   seconds: 150
   workloads: {sicknesses: 1, registers: 2, lists: 1, watches: 3}
 
+- name: delays
+  about: Disks or links of several members are slow together, by a tenth of an election timeout up to three.
+  seconds: 24
+  workloads: {delays: 1, registers: 2, lists: 1}
+
 - name: space
   about: Disks are full again and again while the backend file grows and shrinks, and members restart.
   settings: dense

@@ -43,8 +43,9 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
         case .member(.compactPastReader), .member(.installHalfSnapshot): ["interruptions"]
         case .member(.recordOlderSnapshotLast), .member(.installOneSnapshotOnly): ["snapshots"]
         case .member(.waitForOwnDisk), .member(.commitAheadOfLog), .member(.bufferWithoutBound),
-            .member(.alarmForOwnBacklog), .member(.leadWhileSlow):
+            .member(.alarmForOwnBacklog), .member(.leadWhileSlow), .member(.readyWithHangingLog):
             ["sicknesses"]
+        case .member(.trustSilence), .member(.stepDownForOwnDisk), .member(.timeOutDuringOwnSync): ["delays"]
         case .member(.trimBehindFetchedDatabase): ["corruptions"]
         case .member: ["crashes", "disks", "snapshots"]
         case .watch: ["networks", "snapshots", "partitions"]

@@ -162,10 +162,11 @@ package final class SimulatedMember {
     }
 
     /// The log's thread does what waits for it.
-    package func writeLog() {
+    /// - Parameter count: of the work that it had when it began.
+    package func writeLog(count: Int = .max) {
         guard !logWork.isEmpty || writer.isWaiting else { return }
-        let batch = logWork
-        logWork.removeAll()
+        let batch = Array(logWork.prefix(count))
+        logWork.removeFirst(batch.count)
         do throws(MemberError) {
             try writer.perform(
                 batch,
@@ -265,6 +266,10 @@ package final class SimulatedMember {
     }
 
     package var waitingLogWork: Int { logWork.count }
+    /// Whether any of that work needs a sync.
+    var logWorkSyncs: Bool {
+        logWork.contains { if case .append(_, _, _, let sync) = $0 { sync } else { true } }
+    }
     package var hasBackendWork: Bool { !backendWork.isEmpty }
     /// Whether a thread waits for space on the disk.
     package var waitsForSpace: Bool { writer.isWaiting || backend.waitsForSpace }

@@ -29,6 +29,8 @@ package final class SimulationRun {
         package var interim: (time: Instant, receive: (Outcome) -> Void)?
         /// A bug to put into the members; only in builds that have them.
         package var bug: SeededBug?
+        /// False for the control of a run with shared delays.
+        var followsHealthPolicy: Bool = true
 
         package init() {}
     }
@@ -82,6 +84,7 @@ package final class SimulationRun {
         ) {
             scenario.configure(&$0, seed: seed)
             options.bug?.inject(into: &$0)
+            $0.followsHealthPolicy = options.followsHealthPolicy
         }
         workloads = scenario.makeWorkloads(world, seed: seed)
         faults = Faults(world)
@@ -103,7 +106,14 @@ package final class SimulationRun {
         do { try run.run() } catch let found as Violation { violation = found } catch {
             violation = Violation("no call fails", "\(error)")
         }
-        return run.outcome(since: start, violation)
+        var outcome = run.outcome(since: start, violation)
+        if violation == nil, scenario.workloads[.delays] != nil, options.followsHealthPolicy {
+            var control = Options()
+            (control.seconds, control.bug, control.followsHealthPolicy) = (options.seconds, options.bug, false)
+            outcome.violation = SharedDelays.compare(
+                outcome.counts, with: Self.run(scenario, seed: seed, control).counts)
+        }
+        return outcome
     }
 
     private func outcome(since start: Instant, _ violation: Violation? = nil) -> Outcome {

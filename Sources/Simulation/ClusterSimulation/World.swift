@@ -172,12 +172,14 @@ package final class World {
     private func startThreads(_ i: Int, _ member: SimulatedMember) {
         if member.waitingLogWork > 0, !machines[i].logIsBusy {
             machines[i].logIsBusy = true
-            let start = now
-            finishLater(i, .log, machines[i].logLatency) { [unowned self] in
+            // What arrives during a sync waits for the next one.
+            let (start, count) = (now, member.waitingLogWork)
+            finishLater(i, .log, member.logWorkSyncs ? machines[i].logLatency : Self.usualLogLatency) {
+                [unowned self] in
                 machines[i].logIsBusy = false
                 let cuts = member.cuts
                 member.syncTime = now - start
-                member.writeLog()
+                member.writeLog(count: count)
                 if member.cuts > cuts { member.prepareSegment() }
                 retryWhenFull(i, member)
             }

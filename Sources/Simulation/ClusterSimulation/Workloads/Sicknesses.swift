@@ -139,6 +139,11 @@ package final class Sicknesses: Workload {
             }
             tallies = tallies.map { _ in Tally() }
             for member in world.members { try checkMemory(of: member, context) }
+            if [.hangingDisk, .hangingLog].contains(sick.kind), !group.isStopped {
+                group.call(.probe(linearizable: true), at: sick.member) {
+                    if case .success = $0 { throw Violation("a ready member counts for a quorum", context) }
+                }
+            }
             if windows > 1, !group.isStopped { return judge(windows: windows - 1) }
             try recover(sick.member)
         }

@@ -10,8 +10,8 @@ internal import SwiftProtobuf
 /// Authentication is on, and clients without credentials call every member, whatever its state.
 ///
 /// A member that was there before may not know of the authentication yet, as in etcd; it is judged from its first
-/// refusal on. After a restart it may show its status and serializable reads from a state that a power loss has set
-/// back. A member that was added later serves a stranger nothing, and never lacks a key that is older than itself.
+/// refusal on. After a restart it may show its status from a state that a power loss has set back. A member that
+/// was added later serves a stranger nothing, and never lacks a key that is older than itself.
 final class Strangers: Workload {
     private static let rule: String = "a member answers only from what it knows"
     private static let key: String = "secret"
@@ -66,7 +66,8 @@ final class Strangers: Workload {
 
     private func call(_ body: ClientRequest.Body, at member: Int) {
         let kind: RequestKind = RequestKind(ClientRequest(callID: 0, body: body))
-        let mayBeServed: Bool = member < firstNewMember && (kind == .status || kind == .serializableRange)
+        let mayBeServed: Bool =
+            member < firstNewMember && (kind == .status || kind == .serializableRange && !haveRefused.contains(member))
         group.call(body, at: member, credentials: ClientCredentials.none) { [unowned self] result in
             switch result {
             case .success where !mayBeServed: throw Violation(Self.rule, "m\(member) has served a stranger: \(body)")

@@ -1,0 +1,124 @@
+internal import Base
+internal import Checkers
+internal import MartletEtcdProto
+internal import MartletMemberCore
+internal import Platform
+internal import Simulation
+
+/// The disks or the links of a quorum or of all members are slow together, by a tenth of an election timeout up to
+/// three; the seed chooses. In some runs the leader is killed meanwhile.
+///
+/// No quorum does better than any member, so none may refuse clients, and slow disks alone must neither depose a leader
+/// nor prevent an election. ``SimulationRun`` also compares the progress with that of members without a health policy.
+final class SharedDelays: Workload {
+    private enum Kind: CaseIterable { case syncs, pauses, links, syncsAndLinks }
+
+    private static let progress: String = "puts under a delay"
+    /// Times are in election timeouts.
+    private static let (onset, duration, settling): (Int, Int, Int) = (4, 40, 24)
+
+    let group: ClientGroup
+    private let world: World
+    private let configuration: MemberConfiguration
+    private let kind: Kind
+    /// Of a sync, a pause or a round trip.
+    private let delay: Duration
+    private let killsLeader: Bool
+    private var slow: [Int] = []
+    private var began: (time: Instant, term: Term)?
+    private var lastPut: Instant?
+
+    init(_ group: ClientGroup, _ world: World) {
+        (self.group, self.world) = (group, world)
+        configuration = world.cluster.configuration(of: 0)
+        kind = Kind.allCases[group.random.next(below: Kind.allCases.count)]
+        delay = configuration.electionTimeout * (1 + group.random.next(below: 30)) / 10
+        killsLeader = group.random.chance(1, in: 2)
+    }
+
+    /// Judges a run by the counts of its control.
+    static func compare(_ counts: [String: Int], with control: [String: Int]) -> Violation? {
+        let (own, other): (Int, Int) = (counts[progress, default: 0], control[progress, default: 0])
+        guard own * 10 < other * 9 else { return nil }
+        return Violation("the health policy does no harm", "\(own) puts succeed with it, \(other) without")
+    }
+
+    private var timeout: Duration { configuration.electionTimeout }
+    private var term: Term { world.cluster.members.compactMap { $0?.core.term }.max() ?? .zero }
+    private var summary: String { "\(kind) of \(delay) at \(slow)\(killsLeader ? ", the leader killed" : "")" }
+
+    func start() {
+        put(round: 0)
+        group.wait(timeout * Self.onset) { [unowned self] in begin() }
+    }
+
+    private func put(round: Int) {
+        guard !group.isStopped else { return }
+        // Large enough to reach the smaller bound of the backlog.
+        let body: ClientRequest.Body = Requests.put("delayed", String(repeating: "v", count: 2_000))
+        group.call(body, at: world.members[round % world.members.count], timeout: configuration.requestTimeout) {
+            [unowned self] result in
+            guard began != nil else { return }
+            switch result {
+            case .success:
+                group.count(Self.progress)
+                lastPut = world.now
+            case .failure(.refused(.retryElsewhere)) where slow.count == world.memberCount:
+                throw Violation("only a member that is worse off refuses clients", summary)
+            case .failure: break
+            }
+        }
+        group.wait(timeout / 5) { [unowned self] in put(round: round + 1) }
+    }
+
+    private func begin() {
+        guard !group.isStopped else { return }
+        let spared: Int? = group.random.chance(1, in: 3) ? group.anyMember() : nil
+        (slow, began) = (world.members.filter { $0 != spared }, (world.now, term))
+        world.log.note("the delay begins: \(summary)")
+        if kind == .pauses { pause() } else { setDelay(delay) }
+        group.wait(timeout * 4) { [unowned self] in
+            if killsLeader, let leader = world.leader { world.kill(leader) }
+        }
+        group.wait(timeout * Self.duration) { [unowned self] in try end() }
+    }
+
+    private func setDelay(_ delay: Duration?) {
+        for i in slow {
+            if kind != .links {
+                world.machines[i].logLatency = delay.map { $0...($0 * 1.02) } ?? World.usualLogLatency
+                world.machines[i].backendLatency = delay.map { $0...($0 * 1.02) } ?? World.usualBackendLatency
+            }
+            guard kind != .syncs else { continue }
+            var link = SimulatedNetwork.Link()
+            if let delay { link.latency = (delay / 2)...(delay * 0.51) }
+            for other in world.members {
+                (world.network[from: i, to: other], world.network[from: other, to: i]) = (link, link)
+            }
+        }
+    }
+
+    private func pause() {
+        guard began != nil else { return }
+        for i in slow { world.machines[i].stalled = [.log, .backend] }
+        group.wait(delay) { [unowned self] in
+            for i in slow { world.machines[i].stalled = [] }
+            group.wait(timeout * 3) { [unowned self] in pause() }
+        }
+    }
+
+    private func end() throws {
+        guard let (since, formerTerm) = began.take() else { return }
+        setDelay(nil)
+        if kind == .syncs || kind == .pauses, !group.isStopped {
+            if !killsLeader, term != formerTerm {
+                throw Violation("slow disks depose no leader", "\(summary): term \(formerTerm), then \(term)")
+            }
+            // Without pre-votes both followers become candidates within one slow sync, again and again, as in etcd.
+            if !killsLeader || configuration.preVote, lastPut ?? since < since + timeout * Self.settling {
+                throw Violation("a cluster with slow disks goes on", summary)
+            }
+        }
+        for i in world.members { try world.start(i) }
+    }
+}

@@ -18,6 +18,7 @@ final class FakeMember: MemberHandle {
         var sinks: [any ResponseSink] = []
         var isFull = false
         var servesClients = true
+        var currentState: MemberState = .serving
         var statistics: MemberStatistics? = MemberStatistics()
         /// What probes are answered with at once; nil leaves them to the test.
         var probeAnswer: (@Sendable (_ linearizable: Bool) -> EtcdError?)?
@@ -55,6 +56,7 @@ final class FakeMember: MemberHandle {
     }
 
     var servesClients: Bool { state.withLock { $0.servesClients } }
+    var currentState: MemberState { state.withLock { $0.currentState } }
 
     var submissions: [[ClientRequest]] { state.withLock { $0.submissions } }
 

@@ -112,7 +112,7 @@ final class MemberDriver {
         }
         let start = clock.now()
         var effects = core.iterate(&events, now: start)
-        serving.set(core.state.servesClients)
+        serving.set(core.state)
         let duration = clock.now() - start
         core.worked(for: duration)
         if effects.hasApplied { core.applied(in: duration) }

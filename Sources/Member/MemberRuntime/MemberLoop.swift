@@ -166,7 +166,10 @@ public final class MemberLoop: PeerHost {
     }
 
     /// False until the member has caught up after its start, in quarantine, and when it stops.
-    public var servesClients: Bool { serving.isSet }
+    public var servesClients: Bool { serving.state.servesClients }
+
+    /// The member's state after its last iteration.
+    public var currentState: MemberState { serving.state }
 
     /// Accepts a report of the network from or about the other members.
     /// - Parameter isIdle: the caller has no other work, and sends the iteration's messages at once.
@@ -202,11 +205,11 @@ public final class MemberLoop: PeerHost {
     }
 }
 
-/// Whether the member serves its clients, readable by all threads.
+/// The member's state, readable by all threads.
 final class ServingFlag: Sendable {
-    private let flag = Atomic<Bool>(false)
-    var isSet: Bool { flag.load(ordering: .relaxed) }
-    func set(_ value: Bool) { flag.store(value, ordering: .relaxed) }
+    private let bits: Atomic<UInt16> = Atomic(MemberState(.replaying).bits)
+    var state: MemberState { MemberState(bits: bits.load(ordering: .relaxed)) }
+    func set(_ state: MemberState) { bits.store(state.bits, ordering: .relaxed) }
 }
 
 /// Events in the loop's mailbox.

@@ -18,4 +18,12 @@ public protocol MemberHandle: Sendable {
     /// False while the member holds or refuses the calls of its clients, which should use another one. Does not wait
     /// for the member.
     var servesClients: Bool { get }
+
+    /// The member's state after its last iteration. Does not wait for the member.
+    var currentState: MemberState { get }
+}
+
+extension MemberHandle {
+    /// A voter that has a leader.
+    public var currentState: MemberState { .serving }
 }

@@ -131,6 +131,7 @@ struct ClusterMemberProcess: MemberHandle {
     }
 
     var servesClients: Bool { member.servesClients }
+    var currentState: MemberState { member.currentState }
 
     /// The member's metrics with the transport's.
     func withStatistics(_ body: @escaping @Sendable (MemberStatistics) -> Void) -> Bool {

@@ -16,13 +16,17 @@ import Testing
     }
 
     private static let stranger = Expected.refused(["user name is empty", "authentication failed"])
+    private static let learner: Expected = .refused(["for learner"])
+    private static let noLeader: Expected = .refused(["etcdserver: no leader"])
 
     /// Waits for the calls that must end; those that must be held get another half second to show that they are not.
     private func expect(
         _ walk: MethodWalk, _ state: String, _ expected: (MartletClientAPI.Method) -> Expected
     ) async throws {
         func wanted(_ call: MethodWalk.Call) -> Expected {
-            call.method.service.hasPrefix("grpc.") ? .served : expected(call.method)
+            let wanted: Expected = expected(call.method)
+            if call.method.isHealth, [Self.learner, Self.noLeader].contains(wanted) { return wanted }
+            return call.method.service.hasPrefix("grpc.") ? .served : wanted
         }
         let deadline = ContinuousClock.now + .seconds(20)
         while walk.calls.contains(where: { wanted($0) != .held && $0.outcome() == nil }), .now < deadline {
@@ -40,9 +44,9 @@ import Testing
 
     private func walk(
         _ options: TestServer.Options, _ state: String, token: String?, requiresLeader: Bool = false,
-        _ expected: (MartletClientAPI.Method) -> Expected
+        isEmpty: Bool = false, _ expected: (MartletClientAPI.Method) -> Expected
     ) async throws {
-        let walk = try await MethodWalk(at: options, token: token, requiresLeader: requiresLeader)
+        let walk = try await MethodWalk(at: options, token: token, requiresLeader: requiresLeader, isEmpty: isEmpty)
         try await expect(walk, "\(state) \(token == nil ? "without" : "with") a token", expected)
         await walk.close()
     }
@@ -117,9 +121,12 @@ import Testing
         let options = cluster.members.map(\.options)
         for token in [token, nil] {
             try await walk(options[3], "learner", token: token) { method in
-                guard [.range, .status, .snapshot].contains(method) else { return .refused(["for learner"]) }
+                guard [.range, .status, .snapshot].contains(method) else { return Self.learner }
                 return token == nil ? Self.stranger : .served
             }
+        }
+        try await walk(options[3], "learner, empty requests", token: nil, isEmpty: true) {
+            [.status, .snapshot].contains($0) ? Self.stranger : Self.learner
         }
         for i in 1...3 { await cluster.crash(i) }
         let client = try await UnaryClient.connect(to: options[0])
@@ -129,7 +136,10 @@ import Testing
         }
         await client.close()
         for token in [token, nil] {
-            try await walk(options[0], "cut off", token: token, requiresLeader: true) { _ in .refused(["no leader"]) }
+            try await walk(options[0], "cut off", token: token, requiresLeader: true) { _ in Self.noLeader }
+        }
+        try await walk(options[0], "cut off, empty requests", token: nil, requiresLeader: true, isEmpty: true) { _ in
+            Self.noLeader
         }
 
         try cluster.launch(4) { _ in }
@@ -141,10 +151,9 @@ import Testing
         await cluster.stop(0)
         try cluster.launch(0) { _ in }
         try await awaitListener(0, cluster)
-        let stale: Set<MartletClientAPI.Method> = [.range, .rangeStream, .txn, .status]
-        try await walk(options[0], "returning", token: token) { stale.contains($0) ? .served : .held }
+        try await walk(options[0], "returning", token: token) { $0 == .status ? .served : .held }
         let atReturning = try await MethodWalk(at: options[0], token: nil)
-        try await expect(atReturning, "returning without a token") { stale.contains($0) ? Self.stranger : .held }
+        try await expect(atReturning, "returning without a token") { $0 == .status ? Self.stranger : .held }
 
         // The strangers are judged by the state that arrives. What root has given up on must not happen now.
         try await cluster.startAll()

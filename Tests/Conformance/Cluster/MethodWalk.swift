@@ -35,7 +35,10 @@ final class MethodWalk: Sendable {
     private let sockets: [HTTPSocket]
 
     /// Ranges and transactions are serializable.
-    init(at options: TestServer.Options, token: String?, requiresLeader: Bool = false) async throws {
+    /// - Parameter isEmpty: sends etcd's methods requests without fields, of which many are invalid.
+    init(
+        at options: TestServer.Options, token: String?, requiresLeader: Bool = false, isEmpty: Bool = false
+    ) async throws {
         client = try await UnaryClient.connect(to: options)
         let metadata = (token.map { [("token", $0)] } ?? []) + (requiresLeader ? [("hasleader", "true")] : [])
         let headers =
@@ -44,7 +47,8 @@ final class MethodWalk: Sendable {
         var calls: [Call] = []
         var sockets: [HTTPSocket] = []
         for method in MartletClientAPI.Method.allCases {
-            let request = Self.request(method)
+            let isReflection: Bool = method == .reflection || method == .reflectionAlpha
+            let request: any Message = isEmpty && !isReflection ? Google_Protobuf_Empty() : Self.request(method)
             let slot = Slot()
             let stream = client.open(method.path, metadata: metadata) { event in
                 slot.outcome.withLock { $0 = $0 ?? Self.outcome(event, of: method) }

@@ -5,6 +5,7 @@ internal import MartletMVCC
 internal import MartletMemberCore
 internal import NIOCore
 internal import Platform
+internal import SwiftProtobuf
 
 // Locks, elections, and calls with passwords: each call is a task that makes other calls of this loop's service.
 extension CallService {
@@ -53,7 +54,7 @@ extension CallService {
     ) {
         let time = NIODeadline.now() - start
         cancellable[key] = nil
-        awaitingLeader.remove(key)
+        let isLeaderUnchecked: Bool = awaitingLeader.remove(key) != nil
         guard composed.removeValue(forKey: key)?.isCancelled == false else {
             // Cancelled by the client, whose stream ignores this, or by the shutdown.
             connection.fail(key.stream, code: EtcdError.stopped.code.rawValue, message: EtcdError.stopped.message)
@@ -67,9 +68,17 @@ extension CallService {
         case .success(nil):
             connection.end(key.stream)
             counters.finish(method, .ok)
-        case .failure(let error):
+        case .failure(var error):
+            if error is BinaryDecodingError { error = EtcdError.malformedRequest }
+            if method.isServerStream || error as? EtcdError != .malformedRequest {
+                error = refusalOnArrival(of: method, requiresLeader: isLeaderUnchecked) ?? error
+            }
             let code: GRPCCode =
                 switch error {
+                // etcd sends these before the service sees the call.
+                case let error as EtcdError
+                where [.malformedRequest, .notSupportedForLearner, .noLeader].contains(error):
+                    error.code
                 // Like an `UnlistedError`, but thrown by the store of users.
                 case let error as EtcdError where throughGateway && error == .noPasswordUser: .invalidArgument
                 case let error as EtcdError where method.keepsErrorCodes || throughGateway: error.code

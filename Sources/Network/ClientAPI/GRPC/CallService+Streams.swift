@@ -47,7 +47,13 @@ extension CallService {
             let terms = try terms(of: call.metadata)
             counters.start(method, bytes: 0, version: terms.version)
             credentials = self.credentials(terms, call.metadata, on: connection)
-        } catch {
+            // During an election the stream waits for its outcome: see `checkLeader`.
+            let requiresLeader: Bool =
+                call.metadata?.requiresLeader == true && (method == .watch || method == .leaseKeepAlive)
+                && member.currentState.contains(.cutOff)
+            if let refusal = refusalOnArrival(of: method, requiresLeader: requiresLeader) { throw refusal }
+        } catch let failure {
+            let error: EtcdError = firstError(failure, of: method, [], call.metadata)
             connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             return counters.finish(method, error.code)
         }

@@ -228,7 +228,11 @@ extension CallService {
             var handed = Call(
                 connection: connection, stream: call.stream, method: method, requestBytes: requestBytes,
                 start: start, deadline: call.deadline)
-            if method == .rangeStream, case .range = body { handed.isSortedStream = true }
+            if method == .rangeStream, case .range = body {
+                // The member takes it for a unary range.
+                if let refusal = refusalOnArrival(of: method, requiresLeader: false) { throw refusal }
+                handed.isSortedStream = true
+            }
             (handed.message, handed.metadata) = (call.message, call.metadata)
             handed.origin = origin
             if limits.audit != nil, let change = body.canonicalChange { handed.message = change }
@@ -246,7 +250,8 @@ extension CallService {
                     deadline: call.deadline.map { Instant(nanoseconds: UInt64($0.uptimeNanoseconds)) },
                     requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials.current,
                     maxStaleness: maxStaleness))
-        } catch {
+        } catch let failure {
+            let error: EtcdError = firstError(failure, of: method, call.message, call.metadata)
             observe(method, of: origin, request: call.message, .failure(error))
             connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             counters.finish(method, error.code)

@@ -61,6 +61,17 @@ extension CallService {
 
     /// Responds to a call of the service.
     func serveHealth(_ call: UnaryCall, _ method: Method, on connection: Connection) throws(EtcdError) {
+        let isWholeServer: Bool
+        do {
+            isWholeServer =
+                try method == .healthList
+                || Grpc_Health_V1_HealthCheckRequest(serializedBytes: call.message).service.isEmpty
+        } catch {
+            throw .malformedRequest
+        }
+        if let refusal = refusalOnArrival(of: method, requiresLeader: call.metadata?.requiresLeader == true) {
+            throw refusal
+        }
         if method == .healthList {
             var entry: [UInt8] = []
             Wire.appendBytesField(1, [], to: &entry)
@@ -68,12 +79,6 @@ extension CallService {
             var list: [UInt8] = []
             Wire.appendBytesField(1, entry, to: &list)
             return respond(list)
-        }
-        let isWholeServer: Bool
-        do {
-            isWholeServer = try Grpc_Health_V1_HealthCheckRequest(serializedBytes: call.message).service.isEmpty
-        } catch {
-            throw .malformedRequest
         }
         if method == .healthCheck {
             guard isWholeServer else { throw EtcdError(.notFound, "unknown service") }

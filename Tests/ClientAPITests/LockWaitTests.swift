@@ -108,6 +108,39 @@ import Testing
         }
     }
 
+    @Test(.timeLimit(.minutes(1)), arguments: [EtcdError.notSupportedForLearner, .noLeader])
+    func theRefusalsOnArrivalGoFirstAndKeepTheirCodes(error: EtcdError) async throws {
+        member.state.withLock { $0.currentState = MemberState(error == .noLeader ? .cutOff : .learner) }
+        try await withClient { client in
+            for path in ["v3lockpb.Lock/Unlock", "v3electionpb.Election/Proclaim", "v3electionpb.Election/Resign"] {
+                let status = await #expect(throws: GRPCStatus.self, "\(path)") {
+                    try await client.call(path: "/" + path, message: [], metadata: [("hasleader", "true")]).get()
+                }
+                #expect(status?.code == error.code.rawValue && status?.message == error.message, "\(path)")
+                let malformed = await #expect(throws: GRPCStatus.self, "\(path)") {
+                    try await client.call(path: "/" + path, message: [0xFF], metadata: [("hasleader", "true")]).get()
+                }
+                #expect(malformed?.code == EtcdError.malformedRequest.code.rawValue, "\(path)")
+            }
+        }
+    }
+
+    @Test(
+        .timeLimit(.minutes(1)), arguments: ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"],
+        [EtcdError.tooManyRequests, .retryElsewhere])
+    func noRefusalFollowsTheEntryIntoTheQueue(path: String, refusal: EtcdError) async throws {
+        try await withClient { client in
+            let request = V3lockpb_LockRequest.with { ($0.name, $0.lease) = (Data("l".utf8), 7) }
+            let call = client.call(path: path, message: try request.serializedBytes() as [UInt8])
+            var taken = 0
+            try answer(try await next(&taken), Etcdserverpb_TxnResponse.with { $0.succeeded = true })
+            // The read of the queue, and the deletion of the key.
+            for _ in 0..<2 { member.answer([(try await next(&taken).callID, .failure(refusal))]) }
+            let status = await #expect(throws: GRPCStatus.self) { try await call.get() }
+            #expect(status?.message == EtcdError.timeout.message)
+        }
+    }
+
     /// Between the look at the keys and the watch a compaction passes the revision from which the watch begins.
     @Test(.timeLimit(.minutes(1))) func looksAgainAfterACompaction() async throws {
         try await withClient { try await looksAgain($0) }

@@ -1,9 +1,11 @@
 import ClusterSimulation
+import Foundation
 import MartletEtcdProto
 import MartletMemberCore
 import MartletMemberRuntime
 import Platform
 import Simulation
+import SwiftProtobuf
 import Testing
 
 @Suite struct LongReadTests {
@@ -23,5 +25,27 @@ import Testing
         #expect(try cluster.run { $0[0].answered == 52 })
         #expect(try KV.pairs(try #require(cluster[0].responses[1]).get()).count == 50)
         #expect(cluster[0].responses[2] == .failure(.timeout))
+    }
+
+    @Test func anAppliedChangeIsNotRefusedForAFullQueue() throws {
+        let cluster = try SimulatedCluster(1) { ($0.readSlice, $0.applySlice, $0.queuedReads) = (2, 2, 2) }
+        #expect(try cluster.run { $0[0].isReady })
+        cluster[0].post(try (100..<400).map { ClientRequest(callID: $0, body: try KV.put("k\($0)", "v")) })
+        #expect(try cluster.run { $0[0].answered == 300 })
+        let revision = cluster[0].core.revision
+        let txn = Etcdserverpb_TxnRequest.with {
+            $0.success = [
+                .with { $0.requestPut.key = Data("new".utf8) },
+                .with { ($0.requestRange.key, $0.requestRange.rangeEnd) = (Data([0]), Data([0])) },
+            ]
+        }
+        let change = ClientRequest.Body.txn(try txn.serializedBytes(), .write)
+        cluster[0].post(try (1...3).map { ClientRequest(callID: $0, body: try KV.all()) })
+        #expect(try cluster.run { $0[0].responses[3] == .failure(.tooManyRequests) })
+        cluster[0].post((4...6).map { ClientRequest(callID: $0, body: change) })
+        #expect(try cluster.run { $0[0].answered == 306 })
+        #expect(cluster[0].core.revision == revision + 3)
+        for callID: UInt64 in [4, 5] { _ = try #require(cluster[0].responses[callID]).get() }
+        #expect(cluster[0].responses[6] == .failure(.timeout))
     }
 }

@@ -11,6 +11,7 @@ struct RangeReads {
 
     private let sliceUnits: Int
     private var queue = ReadQueue()
+    private let queueLimit: Int
     private var pinnedRevisions = RevisionPins()
     private let plannedRows: Int?
     /// One for each plan that a sink has not finished with.
@@ -22,6 +23,7 @@ struct RangeReads {
     init(_ configuration: MemberConfiguration, now: Instant) {
         precondition(configuration.readSlice > 0, "no read would make progress")
         sliceUnits = configuration.readSlice
+        queueLimit = configuration.queuedReads
         plannedRows = configuration.plannedRangeRows
         nextSlice = now
     }
@@ -175,8 +177,11 @@ struct RangeReads {
         assert(read.body != nil || read.run != nil, "there is nothing to read for a request")
         assert(!read.isNested || read.body == nil, "a nested transaction would be read again, and not from its entry")
         assert(read.age == nil || read.body != nil, "the response to a change has a staleness limit")
-        guard queue.count < MemberLimits.pendingRequests else {
-            return context.responses.refuse(read.address, .tooManyRequests)
+        // Clients repeat a call after `too many requests`. So the reads of applied changes have room of their own, and
+        // beyond it an error that leaves the outcome open.
+        let isApplied: Bool = read.body == nil
+        guard queue.count < (isApplied ? 2 * queueLimit : queueLimit) else {
+            return context.responses.refuse(read.address, isApplied ? .timeout : .tooManyRequests)
         }
         if queue.isEmpty { nextSlice = context.now + Self.pause }
         queue.append(read)

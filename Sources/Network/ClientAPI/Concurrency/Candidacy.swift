@@ -1,5 +1,6 @@
 internal import FoundationEssentials
 internal import MartletEtcdProto
+internal import MartletMemberCore
 internal import SwiftProtobuf
 
 /// A client's place in the queue for a lock or an election: a key below the name, bound to a lease. The key with the
@@ -75,6 +76,13 @@ struct Candidacy: Sendable {
             return
         }
         try Task.checkCancellation()
+    }
+
+    /// The client's error for a step that fails after ``enter(value:)``. A refusal of that step would tell the client
+    /// that its whole call has had no effect.
+    static func failure(afterEntry error: any Error) -> any Error {
+        let refusals: [EtcdError] = [.tooManyRequests, .retryElsewhere]
+        return refusals.contains { $0 == error as? EtcdError } ? EtcdError.timeout : error
     }
 
     /// Leaves the queue.

@@ -33,7 +33,7 @@ struct ElectionService: Sendable {
             }.serializedBytes()
         } catch {
             if isWaiting { await Task.detached { await candidacy.withdraw() }.value }
-            throw error
+            throw Candidacy.failure(afterEntry: error)
         }
     }
 

@@ -21,7 +21,7 @@ struct LockService: Sendable {
             }.serializedBytes()
         } catch {
             if isWaiting { await Task.detached { await candidacy.withdraw() }.value }
-            throw error
+            throw Candidacy.failure(afterEntry: error)
         }
     }
 

@@ -45,6 +45,18 @@ import Testing
         #expect(completed == [1] && !writer.isWaiting && !writer.pipeline.isOverdue && disk.waitingFaults == 0)
     }
 
+    @Test func aCommitThatTheReserveCoversRefusesNoPut() throws {
+        let disk = SimDisk()
+        let member = try SimulatedMember(on: disk, clock: ManualClock())
+        member.prepareSegment()
+        #expect(member.run { $0.isReady })
+        disk.inject(Fault(.write, path: "snap/db", .fail(.noSpace)))
+        try put(1, at: member)
+        #expect(member.run { _ in disk.waitingFaults == 0 })
+        _ = member.run(upTo: .milliseconds(200)) { _ in false }
+        try put(2, at: member)
+    }
+
     @Test func theCheckFindsALastSegmentOfZeros() throws {
         let disk = SimDisk()
         let member = try SimulatedMember(on: disk, clock: ManualClock())

@@ -79,6 +79,7 @@ package struct BackendWriter {
                 report(.failed(error as? MemberError ?? MemberError(.disk, "cannot write the backend: \(error)")))
                 return nil
             }
+            if installer.configuration.walDirectory == nil, pipeline.lendRoom() { continue }
             report(.failed(lack))
             guard !hasMadeRoom, installer.configuration.walDirectory == nil, pipeline.makeRoom() else {
                 copyForClients(report)

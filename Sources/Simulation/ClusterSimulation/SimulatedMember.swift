@@ -255,7 +255,7 @@ package final class SimulatedMember {
     }
 
     /// The backend's thread is to allocate the next segment of the log.
-    func prepareSegment() { backendWork.append(.prepareSegment) }
+    package func prepareSegment() { backendWork.append(.prepareSegment) }
 
     /// Whether a change of the membership waits for the log's thread.
     var isLoggingMembershipChange: Bool {

@@ -15,13 +15,6 @@ extension ChannelPipeline.SynchronousOperations {
             HalfClosure(), RequestThrottle())
     }
 
-    /// As ``addHTTP1Requests(switchesProtocol:)``; `limitsRate` has no effect.
-    public func addHTTP1Requests(
-        limitsRate: Bool, switchesProtocol: @escaping (HTTPRequestHead) -> Bool = { _ in false }
-    ) throws {
-        try addHTTP1Requests(switchesProtocol: switchesProtocol)
-    }
-
     /// Removes these handlers and the caller's, once the present read has been handled.
     /// - Parameter install: adds the handlers of the next protocol, which then get the bytes behind the request.
     public func replaceHTTP1Requests(

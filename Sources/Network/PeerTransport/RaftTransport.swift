@@ -198,7 +198,7 @@ package final class RaftTransport: PeerNetwork {
         let bodyEncoder = ChunkedBodyEncoder()
         try pipeline.addHandler(bodyEncoder)
         try pipeline.addHandler(IdleStateHandler(readTimeout: PeerLimits.requestTimeout))
-        try pipeline.addHTTP1Requests(limitsRate: true)
+        try pipeline.addHTTP1Requests()
         try pipeline.addHandler(
             PeerServerHandler(core, core.endpoints, bodyEncoder: bodyEncoder, servesDatabase: servesDatabase))
     }

@@ -56,7 +56,7 @@ package final class GRPCProxy: Sendable {
             return upstream
         }
         let installHTTP: @Sendable (any Channel) throws -> Void = { channel in
-            try channel.pipeline.syncOperations.addHTTP1Requests(limitsRate: true)
+            try channel.pipeline.syncOperations.addHTTP1Requests()
             try channel.pipeline.syncOperations.addHandler(ProxyPages(upstream(channel.eventLoop), counters))
         }
         self.installHTTP = installHTTP

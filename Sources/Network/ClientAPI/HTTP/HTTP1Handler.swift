@@ -48,7 +48,7 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
         // Responses are recorded here: the handler would make a promise for each write.
         try pipeline.addHandler(IdleStateHandler(readTimeout: idleLimit))
         let isSecure = TLSPeer.isSecure(channel)
-        try pipeline.addHTTP1Requests(limitsRate: false) { WebSocketHandler.accepts($0, routes, isSecure: isSecure) }
+        try pipeline.addHTTP1Requests { WebSocketHandler.accepts($0, routes, isSecure: isSecure) }
         try pipeline.addHandler(HTTP1Handler(routes, isSecure: isSecure))
     }
 

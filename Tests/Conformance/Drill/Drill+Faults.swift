@@ -5,17 +5,17 @@ import Testing
 // How each fault begins, lasts and ends.
 extension Drill {
     private var sick: TestServer { get throws { try #require(cluster.members[Self.victim].server) } }
+    private var isTraced: Bool { row.isEtcd || row.isCompared }
+
+    /// Of those members that run.
+    func servers(_ members: [Int]) -> [TestServer] { members.compactMap { cluster.members[$0].server } }
 
     func suffer(for length: Duration) async throws {
         let end = ContinuousClock.now + length
         try await begin()
         let doctor = row.isEtcd ? nil : DrillDoctor(self).examine(after: length / 2)
         defer { doctor?.cancel() }
-        var round = 0
-        while ContinuousClock.now < end {
-            try await persist(round)
-            round += 1
-        }
+        try await persist(until: end)
         guard let doctor else { return }
         try await doctor.value
         if let line = expectedLine, try !sick.log.contains(line) {
@@ -24,6 +24,43 @@ extension Drill {
         for name in expectedMetrics {
             try await cluster.wait("\(name) above 0", atMost: .seconds(5)) { try await metric(name) ?? 0 > 0 }
         }
+        if row.fault == .hangingDisk { try await expectAliveButUnhealthy() }
+        if row.fault == .fullDisk { try await expectNoOldSnapshot() }
+    }
+
+    /// A member whose log hangs counts for no quorum, and a restart would not help it.
+    private func expectAliveButUnhealthy() async throws {
+        let alive = ["/livez"] + (row.outcome == .served ? ["/health?serializable=true"] : [])
+        for (path, status) in alive.map({ ($0, 200) }) + [("/readyz", 503), ("/health", 503)] {
+            try await cluster.wait("status \(status) of \(path) at the sick member", atMost: .seconds(5)) {
+                try await DrillProbe.status(of: path, at: sick) == status
+            }
+        }
+        let result = try await askSick(["endpoint", "health"])
+        guard result.status != 0, result.errorText.contains("is unhealthy") else {
+            throw Failed(description: "endpoint health at the sick member: \(result.text)\(result.errorText)")
+        }
+    }
+
+    /// The sick member's snapshot has the put that it has just answered, or the call fails.
+    private func expectNoOldSnapshot() async throws {
+        func revision(in result: Subprocess.Result) throws -> Int64 {
+            guard let number = result.text.firstMatch(of: /"revision":\s*(\d+)/).flatMap({ Int64($0.1) }) else {
+                throw Failed(description: "no revision: \(result.text)\(result.errorText)")
+            }
+            return number
+        }
+        let put = try await revision(in: askSick(["put", "snapshot", "due", "-w", "json", "--command-timeout=20s"]))
+        let path = directory + "/snapshot"
+        guard try await askSick(["snapshot", "save", path, "--command-timeout=5s"]).status == 0 else { return }
+        let saved = try await revision(
+            in: Subprocess.run(tools + "/martletutl", ["snapshot", "status", path, "-w", "json"]))
+        guard saved >= put else { throw Failed(description: "a snapshot has revision \(saved), after a put at \(put)") }
+    }
+
+    private func askSick(_ arguments: [String]) async throws -> Subprocess.Result {
+        let command = ctl(arguments, at: [Self.victim])
+        return try await Subprocess.run(command[0], Array(command.dropFirst()))
     }
 
     func expectDoctorToFindNoError() async throws {
@@ -47,7 +84,7 @@ extension Drill {
         return switch row.fault {
         case .hangingDisk: ["martlet_disk_stall_seconds", "martlet_disk_backlog_bytes"] + refusal
         case .fullDataDisk: ["martlet_disk_full"] + refusal
-        case .slowDisk, .starved: row.part == .leader ? ["martlet_server_slow_leader_transfers_total"] : []
+        case .starved: row.part == .leader ? ["martlet_server_slow_leader_transfers_total"] : []
         default: []
         }
     }
@@ -65,39 +102,54 @@ extension Drill {
         case .hangingDisk: "the disk does not finish"
         case .fullDisk, .fullDataDisk: "the disk is full"
         case .starved: "it waits for the processor"
-        case .slowDisk: row.part == .leader ? "the syncs of its log are slow" : nil
         case .steppingClock: "clock drift"
         case .replacedCertificates: "reloaded TLS files"
-        case .frozen, .silent, .slowLink, .restored: nil
+        case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .nearlyFullDisk, .restored: nil
         }
     }
 
-    private func begin() async throws {
+    func begin() async throws {
         switch row.fault {
         case .frozen: try sick.pause()
         case .silent: try await faulty.isolate(Self.victim)
         case .slowLink:
-            if try await faulty.network.slowDown(Self.victim) == nil { throw Failed(description: "no netem or tbf") }
-        case .slowDisk where row.isEtcd: try tracedStall.begin(sick, milliseconds: 300)
-        case .hangingDisk where row.isEtcd: try tracedStall.begin(sick, milliseconds: 1_000_000)
-        case .slowDisk: try #require(faulty.stall).begin(sick.options, milliseconds: 300)
+            for member in row.sick where try await faulty.network.slowDown(member) == nil {
+                throw Failed(description: "no netem or tbf")
+            }
+        case .slowDisk where isTraced: try await tracedStall.begin(servers(row.sick), delay: row.delay)
+        case .hangingDisk where isTraced: try await tracedStall.begin(servers(row.sick), delay: TracedStall.forever)
+        case .slowDisk: try #require(faulty.stall).begin(sick.options, milliseconds: Int(row.delay / .milliseconds(1)))
         case .hangingDisk: try #require(faulty.stall).begin(sick.options)
-        case .fullDisk, .fullDataDisk, .starved, .steppingClock, .replacedCertificates, .restored: break
+        case .nearlyFullDisk: for member in row.sick { try await leaveLittleSpace(at: member) }
+        case .pausingDisk, .fullDisk, .fullDataDisk, .starved, .steppingClock, .replacedCertificates, .restored: break
         }
     }
 
-    /// Takes about half a second.
+    func persist(until end: ContinuousClock.Instant) async throws {
+        var round = 0
+        while ContinuousClock.now < end {
+            try await persist(round)
+            round += 1
+        }
+    }
+
+    /// Takes about half a second, or one period of a pausing disk.
     private func persist(_ round: Int) async throws {
         switch row.fault {
         case .fullDisk, .fullDataDisk: try disk.fill()
         case .starved:
-            try sick.pause()
-            try await Task.sleep(for: .milliseconds(400))
-            try sick.resume()
+            for server in servers(row.sick) { server.pause() }
+            try await Task.sleep(for: row.delay)
+            for server in servers(row.sick) { server.resume() }
             return try await Task.sleep(for: .milliseconds(50))
+        case .pausingDisk:
+            try await tracedStall.begin(servers(row.sick), delay: TracedStall.forever)
+            try await Task.sleep(for: .seconds(3))
+            try await tracedStall.end(servers(row.sick))
+            return try await Task.sleep(for: .seconds(2))
         case .steppingClock: try clock.set(sick.options, ahead: round / 12 % 2 == 0 ? 3_600 : -3_600)
         case .replacedCertificates: try await replaceCertificates(round)
-        case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .restored: break
+        case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .nearlyFullDisk, .restored: break
         }
         try await Task.sleep(for: .milliseconds(500))
     }
@@ -106,13 +158,36 @@ extension Drill {
         switch row.fault {
         case .frozen: try sick.resume()
         case .silent: try await faulty.network.heal()
-        case .slowLink: try await faulty.network.endSlowness(Self.victim)
-        case .slowDisk, .hangingDisk:
-            if row.isEtcd { try await tracedStall.end() } else { try faulty.stall?.end(sick.options) }
+        case .slowLink: for member in row.sick { try await faulty.network.endSlowness(member) }
+        case .slowDisk, .hangingDisk, .pausingDisk:
+            guard isTraced else { return try #require(faulty.stall).end(sick.options) }
+            try await tracedStall.end(servers(row.sick))
+            guard tracedStall.hasDelayedSync else { throw Failed(description: "strace has delayed no sync") }
         case .fullDisk, .fullDataDisk: try disk.free()
+        case .nearlyFullDisk: for member in row.sick { try await resizeDisk(of: member, toLeave: 256 << 20) }
         case .steppingClock: try clock.set(sick.options, ahead: 0)
         case .starved, .replacedCertificates, .restored: break
         }
+    }
+
+    private func leaveLittleSpace(at member: Int) async throws {
+        let segmentBytes = 64_000_000
+        // Again, if the member has just freed or taken a segment.
+        try await cluster.wait("a nearly full disk", atMost: .seconds(5)) {
+            guard (try? await resizeDisk(of: member, toLeave: 40 << 20)) != nil else { return false }
+            return try space(.systemFreeSize, of: member) < segmentBytes
+        }
+    }
+
+    private func resizeDisk(of member: Int, toLeave free: Int) async throws {
+        let size = try space(.systemSize, of: member) - space(.systemFreeSize, of: member) + free
+        let result = try await Subprocess.run("/bin/mount", ["-o", "remount,size=\(size)", disks[member].directory])
+        guard result.status == 0 else { throw Failed(description: "mount: \(result.errorText)") }
+    }
+
+    private func space(_ key: FileAttributeKey, of member: Int) throws -> Int {
+        let attributes = try FileManager.default.attributesOfFileSystem(forPath: disks[member].directory)
+        return try #require(attributes[key] as? NSNumber).intValue
     }
 
     /// A certificate comes before its key, and a client is revoked by a second list in the file.

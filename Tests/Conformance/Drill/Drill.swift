@@ -10,7 +10,7 @@ import Testing
 struct Drill {
     typealias Failed = ClusterUnderTest.Failed
 
-    /// The member that falls sick.
+    /// The member that falls sick, or the first of them.
     static let victim = 0
     /// In each member's own network namespace.
     static let metricsURL = "http://127.0.0.1:2381"
@@ -20,17 +20,25 @@ struct Drill {
     let authority: TestAuthority
     let security: TestSecurity
     let revocationList: String
-    let disk: SmallFileSystem
+    /// One for each member of a compared row, so that only the fault slows its syncs. Else one, for the victim.
+    let disks: [SmallFileSystem]
     let clock: ClockStep
     /// The folder of `martletctl` and `martletutl`.
     let tools: String
     let directory: String
-    let tracedStall = TracedStall()
+    let tracedStall: TracedStall
 
     var cluster: ClusterUnderTest { faulty.cluster }
+    var disk: SmallFileSystem { disks[Self.victim] }
 
     /// - Returns: the figures of the run.
     static func run(_ row: DrillRow, seed: UInt64) async throws -> String {
+        if row.isCompared { return try await compare(row) }
+        return try await with(row) { try await $0.run(seed: seed) }
+    }
+
+    /// Runs `body` with a new cluster in which authentication is on.
+    static func with<Figures>(_ row: DrillRow, _ body: (Drill) async throws -> Figures) async throws -> Figures {
         let directory = try PackageFiles.temporaryDirectory("drill")
         defer { try? FileManager.default.removeItem(atPath: directory) }
         guard let martlet = Programs.martlet(for: "the drill"), let program = row.isEtcd ? etcd : martlet,
@@ -45,26 +53,34 @@ struct Drill {
         let arguments =
             ["--listen-metrics-urls", metricsURL, "--bcrypt-cost", "4"]
             + (row.isEtcd ? [] : ["--client-crl-file", list])
-        var figures: String?
-        try await SmallFileSystem.with(for: "the drill") { disk in
+        var figures: Figures?
+        try await withDisks(row.isCompared ? 3 : 1) { disks in
             try await FaultyCluster.with([program, program, program], arguments, security: security) { members in
                 if row.fault == .fullDataDisk { members[victim].arguments += ["--wal-dir", directory + "/wal"] }
-                if [.fullDisk, .fullDataDisk].contains(row.fault) {
-                    members[victim].dataDirectory = disk.directory + "/data"
+                if row.isCompared || [.fullDisk, .fullDataDisk].contains(row.fault) {
+                    for i in disks.indices { members[i].dataDirectory = disks[i].directory + "/data" }
                 }
                 if row.fault == .steppingClock { clock.install(in: &members[victim]) }
             } _: { faulty in
                 let drill = Drill(
                     row: row, faulty: faulty, authority: authority, security: security, revocationList: list,
-                    disk: disk, clock: clock,
+                    disks: disks, clock: clock,
                     tools: URL(fileURLWithPath: martlet.path).deletingLastPathComponent().path,
-                    directory: directory
+                    directory: directory, tracedStall: TracedStall(directory: directory)
                 )
-                figures = try await drill.run(seed: seed)
+                try await drill.enableAuthentication()
+                figures = try await body(drill)
             }
         }
         guard let figures else { throw Failed(description: "it needs root, for network namespaces and mounts") }
         return figures
+    }
+
+    private static func withDisks(_ count: Int, _ body: ([SmallFileSystem]) async throws -> Void) async throws {
+        guard count > 0 else { return try await body([]) }
+        try await SmallFileSystem.with(for: "the drill") { disk in
+            try await withDisks(count - 1) { try await body([disk] + $0) }
+        }
     }
 
     /// The newest at hand.
@@ -75,13 +91,16 @@ struct Drill {
 
     static var names: [String] { (0..<3).map { "IP:\(TestNetwork.host($0))" } }
 
-    private func run(seed: UInt64) async throws -> String {
+    private func enableAuthentication() async throws {
         let root = try await AuthClient.connect(to: try #require(cluster.members[0].server))
         try await root.addUser("root", "root", roles: ["root"])
         try await root.expect(
             "Auth/AuthEnable", Etcdserverpb_AuthEnableRequest(), as: Etcdserverpb_AuthEnableResponse.self)
         await root.connection.close()
         try await faulty.waitUntilWhole()
+    }
+
+    private func run(seed: UInt64) async throws -> String {
         let programs = try await DrillClients(
             row, endpoints: cluster.members.compactMap(\.server?.endpoint), security,
             fronts: row.isEtcd ? nil : DrillFronts(self), on: NetworkLoops.loop(in: faulty.network))
@@ -91,7 +110,7 @@ struct Drill {
             defer { group.cancelAll() }
             try await cluster.wait("the Swift clients to begin") { programs.areMirrorsCurrent }
             if row.fault == .restored { try await restore(under: programs) }
-            try await cluster.moveLeadership(to: row.part == .leader ? Self.victim : Self.victim + 1)
+            try await cluster.moveLeadership(to: row.leader)
             try await backups?.awaitHealth()
             if let backups { group.addTask { await backups.run() } }
             try await backups?.writeDue()
@@ -120,7 +139,9 @@ struct Drill {
         clients.add("compactions", pause: .seconds(1)) { Compactions($0) }
         var figures = ""
         try await clients.work {
-            let probes = try cluster.members.map { DrillProbe(try #require($0.server), isHeavy: row.isHeavy) }
+            let probes = try cluster.members.map {
+                DrillProbe(try #require($0.server), load: row.isHeavy ? .heavy : .normal)
+            }
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for probe in probes { group.addTask { try await probe.run() } }
                 defer { group.cancelAll() }
@@ -139,7 +160,7 @@ struct Drill {
     }
 
     /// Without a restart or an operator.
-    private func awaitRecovery() async throws {
+    func awaitRecovery() async throws {
         for (i, member) in cluster.members.enumerated() {
             let server = try #require(member.server)
             try await cluster.wait("the recovery of \(member)", atMost: .seconds(90)) {

@@ -19,10 +19,10 @@ struct DrillDoctor: Sendable {
         cause =
             switch drill.row.fault {
             case .frozen, .silent: "unreachable"
-            case .slowDisk, .hangingDisk, .fullDisk, .fullDataDisk: "disk"
+            case .slowDisk, .hangingDisk, .pausingDisk, .fullDisk, .fullDataDisk: "disk"
             case .starved: "slow"
             case .steppingClock: "clock"
-            case .slowLink, .replacedCertificates, .restored: nil
+            case .nearlyFullDisk, .slowLink, .replacedCertificates, .restored: nil
             }
     }
 

@@ -12,38 +12,68 @@ final class DrillProbe: Sendable {
     struct Record {
         enum Outcome { case served, refused, failed }
 
-        var calls: [(start: ContinuousClock.Instant, took: Duration, outcome: Outcome, revision: Int64)] = []
+        struct Call {
+            var start: ContinuousClock.Instant
+            var took: Duration
+            var outcome: Outcome
+            var isPut: Bool = true
+            /// Of a put that the watches must show.
+            var revision: Int64 = 0
+        }
+
+        var calls: [Call] = []
         var samples: [(time: ContinuousClock.Instant, isReady: Bool, bytes: Int)] = []
         /// The newest revision that the watch has had; nil once it has ended.
         var watched: Int64? = 0
         var lastError = ""
     }
 
+    enum Load {
+        case normal, heavy
+        /// For a compared row: half the calls and nothing else. They may take longer than a server's own limit of 7 s,
+        /// and their values fill two thirds of a leader's slow link.
+        case light
+    }
+
     /// For an election or a transfer of leadership.
     static let grace = Duration.seconds(5)
     static let heavyBytes = 350_000
+    /// Between two puts of a row with few.
+    static let fewPutsSeconds: Int = 3
 
     private let server: TestServer
+    private let load: Load
+    private let hasFewPuts: Bool
     private let value: Data
     private let state = Mutex(Record())
 
-    init(_ server: TestServer, isHeavy: Bool) {
-        self.server = server
-        value = Data(repeating: 1, count: isHeavy ? Self.heavyBytes : 500)
+    init(_ server: TestServer, load: Load, hasFewPuts: Bool = false) {
+        (self.server, self.load, self.hasFewPuts) = (server, load, hasFewPuts)
+        value = Data(repeating: 1, count: load == .heavy ? Self.heavyBytes : load == .light ? 2_000 : 500)
     }
 
     var record: Record { state.withLock { $0 } }
 
+    /// etcd 3.5.1 has only `/health`.
     static func isReady(_ server: TestServer) async throws -> Bool {
-        let command =
-            server.options.wrapper + ["curl", "-sf", "--noproxy", "*", "-m", "2", Drill.metricsURL + "/readyz"]
-        return try await Subprocess.run(command[0], Array(command.dropFirst())).status == 0
+        let ready = try await status(of: "/readyz", at: server)
+        guard ready == 404, server.program.name != "martlet" else { return ready == 200 }
+        return try await status(of: "/health", at: server) == 200
     }
 
-    /// Until it is cancelled.
+    /// - Returns: the HTTP status; 0 without a response in 2 s.
+    static func status(of path: String, at server: TestServer) async throws -> Int {
+        let command =
+            server.options.wrapper + [
+                "curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "--noproxy", "*", "-m", "2",
+            ]
+        return Int(try await Subprocess.run(command[0], command.dropFirst() + [Drill.metricsURL + path]).text) ?? 0
+    }
+
+    /// Until it is cancelled, and its calls have ended.
     func run() async throws {
-        let client = try await UnaryClient.connect(to: server)
-        try watch(with: client)
+        var clients = [try await UnaryClient.connect(to: server)]
+        if load != .light { try watch(with: clients[0]) }
         let key = Data("probe/\(server.options.name)".utf8)
         let put: [UInt8] = try Etcdserverpb_PutRequest.with { ($0.key, $0.value) = (Data("large/".utf8) + key, value) }
             .serializedBytes()
@@ -51,11 +81,20 @@ final class DrillProbe: Sendable {
         let get: [UInt8] = try Etcdserverpb_RangeRequest.with { $0.key = key }.serializedBytes()
         await withDiscardingTaskGroup { group in
             let start = ContinuousClock.now
-            for round in 0... {
+            for round in stride(from: 0, to: Int.max, by: load == .light ? 2 : 1) {
                 guard (try? await Task.sleep(until: start + .milliseconds(100) * round)) != nil else { break }
-                group.addTask { await self.call("Put", put, client) }
+                // The member may have been restarted. The old connection stays open for its pending calls.
+                if load == .light, round % 10 == 0, state.withLock({ $0.calls.last?.outcome == .refused }),
+                    let next = try? await UnaryClient.connect(to: server)
+                {
+                    clients.append(next)
+                }
+                let client = clients[clients.count - 1]
+                if !hasFewPuts || round % (Self.fewPutsSeconds * 10) == 0 {
+                    group.addTask { await self.call("Put", put, client) }
+                }
                 group.addTask { await self.call("Range", get, client) }
-                guard round % 10 == 0 else { continue }
+                guard load != .light, round % 10 == 0 else { continue }
                 group.addTask { await self.call("Put", mark, client, isWatched: true) }
                 group.addTask {
                     let (time, bytes) = (ContinuousClock.now, self.server.anonymousBytes ?? 0)
@@ -64,7 +103,7 @@ final class DrillProbe: Sendable {
                 }
             }
         }
-        await client.close()
+        for client in clients { await client.close() }
     }
 
     private func watch(with client: UnaryClient) throws {
@@ -84,18 +123,20 @@ final class DrillProbe: Sendable {
 
     private func call(_ method: String, _ message: [UInt8], _ client: UnaryClient, isWatched: Bool = false) async {
         let start = ContinuousClock.now
-        let answer = try? await client.call("/etcdserverpb.KV/\(method)", message, timeout: .seconds(2))
-        let took = ContinuousClock.now - start
+        let answer = try? await client.call(
+            "/etcdserverpb.KV/\(method)", message, timeout: .seconds(load == .light ? 8 : 2))
+        var call = Record.Call(start: start, took: .now - start, outcome: .failed, isPut: method == "Put")
         state.withLock { record in
             switch answer {
             case .message(let bytes)?:
                 let revision = isWatched ? try? Etcdserverpb_PutResponse(serializedBytes: bytes).header.revision : nil
-                record.calls.append((start, took, .served, revision ?? 0))
+                (call.outcome, call.revision) = (.served, revision ?? 0)
             case .failure(let code, let text)?:
-                record.calls.append((start, took, code == .unavailable && took < .seconds(1) ? .refused : .failed, 0))
+                if code == .unavailable, call.took < .seconds(1) { call.outcome = .refused }
                 record.lastError = "\(method): \(code) \(text)"
-            case nil: record.calls.append((start, took, .failed, 0))
+            case nil: break
             }
+            record.calls.append(call)
         }
     }
 }

@@ -1,12 +1,16 @@
 /// One part of the system with one fault that lasts.
 struct DrillRow {
-    enum Part: String { case leader, follower, cluster }
+    enum Part: String { case leader, follower, leaderAndFollower = "leader and follower", followers, cluster }
 
     enum Fault: String {
         case frozen, silent, slowLink = "slow link"
         case slowDisk = "slow disk", hangingDisk = "hanging disk"
         /// With the log on the same disk, and on one of its own.
         case fullDisk = "full disk", fullDataDisk = "full data disk"
+        /// Syncs hang for 3 s of every 5.
+        case pausingDisk = "pausing disk"
+        /// Less than a segment of the log is free.
+        case nearlyFullDisk = "nearly full disk"
         case starved, steppingClock = "stepping clock", replacedCertificates = "replaced certificates", restored
     }
 
@@ -21,16 +25,85 @@ struct DrillRow {
         case nothing
     }
 
+    /// What happens to other members during the fault of a compared row.
+    enum Restart: String {
+        case leaderKilled = "leader killed", followers = "followers killed"
+        /// A step of a rolling restart: a healthy member is stopped, but only if all members are ready.
+        case nextIfReady = "next restarted if ready"
+    }
+
     var part: Part
     var fault: Fault
     var outcome: Outcome
     /// Some 10 MB a second, which take a member to the bounds of its memory.
     var isHeavy = false
     var seconds = 40
-    /// The members are etcd's, and only the Swift clients are judged.
+    /// The members are etcd's. Unless the row is compared, only the Swift clients are judged.
     var isEtcd = false
+    /// It runs on Martlet and on etcd, with probes alone, and `DrillComparison` judges it.
+    var isCompared: Bool = false
+    var restart: Restart?
+    /// A put only every 3 s, so that followers catch up between them: only then can a slow leader hand over.
+    var hasFewPuts: Bool = false
 
-    var name: String { "\(isEtcd ? "etcd's " : "")\(part.rawValue), \(fault.rawValue)\(isHeavy ? ", heavy" : "")" }
+    var name: String {
+        (isCompared ? "compared, " : isEtcd ? "etcd's " : "") + "\(part.rawValue), \(fault.rawValue)"
+            + (isHeavy ? ", heavy" : "") + (hasFewPuts ? ", few puts" : "") + (restart.map { ", \($0.rawValue)" } ?? "")
+    }
+
+    /// The members that have the fault.
+    var sick: [Int] {
+        switch part {
+        case .leader, .follower: [Drill.victim]
+        case .leaderAndFollower, .followers: [Drill.victim, Drill.victim + 1]
+        case .cluster: [0, 1, 2]
+        }
+    }
+
+    /// The member that leads at the onset.
+    var leader: Int {
+        switch part {
+        case .leader, .leaderAndFollower: Drill.victim
+        case .follower, .cluster: Drill.victim + 1
+        case .followers: Drill.victim + 2
+        }
+    }
+
+    /// What the fault adds to each sync or message. The syncs of a compared row exceed the election timeout.
+    var delay: Duration {
+        switch fault {
+        case .slowDisk: .milliseconds(isCompared ? 1_200 : 300)
+        case .starved: .milliseconds(400)
+        case .slowLink: .milliseconds(30)
+        default: .zero
+        }
+    }
+
+    static let compared: [DrillRow] =
+        [Fault.slowDisk, .pausingDisk, .nearlyFullDisk, .slowLink, .starved].flatMap {
+            [comparing(.leaderAndFollower, $0), comparing(.cluster, $0)]
+        } + [
+            comparing(.leaderAndFollower, .slowDisk, seconds: 30, hasFewPuts: true),
+            comparing(.cluster, .slowDisk, seconds: 30, hasFewPuts: true),
+            comparing(.followers, .slowDisk),
+            comparing(.followers, .pausingDisk),
+            comparing(.cluster, .slowDisk, .leaderKilled, seconds: 30),
+            comparing(.follower, .slowDisk, .leaderKilled),
+            comparing(.cluster, .starved, .leaderKilled),
+            comparing(.cluster, .nearlyFullDisk, .followers),
+            comparing(.leader, .hangingDisk, .nextIfReady),
+            comparing(.follower, .hangingDisk, .nextIfReady),
+        ]
+
+    private static func comparing(
+        _ part: Part, _ fault: Fault, _ restart: Restart? = nil, seconds: Int = 20, hasFewPuts: Bool = false
+    )
+        -> DrillRow
+    {
+        DrillRow(
+            part: part, fault: fault, outcome: .nothing, seconds: seconds, isCompared: true, restart: restart,
+            hasFewPuts: hasFewPuts)
+    }
 
     /// Each part and fault once. The clock of a program in Go cannot be stepped from outside.
     static let ofEtcd: [DrillRow] = all.reduce(into: []) { rows, row in

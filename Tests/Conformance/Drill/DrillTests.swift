@@ -14,10 +14,10 @@ import Testing
         let seed = Self.environment["DRILL_SEED"].flatMap(UInt64.init) ?? UInt64.random(in: 1...999_999)
         let pattern = try Regex(Self.environment["DRILL_ONLY"] ?? "")
         var random = SeededGenerator(seed: seed)
-        let tables = [DrillRow.all, DrillRow.ofEtcd].map {
+        let tables = [DrillRow.all, DrillRow.ofEtcd + DrillRow.compared].map {
             $0.filter { $0.name.contains(pattern) }.shuffled(using: &random)
         }
-        let names = (DrillRow.all + DrillRow.ofEtcd).map(\.name)
+        let names = (DrillRow.all + DrillRow.ofEtcd + DrillRow.compared).map(\.name)
         try #require(!tables.joined().isEmpty, "DRILL_ONLY matches none of \(names)")
         report("DRILL_SEED=\(seed)")
         let start = ContinuousClock.now

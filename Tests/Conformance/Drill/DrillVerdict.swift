@@ -23,6 +23,7 @@ struct DrillVerdict {
                 if outcome == .served { try demand(.served, of: records[i], in: period) }
                 if outcome == .refused { try demand(.refused, of: records[i], in: last(0.25)) }
                 if outcome != .nothing { try checkTruth(records[i]) }
+                if i == Drill.victim, row.fault == .hangingDisk { try demandUnready(records[i]) }
                 try checkMemory(records[i])
             } catch {
                 throw Failed(description: "m\(i + 1): \(error)")
@@ -61,6 +62,12 @@ struct DrillVerdict {
         }
     }
 
+    /// Three election timeouts have passed when the period begins.
+    private func demandUnready(_ record: DrillProbe.Record) throws {
+        let ready = record.samples.count { period.contains($0.time) && $0.isReady }
+        if ready > 0 { throw Failed(description: "ready in \(ready) samples while its log hangs") }
+    }
+
     /// A member that kept the load's bytes would gain all that the last third has brought. Under the heavy load a
     /// leader may still be on its way to the 256 MiB that it keeps for a follower.
     private func checkMemory(_ record: DrillProbe.Record) throws {
@@ -84,14 +91,18 @@ struct DrillVerdict {
 @Suite struct DrillVerdictTests {
     private let start = ContinuousClock.now
 
-    private func judge(_ outcome: DrillRow.Outcome, _ change: (inout DrillProbe.Record) -> Void) -> String {
+    private func judge(
+        _ outcome: DrillRow.Outcome, fault: DrillRow.Fault = .silent, _ change: (inout DrillProbe.Record) -> Void
+    ) -> String {
         var good = DrillProbe.Record()
-        good.calls = (0..<30).map { (start + .seconds($0), .milliseconds(5), .served, Int64($0)) }
+        good.calls = (0..<30).map {
+            .init(start: start + .seconds($0), took: .milliseconds(5), outcome: .served, revision: Int64($0))
+        }
         good.samples = (0..<30).map { (start + .seconds($0), true, 1 << 20) }
         good.watched = 29
         var sick = good
         change(&sick)
-        let row = DrillRow(part: .leader, fault: .silent, outcome: outcome)
+        let row = DrillRow(part: .leader, fault: fault, outcome: outcome)
         do {
             _ = try DrillVerdict(row, [sick, good, good], during: start..<(start + .seconds(30))).judge()
             return "ok"
@@ -110,6 +121,8 @@ struct DrillVerdict {
         #expect(judge(.truthful, fail).contains("ready while failing"))
         #expect(judge(.truthful) { $0.watched = 3 }.contains("open and stale"))
         #expect(judge(.truthful) { $0.watched = nil } == "ok")
+        #expect(judge(.served, fault: .hangingDisk) { _ in }.contains("while its log hangs"))
+        #expect(judge(.served, fault: .hangingDisk) { for i in 0..<30 { $0.samples[i].isReady = false } } == "ok")
         #expect(judge(.nothing) { for i in 0..<30 { $0.samples[i].bytes = i << 23 } }.contains("keeps growing"))
     }
 }

@@ -1,0 +1,141 @@
+import Foundation
+import Synchronization
+import TestSupport
+import Testing
+
+// A row that runs on Martlet and on etcd at the same time, so that a busy machine slows both alike.
+extension Drill {
+    private struct Side: Sendable {
+        var figures: DrillComparison.Figures
+        var hasRestarted: Bool
+        var lastErrors: [String]
+    }
+
+    /// Lets the fault begin in both clusters together.
+    private final class StartingLine: Sendable {
+        private let arrivals: Atomic<Int> = Atomic(0)
+
+        func arrive() { arrivals.add(1, ordering: .relaxed) }
+
+        /// The other side arrives when it is ready, or has failed; all its waits are bounded.
+        func arriveAndWait() async throws {
+            arrive()
+            while arrivals.load(ordering: .relaxed) < 2 { try await Task.sleep(for: .milliseconds(10)) }
+        }
+    }
+
+    /// For a restarted member: far above the noise of a row without slow syncs.
+    private static let downtime: Duration = .seconds(8)
+
+    /// Votes can split any number of times, so no noise covers every run: a row fails if it fails twice in succession.
+    /// - Returns: the figures of both sides.
+    static func compare(_ row: DrillRow) async throws -> String {
+        let first = try await compareOnce(row)
+        guard let objection = first.objection else { return first.figures }
+        let second = try await compareOnce(row)
+        let both = "\(second.figures)\n  in a first run, \(objection): \(first.figures)"
+        guard let again = second.objection else { return both }
+        throw Failed(description: "\(again): \(both)")
+    }
+
+    private static func compareOnce(_ row: DrillRow) async throws -> (objection: String?, figures: String) {
+        let line = StartingLine()
+        async let first = side(row, isEtcd: false, line)
+        async let second = side(row, isEtcd: true, line)
+        // Both end before either throws, since a cancelled side would not finish its fault.
+        let results = await [first, second]
+        let (martlet, etcd) = (try results[0].get(), try results[1].get())
+        let comparison = DrillComparison(
+            martlet: martlet.figures, etcd: etcd.figures, delay: row.delay,
+            precision: row.hasFewPuts ? .seconds(DrillProbe.fewPutsSeconds) : .zero)
+        var figures = comparison.figures
+        if row.restart == .nextIfReady {
+            figures += "; restarted: Martlet \(martlet.hasRestarted), etcd \(etcd.hasRestarted)"
+        }
+        if comparison.objection != nil { figures += "; Martlet's last errors: \(martlet.lastErrors)" }
+        return (comparison.objection, figures)
+    }
+
+    private static func side(_ row: DrillRow, isEtcd: Bool, _ line: StartingLine) async -> Result<Side, Failed> {
+        var row = row
+        row.isEtcd = isEtcd
+        do {
+            return .success(try await with(row) { try await $0.measure(from: line) })
+        } catch {
+            line.arrive()
+            return .failure(Failed(description: "\(isEtcd ? "etcd" : "Martlet"): \(error)"))
+        }
+    }
+
+    private func measure(from line: StartingLine) async throws -> Side {
+        try await awaitRecovery()
+        try await cluster.moveLeadership(to: row.leader)
+        let probes = try cluster.members.map {
+            DrillProbe(try #require($0.server), load: .light, hasFewPuts: row.hasFewPuts)
+        }
+        var (period, hasRestarted) = (ContinuousClock.now..<ContinuousClock.now, false)
+        // The group ends when the last call has ended.
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for probe in probes { group.addTask { try await probe.run() } }
+            defer { group.cancelAll() }
+            try await cluster.wait("calls at all members") {
+                probes.allSatisfy { $0.record.calls.count { $0.outcome == .served } >= 10 }
+            }
+            try await line.arriveAndWait()
+            let start = ContinuousClock.now
+            try await begin()
+            hasRestarted = try await operate()
+            try await persist(until: start + .seconds(row.seconds))
+            try await heal()
+            // A pause may outlast its cause.
+            try await Task.sleep(for: .seconds(2))
+            period = start..<ContinuousClock.now
+        }
+        if let ended = cluster.members.first(where: { $0.server?.isRunning != true }) {
+            throw Failed(description: "\(ended) has ended")
+        }
+        if !row.isEtcd {
+            try await awaitRecovery()
+            try await cluster.expectEqualHashes()
+        }
+        let records = probes.map(\.record)
+        return Side(
+            figures: DrillComparison.Figures(records.flatMap(\.calls), during: period, delay: row.delay),
+            hasRestarted: hasRestarted, lastErrors: records.map(\.lastError))
+    }
+
+    /// - Returns: whether a member was restarted.
+    private func operate() async throws -> Bool {
+        switch row.restart {
+        case nil: return false
+        case .leaderKilled:
+            try await persist(until: .now + .seconds(2))
+            try await restart(row.leader, kills: true, after: Self.downtime)
+        case .followers:
+            for member in cluster.members.indices where member != row.leader {
+                // After a clean stop etcd needs a new segment to start, and finds no room for it.
+                try await restart(member, kills: true, after: .zero)
+                try await persist(until: .now + .seconds(4))
+            }
+        case .nextIfReady:
+            try await persist(until: .now + DrillProbe.grace + .seconds(2))
+            for case let server? in cluster.members.map(\.server) {
+                guard try await DrillProbe.isReady(server) else { return false }
+            }
+            try await restart(cluster.members.count - 1, kills: false, after: Self.downtime)
+        }
+        return true
+    }
+
+    /// A sick member is sick again from its start.
+    private func restart(_ member: Int, kills: Bool, after downtime: Duration) async throws {
+        // strace would delay the end of the process.
+        try await tracedStall.end(servers([member]))
+        if kills { await cluster.crash(member) } else { await cluster.stop(member) }
+        try await persist(until: .now + downtime)
+        try cluster.launch(member) { _ in }
+        if row.fault == .slowDisk, row.sick.contains(member) {
+            try await tracedStall.begin(servers([member]), delay: row.delay)
+        }
+    }
+}

@@ -84,9 +84,7 @@ import Testing
         try load.run(for: .seconds(3))
         for i in 0..<count {
             let result: Result<[UInt8], EtcdError> = try ask(try KV.put("k", "v"), at: i, cluster)
-            // An election needs a quorum of logs. Without a leader the put waits for one, in vain.
-            let hasWaited: Bool = path == ".wal" && cluster.leader == nil && result == .failure(.deadlineExceeded)
-            #expect(result == .failure(.noSpace) || hasWaited, "\(result)")
+            #expect(result == .failure(.noSpace), "\(result)")
         }
         for i in 0..<3 {
             let response: [UInt8] = try ask(try KV.get("before", serializable: true), at: i, cluster).get()

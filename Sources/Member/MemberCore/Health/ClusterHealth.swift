@@ -61,9 +61,8 @@ struct ClusterHealth {
             if id == leader ? own.isDown : isReported || isSilent(id) { quorum.down |= 1 << place }
         }
         let all: [HealthReport] = [own] + others.map(\.report)
-        // A new leader has heard too few.
-        guard all.count * 2 > voters.count else { return }
-        quorum.hasSpace = all.count { !$0.isDiskFull } * 2 > voters.count
         quorum.isStrained = all.count { !$0.isStrained } * 2 <= voters.count
+        // A new leader has heard too few, and refusing puts for that would fail them.
+        if all.count * 2 > voters.count { quorum.hasSpace = all.count { !$0.isDiskFull } * 2 > voters.count }
     }
 }

@@ -61,6 +61,9 @@ struct HealthPolicy {
     /// The member sends its clients to the others.
     private(set) var refusesClients: Bool = false
     private var strainedUntil: Instant = Instant(nanoseconds: 0)
+    private var fullSince: Instant?
+    /// Whether the disk has been full for so long that the others would have reported the same.
+    private var staysFull: Bool = false
     private var lastTransfer: (time: Instant, factor: Int)?
 
     init(electionTimeout: Duration) { self.electionTimeout = electionTimeout }
@@ -83,14 +86,21 @@ struct HealthPolicy {
         let (stall, share) = (max(own.log.stall, own.backend.stall), max(own.log.share, own.backend.share))
         // Early and for long: disks under the same load do not stall at the same moment.
         if stall >= electionTimeout / 2 || share >= 0.25 { strainedUntil = now + electionTimeout * 10 }
-        // Before the bound, so that the requests under way are still applied.
-        let isNearBound: Bool = stall >= electionTimeout && share >= 0.75
-        // A leader that is etcd stops sending long before the bound.
-        let isBehind: Bool = own.applyLag >= electionTimeout && (own.log.stall >= electionTimeout || share >= 1)
+        fullSince = own.isDiskFull ? fullSince ?? now : nil
+        staysFull = fullSince.map { now - $0 >= electionTimeout } ?? false
+        // Changes that wait for the log count in the backend's share, too. A leader that is etcd stops sending long
+        // before the bound, and reports no strain: the acknowledgements must agree.
+        let isLogBehind: Bool =
+            isBehind(own.log, share: share, own) || own.log.stall >= electionTimeout && own.applyLag >= electionTimeout
+        let mustRefuse: Bool =
+            isLogBehind && isLogOutrun(own, others) || isBehind(own.backend, share: own.backend.share, own)
         let hasRecovered: Bool = own.applyLag < electionTimeout / 2 && share < 0.5
-        // A leader that is etcd reports no strain, so for the log the acknowledgements must agree.
-        let isProven: Bool = others.quorumKeepsUp && (isLogOutrun(own, others) || own.backend.stall > own.log.stall)
-        refusesClients = isProven && (isNearBound || isBehind) || refusesClients && !hasRecovered
+        refusesClients = mustRefuse && others.quorumKeepsUp || refusesClients && !hasRecovered
+    }
+
+    /// With a write that hangs it is so before the bound, so that the requests under way are still applied.
+    private func isBehind(_ part: Backlog, share: Double, _ own: Symptoms) -> Bool {
+        part.stall >= electionTimeout && share >= 0.75 || part.share >= 1 && own.applyLag >= electionTimeout
     }
 
     // MARK: Leadership
@@ -122,7 +132,7 @@ struct HealthPolicy {
         case .log: return own.logDelay >= electionTimeout && isLogOutrun(own, others) && delay <= own.logDelay
         // etcd reports nothing, but it exits when its disk is full.
         case .disk:
-            return (own.isDiskFull || refusesClients) && !report.isDiskFull && !report.isStrained
+            return (staysFull || refusesClients) && !report.isDiskFull && !report.isStrained
                 && delay <= electionTimeout
         case .processor:
             guard let starvation = own.starvation else { return false }

@@ -58,10 +58,44 @@ import Testing
         }
     }
 
+    enum Damage: CaseIterable { case flippedByte, cut, emptyLastSegment }
+
+    @Test(arguments: Damage.allCases) func recoverKeepsWhatLiesBeforeTheDamageAndWarns(damage: Damage) async throws {
+        try await withKilledMember { server, directory, offset in
+            switch damage {
+            case .flippedByte: try overwrite(directory, at: offset + 100, with: Data("w".utf8))
+            case .cut: try #require(truncate(directory + Self.segment, offset + 100) == 0)
+            case .emptyLastSegment:
+                try Data(count: 4096).write(
+                    to: URL(fileURLWithPath: directory + "/member/wal/0000000000000001-0000000000000040.wal"))
+            }
+            let report = try await utl(["recover", directory, "--yes", "--bump-revision=0"]).succeeded()
+            #expect(report.contains("Warning: "), "\(report)")
+            let recovered = try await TestServer.start(server.program, server.options)
+            let kept = try await recovered.everything().entries.count
+            await recovered.crash()
+            #expect(kept == (damage == .emptyLastSegment ? 40 : 19))
+        }
+    }
+
+    @Test func aSegmentThatTheDatabaseHasIsNotRead() async throws {
+        try await withKilledMember { server, directory, _ in
+            let log = directory + "/member/wal/"
+            try FileManager.default.moveItem(
+                atPath: directory + Self.segment, toPath: log + "0000000000000001-0000000000000001.wal")
+            try Data(repeating: 0xFF, count: 4096).write(to: URL(fileURLWithPath: directory + Self.segment))
+            let report = try await utl(["recover", directory, "--yes", "--bump-revision=0"]).succeeded()
+            #expect(!report.contains("Warning: "), "\(report)")
+            let recovered = try await TestServer.start(server.program, server.options)
+            let kept = try await recovered.everything().entries.count
+            await recovered.crash()
+            #expect(kept == 40)
+        }
+    }
+
     @Test func aLogThatCannotBeReadLeavesTheDatabase() async throws {
         try await withKilledMember { server, directory, _ in
-            try Data(count: 4096).write(
-                to: URL(fileURLWithPath: directory + "/member/wal/0000000000000001-0000000000000040.wal"))
+            try Data(count: 4096).write(to: URL(fileURLWithPath: directory + Self.segment))
             let refusal = try await utl(["recover", directory, "--yes"])
             #expect(refusal.status == 1 && refusal.errorText.contains("no record in file"), "\(refusal.errorText)")
             let advice = try #require(refusal.errorText.split(separator: "`").dropFirst().first)

@@ -22,6 +22,11 @@ struct RecoveryReport {
         }
         var lines: [String] = [table.framed]
         for loss in survivors.compactMap(\.loss) { lines.append("Warning: \(loss).") }
+        for torn in survivors where torn.isTorn {
+            lines.append(
+                "Warning: the log of \(torn.directory) ends inside a record, behind entry \(torn.index). After a crash "
+                    + "that loses no acknowledged write; after damage to the disk it may.")
+        }
         if !absent.isEmpty {
             lines.append("Not seen: \(absent.joined(separator: ", ")).")
             lines.append("Writes that only these members hold are gone after a recovery, even acknowledged ones.")
@@ -38,9 +43,10 @@ struct RecoveryReport {
 
     /// Nil if the chosen survivor is as far as every damaged log is known to have been.
     private var lack: String? {
-        guard let last = survivors.compactMap(\.loss?.entries.upperBound).max(), last > chosen.index else { return nil }
-        return
-            "The new cluster lacks the entries from \(chosen.index + 1) to at least \(last), even acknowledged writes."
+        let losses: [LogLoss] = survivors.compactMap(\.loss).filter { ($0.last ?? $0.first) > chosen.index }
+        return losses.max { $0.last ?? 0 < $1.last ?? 0 }.map {
+            "The new cluster lacks \($0.entries(from: chosen.index + 1)), even acknowledged writes."
+        }
     }
 
     static func bumpOffer(_ bump: UInt64) -> String {
@@ -77,7 +83,8 @@ struct RecoveryReport {
 
     func json(_ outcome: Recovery.Outcome?) -> JSON {
         let rows: [JSON] = survivors.map {
-            let loss: [JSON.Member] = $0.loss.map { [.init("lostUpTo", .number("\($0.entries.upperBound)"))] } ?? []
+            let loss: [JSON.Member] =
+                $0.loss.map { [.init("lostUpTo", .number("\($0.last ?? $0.first)"))] } ?? []
             return .object(
                 [
                     .init("directory", .string($0.directory)), .init("name", .string($0.name)),

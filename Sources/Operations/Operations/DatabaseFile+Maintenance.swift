@@ -78,7 +78,9 @@ extension DatabaseFile {
         }
         // The one kind of entry that 3.5 cannot read names the version that it needs.
         var needed: SemanticVersion = oldestSchema
-        for entry in try StoredLog(walDirectory, after: nil).entries where entry.type == .normal {
+        let log: StoredLog = try StoredLog(walDirectory, after: nil)
+        if let loss = log.loss { throw OperationError("\(loss)") }
+        for entry in log.entries where entry.type == .normal {
             guard case .request(.downgradeVersionTest, let range)? = try? InternalRequest(entry.data).body else {
                 continue
             }

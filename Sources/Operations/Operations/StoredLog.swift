@@ -14,17 +14,23 @@ struct StoredLog {
     private(set) var snapshot: WALSnapshot = WALSnapshot()
     /// Of the last entry, whether it is kept or not.
     private(set) var end: (term: Term, index: LogIndex) = (.zero, .zero)
-    /// The entries that are wanted, were on the disk, and lie in or behind a hole. Later ones may be lost, too.
+    /// The wanted entries that lie in or behind damage.
     private(set) var loss: LogLoss?
+    /// Whether the log ends inside a record. A crash does that to a write that was never acknowledged, but so does a
+    /// disk that loses the end of a file.
+    private(set) var isTorn: Bool = false
 
+    /// Reads up to the first damage, and only the segments that may hold wanted entries.
     /// - Parameter index: the entries behind it are kept; nil for those behind the last snapshot.
     init(_ directory: String, after index: LogIndex?) throws {
         let disk: LinuxDisk = LinuxDisk()
+        let names: [SegmentName] = try WriteAheadLog.segmentNames(on: disk, directory)
         var reader: RecordReader = try RecordReader(
-            WriteAheadLog.segmentNames(on: disk, directory).map { name in
+            names[(index.flatMap { index in names.lastIndex { $0.index <= index } } ?? 0)...].map { name in
                 let path: String = "\(directory)/\(name)"
                 return SegmentFile(name: name, path: path, file: try disk.open(path, .read))
             })
+        var isDamaged: Bool = false
         do {
             while let record = try reader.next() {
                 switch try reader.content(of: record, after: hardState) {
@@ -41,31 +47,40 @@ struct StoredLog {
                 case .crc: break
                 }
             }
-        } catch let error as WALError where error.isRepairable {
-            // A write that a crash has torn was never acknowledged. A hole looks the same here.
+            if reader.offset == 0 { throw WALError.emptySegment(file: reader.fileName) }
+        } catch let error as WALError {
+            if case .disk = error { throw error }
+            // Nothing tells whose log it is, or what it held.
+            guard owner != nil else { throw error }
+            isDamaged = !error.isRepairable
+            isTorn = error.isRepairable
         }
+        let kept: LogIndex = max(end.index, snapshot.index, index ?? .zero)
         let hole: WALHole? = try WriteAheadLog.findHole(on: disk, directory: directory)
-        // Without its head and without records behind that, nothing tells what the last segment held.
-        guard reader.offset > 0 || hole != nil && owner != nil else {
-            throw WALError.emptySegment(file: reader.fileName)
-        }
-        if let hole, hole.durableIndex > index ?? .zero {
-            let first: LogIndex = max(hole.lastIndex, index ?? .zero).next()
-            loss = LogLoss(
-                entries: first.rawValue...hole.durableIndex.rawValue, file: "\(directory)/\(hole.file)",
-                offset: hole.offset)
-        }
+        // A segment is named after the entry that follows those before it.
+        let known: UInt64 = max(hole?.durableIndex.rawValue ?? 0, max(1, names[names.count - 1].index.rawValue) - 1)
+        guard isDamaged || known > kept.rawValue else { return }
+        isTorn = false
+        loss = LogLoss(
+            first: kept.rawValue + 1, last: known > kept.rawValue ? known : nil,
+            file: "\(directory)/\(reader.fileName)", offset: reader.offset)
     }
 }
 
 /// Entries that a log has lost, although they were durable and may have been acknowledged.
 package struct LogLoss: CustomStringConvertible {
-    package let entries: ClosedRange<UInt64>
+    package let first: UInt64
+    /// The log has reached at least this entry; nil if nothing shows how far it went.
+    package let last: UInt64?
     let file: String
     let offset: Int64
 
+    /// - Parameter first: of the entries that are meant.
+    package func entries(from first: UInt64) -> String {
+        last.map { "the entries from \(first) to at least \($0)" } ?? "any entries from \(first) on"
+    }
+
     package var description: String {
-        "records are missing in \(file) at position \(offset): the entries from \(entries.lowerBound) to at least "
-            + "\(entries.upperBound) are lost"
+        "records are missing or damaged in \(file) at position \(offset): \(entries(from: first)) are lost"
     }
 }

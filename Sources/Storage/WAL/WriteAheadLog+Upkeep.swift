@@ -36,6 +36,7 @@ extension WriteAheadLog {
             guard error.isRepairable else { throw error }
         }
         let end = reader.offset
+        SegmentPipeline.removeLeftovers(on: disk, directory: directory)
         return try onDisk { () throws(DiskError) in
             let size = try segment.file.size()
             var copy = path + ".broken"

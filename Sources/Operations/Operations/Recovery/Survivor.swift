@@ -21,8 +21,10 @@ package final class Survivor {
     /// Of the last entry that it still has.
     package let term: UInt64
     package let index: UInt64
-    /// Nil unless its log has a hole.
+    /// Nil unless its log is damaged.
     package let loss: LogLoss?
+    /// Whether its log ends inside a record.
+    package let isTorn: Bool
     package let isQuarantined: Bool
     package let isVoter: Bool
     /// The number of voters of its cluster.
@@ -56,7 +58,7 @@ package final class Survivor {
         file = try database.openBackend()
         let backend: BufferedBackend = try BufferedBackend(try file.read())
         let log: StoredLog = try Self.readLog(logDirectory, beside: database.path, backend.consistentIndex)
-        loss = log.loss
+        (loss, isTorn) = (log.loss, log.isTorn)
         guard let owner = log.owner else { throw OperationError("\(logDirectory) has no log") }
         // Entries of an older term behind a leader's snapshot have been replaced by it.
         entries = log.entries.filter { $0.index <= log.snapshot.index || $0.term >= log.snapshot.term }

@@ -153,7 +153,7 @@ import Testing
         #expect(try cluster.run { $0[follower].responses[1] != nil })
         #expect(cluster.leader != leader)
         #expect(throws: Never.self) { _ = try cluster[follower].takeResponse(1)?.get() }
-        #expect(throws: EtcdError.leaderChanged) { _ = try cluster[follower].takeResponse(2)?.get() }
+        _ = try #require(cluster[follower].takeResponse(2)).get()
         let error = try #require(throws: EtcdError.self) { _ = try cluster[follower].takeResponse(3)?.get() }
         #expect(error.message.contains("the client allows 20 ms"), "\(error)")
     }

@@ -33,23 +33,27 @@ import Testing
         }
     }
 
-    @Test("What it was asked for is answered then, not when the request's time is over", arguments: [false, true])
-    func itsClientsAreAnswered(isCutOff: Bool) throws {
-        for seed in 1...5 as ClosedRange<UInt64> {
-            let cluster = try started(3, seed: seed)
-            let leader = try #require(cluster.leader)
-            if isCutOff { cluster.cutOff = [leader] } else { cluster.deaf = [leader] }
-            cluster[leader].post([
-                ClientRequest(
-                    callID: 7, body: try KV.put("key", "value"), deadline: cluster.clock.now() + .seconds(60))
-            ])
-            var answer: Result<[UInt8], EtcdError>?
-            _ = try cluster.run(upTo: Self.electionTimeout + Self.tick * 2) { cluster in
-                answer = cluster[leader].takeResponse(7)
-                return answer != nil
-            }
-            #expect(answer == .failure(.timeoutDueToConnectionLost), "seed \(seed)")
-        }
+    @Test("What it was asked for is served if the silence ends", arguments: 1...5 as ClosedRange<UInt64>)
+    func itsCallsOutlastAPause(seed: UInt64) throws {
+        let cluster = try started(3, seed: seed)
+        let leader = try #require(cluster.leader)
+        cluster.paused = Set(0..<3).subtracting([leader])
+        cluster[leader].post([
+            ClientRequest(callID: 7, body: try KV.put("key", "value")), ClientRequest(callID: 8, body: try KV.get("k")),
+        ])
+        try cluster.pass(Self.electionTimeout + Self.tick * 2)
+        #expect(!cluster[leader].core.isLeader)
+        cluster.paused = []
+        try cluster.pass(Self.electionTimeout)
+        for callID: UInt64 in [7, 8] { _ = try #require(cluster[leader].takeResponse(callID)).get() }
+    }
+
+    @Test func itStepsDownAlsoIfItsLogHangs() throws {
+        let cluster = try started(3, seed: 1)
+        let leader = try #require(cluster.leader)
+        (cluster.cutOff, cluster.stalled) = ([leader], [leader])
+        cluster[leader].post([ClientRequest(callID: 7, body: try KV.put("key", "value"))])
+        #expect(try cluster.run(upTo: .seconds(9)) { $0[leader].core.state.contains(.cutOff) })
     }
 
     @Test("A leader that hands over answers what it was asked for before", arguments: 1...5 as ClosedRange<UInt64>)

@@ -79,6 +79,20 @@ import Testing
         #expect(reads.takeReadable(applied: LogIndex(1)).map(\.address.callID) == [2])
     }
 
+    @Test("A late answer serves its own round and the earlier ones, and no later read")
+    func lateAnswers() {
+        var reads = LinearizableReads()
+        for round in 1...40 {
+            reads.enqueue(read(UInt64(round), deadline: 99))
+            reads.beginRound(UInt64(round), at: at(round))
+        }
+        reads.confirm(1, at: LogIndex(1))
+        #expect(reads.takeReadable(applied: .max).isEmpty, "only so many rounds are kept")
+        reads.confirm(38, at: LogIndex(1))
+        #expect(reads.takeReadable(applied: .max).map(\.address.callID) == Array(1...38))
+        #expect(reads.count == 2 && reads.stateAsOf == at(38))
+    }
+
     @Test("Appends of one batch are merged unless one overwrites what another wrote")
     func mergedAppend() {
         func entries(_ indexes: ClosedRange<Int>, term: UInt64) -> [Entry] {

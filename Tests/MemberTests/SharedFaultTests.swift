@@ -134,7 +134,8 @@ import Testing
         cluster.transport = { [clock = cluster.clock] in travelling.append((clock.now() + .milliseconds(550), $0)) }
         defer { (cluster.transport, travelling) = (nil, []) }
         var terms: [Term] = []
-        for _ in 0..<2 {
+        for round in 0..<2 {
+            for i in 0..<3 where round == 1 { cluster[i].post([ClientRequest(callID: 2, body: try KV.get("k"))]) }
             for _ in 0..<2_000 {
                 while let first = travelling.first, first.due <= cluster.clock.now() {
                     try travelling.removeFirst().transmission.arrive()
@@ -144,5 +145,19 @@ import Testing
             terms.append(cluster[0].core.term)
         }
         #expect(cluster.leader != nil && terms[0] == terms[1])
+        for i in 0..<3 { _ = try #require(cluster[i].takeResponse(2)).get() }
+    }
+
+    @Test(arguments: [true, false]) func aLeaderThatCannotMakeTheSnapshotForItsQuorumHandsOver(logHangs: Bool) throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        let (behind, third) = ((leader + 1) % 3, (leader + 2) % 3)
+        cluster.cutOff = [behind]
+        for number in 0..<100 { try put("k\(number)", "v", at: leader, cluster) }
+        (cluster.stalled, cluster.busyBackends, cluster.cutOff) = ([leader], logHangs ? [] : [leader], [])
+        var load = SteadyLoad(at: third, cluster)
+        try load.run(for: .seconds(4))
+        #expect(cluster.leader == third)
+        try put("k", "v", at: third, cluster)
     }
 }

@@ -49,6 +49,31 @@ import Testing
         _ = try ask(.memberRemove(cluster.id(sick)), at: asked == sick ? leader : asked, cluster).get()
     }
 
+    @Test func itIsNotRemovedIfTheRestAreNoQuorum() throws {
+        let (cluster, leader, sick) = try withHangingLog()
+        cluster.kill((leader + 2) % 3)
+        cluster[leader].receive(.activity(of: cluster.id((leader + 2) % 3), since: nil))
+        #expect(try ask(.memberRemove(cluster.id(sick)), at: leader, cluster) == .failure(.unhealthy))
+    }
+
+    @Test func theListOfAlarmsNeedsTheLogInAClusterWithoutChanges() throws {
+        let cluster = try SimulatedCluster.ready()
+        try cluster.pass(.seconds(2))
+        let sick = (try #require(cluster.leader) + 1) % 3
+        cluster.stalled = [sick]
+        #expect(try ask(.alarm([]), at: sick, cluster) == .failure(.logStalled))
+        #expect(try ask(.probe(linearizable: true), at: sick, cluster) == .failure(.logStalled))
+    }
+
+    @Test func theListOfAlarmsFailsIfNoQuorumStoresEntries() throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        cluster.stalled = Set(0..<3).subtracting([leader])
+        var load = SteadyLoad(at: leader, cluster)
+        try load.run(for: .milliseconds(3_500))
+        #expect(try ask(.alarm([]), at: leader, cluster) == .failure(.timeout))
+    }
+
     @Test func fiveMembersCanSpareAnotherOne() throws {
         let (cluster, leader, _) = try withHangingLog(5)
         _ = try ask(.memberRemove(cluster.id((leader + 2) % 5)), at: leader, cluster).get()

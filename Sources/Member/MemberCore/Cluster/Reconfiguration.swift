@@ -151,10 +151,11 @@ struct Reconfiguration {
             throw .notEnoughStartedMembers
         }
         // A member that is down is not part of the active quorum.
-        if isDown(id, context) || id != context.localID && context.peers.activity(of: id) == nil { return }
+        if id != context.localID, context.peers.activity(of: id) == nil { return }
         let voters = context.applier.cluster.voters
         let counted = voters.filter { !isDown($0.id, context) }
-        guard healthyCount(counted, context) - 1 < RaftCluster.quorum(of: voters.count - 1) else { return }
+        let remaining: Int = healthyCount(counted, context) - (isDown(id, context) ? 0 : 1)
+        guard remaining < RaftCluster.quorum(of: voters.count - 1) else { return }
         context.log(
             .warn,
             "rejecting member remove request; local member has not been connected to all peers, reconfigure breaks "

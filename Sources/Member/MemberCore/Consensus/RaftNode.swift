@@ -178,6 +178,14 @@ package struct RaftNode {
         return .append(sequence: lastSequence, hardState: state, entries: [], sync: true)
     }
 
+    /// Work that writes and syncs the hard state, whether it has changed or not.
+    mutating func rewriteHardState() -> WALWork {
+        assert(!raw.hasReady, "the hard state would overtake the entries that it commits")
+        (heldState, unsyncedState) = (nil, nil)
+        lastSequence += 1
+        return .append(sequence: lastSequence, hardState: raw.basicStatus.hardState, entries: [], sync: true)
+    }
+
     /// Work that writes nothing. It lets the log give up space that the backend has asked for.
     mutating func emptyAppend() -> WALWork {
         lastSequence += 1

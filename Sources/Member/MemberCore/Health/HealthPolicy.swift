@@ -21,6 +21,8 @@ struct HealthPolicy {
         var backend: Backlog
         /// How long committed entries wait to be applied.
         var applyLag: Duration
+        /// How long entries have waited for a quorum without any being committed.
+        var standstill: Duration
         var isDiskFull: Bool
         /// The mean wait for the processor, while the member is starved.
         var starvation: Duration?
@@ -42,11 +44,13 @@ struct HealthPolicy {
         var id: MemberID
         /// The last entry that it has acknowledged.
         var match: LogIndex
+        var awaitsSnapshot: Bool
         var report: HealthReport
     }
 
     enum Cause: String {
         case log = "its log hangs"
+        case snapshot = "its disk hangs, and the quorum waits for a snapshot from it"
         case disk = "its disk is full or stalled"
         case processor = "it waits for the processor"
     }
@@ -112,11 +116,13 @@ struct HealthPolicy {
     ) -> (target: MemberID, cause: Cause)? {
         // A transfer that fails holds up changes for an election timeout, so the next one waits longer each time.
         if let lastTransfer, now - lastTransfer.time < electionTimeout * 2 * lastTransfer.factor { return nil }
-        for cause: Cause in [.log, .disk, .processor] {
+        let isSnapshotDue: Bool = followers.contains(where: \.awaitsSnapshot)
+        for cause: Cause in [.log, .snapshot, .disk, .processor] where cause != .snapshot || isSnapshotDue {
             let better: [Follower] = followers.filter { doesBetter($0.report, in: cause, own, others) }
-            let willing: [Follower] = better.filter { !$0.report.declinesLeadership }
+            let able: [Follower] = better.filter { !$0.awaitsSnapshot }
+            let willing: [Follower] = able.filter { !$0.report.declinesLeadership }
             // A sick disk stops the cluster in the end, so then any of them is better than none.
-            let candidates: [Follower] = willing.isEmpty && cause != .processor ? better : willing
+            let candidates: [Follower] = willing.isEmpty && cause != .processor ? able : willing
             guard better.count * 2 > voters, let target = candidates.max(by: { $0.match < $1.match }) else { continue }
             let isRepeated: Bool = lastTransfer.map { now - $0.time < Self.rest * (2 << Self.doublings) } ?? false
             lastTransfer = (now, isRepeated ? min((lastTransfer?.factor ?? 1) * 2, 1 << Self.doublings) : 1)
@@ -130,6 +136,10 @@ struct HealthPolicy {
         let delay: Duration = report.delay * Self.ratio
         switch cause {
         case .log: return own.logDelay >= electionTimeout && isLogOutrun(own, others) && delay <= own.logDelay
+        // Nothing is acknowledged then. etcd reports nothing, but answers no heartbeat while its disk hangs.
+        case .snapshot:
+            let stall: Duration = max(own.log.stall, own.backend.stall)
+            return min(stall, own.standstill) >= electionTimeout && !report.isStalled && delay <= stall
         // etcd reports nothing, but it exits when its disk is full.
         case .disk:
             return (staysFull || refusesClients) && !report.isDiskFull && !report.isStrained

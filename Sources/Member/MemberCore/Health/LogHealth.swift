@@ -55,7 +55,8 @@ struct LogHealth {
     }
 
     /// Whether raft's clock may advance. It stands still during a slow write, as etcd's does: the others may be waiting
-    /// for the same storage, so their silence means nothing. A leader that hears a quorum goes on.
+    /// for the same storage, so their silence means nothing. A leader that hears a quorum goes on, and so does one
+    /// whose calls have all timed out: it may be cut off, and must then step down.
     func allowsTick(_ context: MemberContext) -> Bool {
         let isSlow: Bool = stall(at: context.now) >= context.configuration.heartbeatInterval
         guard isSlow || context.now < votesDue else { return true }
@@ -66,6 +67,7 @@ struct LogHealth {
         case .leader:
             let voters: [MemberID] = status.configuration.voters.ids
             let limit: Int = context.configuration.electionTicks / 2
+            if stall(at: context.now) >= context.configuration.requestTimeout { return true }
             return !isSlow || voters.count { (status.progress[$0]?.silentTicks ?? limit) < limit } * 2 > voters.count
         }
     }

@@ -70,6 +70,7 @@ extension Member {
         health.applyWait.update(reached: context.appliedIndex, target: committed, at: now)
         let own = HealthPolicy.Symptoms(
             log: logPart, backend: backendPart, applyLag: health.applyWait.duration,
+            standstill: health.commitWait.standstill,
             isDiskFull: space.isDiskFull(at: now), starvation: health.delays.starvation)
         let others: HealthPolicy.Evidence = evidence(committed: committed)
         let wasRefusing: Bool = health.policy.refusesClients
@@ -93,6 +94,7 @@ extension Member {
         log.reportStall(context)
         if !own.isDiskFull { commits.reportStall(context) }
         health.isLogStalled = own.log.stall >= timeout * 3 && !context.configuration.has(.readyWithHangingLog)
+        if health.isLogStalled { rounds.refuseAwaitingLog(.logStalled, context) }
         context.health.own.delay = max(health.delays.longest(at: now), own.log.stall)
         context.health.own.isStalled = max(own.log.stall, own.backend.stall) >= timeout
         context.health.own.isDown = health.isLogStalled || health.policy.refusesClients
@@ -137,6 +139,7 @@ extension Member {
             .map { id, report in
                 HealthPolicy.Follower(
                     id: id, match: status.progress[id]?.match ?? .zero,
+                    awaitsSnapshot: status.progress[id]?.state == .snapshot,
                     report: configuration.has(.trustSilence) ? HealthReport() : report)
             }
         guard status.basic.transferee == .none,
@@ -153,12 +156,16 @@ extension Member {
         context.node.transferLeadership(to: target)
     }
 
+    /// Whether there is a leader, but no quorum stores its entries.
+    var isCommitStalled: Bool {
+        context.hasLeader && health.commitWait.standstill >= context.configuration.electionTimeout * 3
+    }
+
     func addHealth(to metrics: inout MemberStatistics) {
         metrics.diskStall = max(logPart.stall, backendPart.stall)
         metrics.diskBacklogBytes = context.node.backlogBytes + backendBacklogBytes + entries.waitingBytes
         metrics.refusesForDisk = health.policy.refusesClients
-        metrics.isCommitStalled =
-            context.hasLeader && health.commitWait.standstill >= context.configuration.electionTimeout * 3
+        metrics.isCommitStalled = isCommitStalled
     }
 
     /// The driver reports how long an iteration took.

@@ -61,31 +61,21 @@ extension Member {
         let hasSteppedDown = former.id == id && state.leader == .none && former.term == term
         context.leader.expectedUntil =
             hasSteppedDown ? context.now : context.now + context.configuration.electionTimeout
-        if hasSteppedDown { refuseUncommitted() }
         // A read index from the former leader will not arrive.
         guard former.id != .none else { return }
         if state.leader == .none { context.leader.lostAt = context.now }
         for read in rounds.takeUnconfirmed() {
-            do throws(EtcdError) { try forwardToNextLeader(read) } catch {
+            guard case .lease(let lease) = read.body else {
+                rounds.enqueue(unlimited: read)
+                continue
+            }
+            // The next leader answers it, and does not check the client's rights: this member has to know them.
+            do throws(EtcdError) {
+                try context.authorizeAgain(read)
+                try leases.accept(LeaseWaiter(lease, read), context)
+            } catch {
                 context.responses.refuse(read.address, .leaderChanged)
             }
-        }
-    }
-
-    /// The next leader answers a lease request. It does not check the client's rights, so this member has to know them.
-    private func forwardToNextLeader(_ read: LinearizableReads.Read) throws(EtcdError) {
-        guard case .lease(let lease) = read.body else { throw .leaderChanged }
-        try context.authorizeAgain(read)
-        try leases.accept(LeaseWaiter(lease, read), context)
-    }
-
-    /// This member has given up leadership within its term: it has lost the quorum. Another leader may commit its
-    /// proposals or not, and it may not learn which; its clients try another member instead of waiting for their
-    /// deadlines. See docs/internals/consensus.md.
-    private func refuseUncommitted() {
-        for address in context.proposals.pending.removeClients() {
-            context.metrics.proposalsFailed += 1
-            context.responses.refuse(address, .timeoutDueToConnectionLost)
         }
     }
 
@@ -96,6 +86,7 @@ extension Member {
         if let seconds = completion.syncSeconds { health.delays.note(.seconds(seconds), at: context.now) }
         entries.timeline.synced(through: completion.sequence, at: context.now)
         send(context.node.appended(through: completion.sequence))
+        rounds.logged(through: completion.sequence)
         if let snapshot = completion.snapshot {
             snapshots.saved(snapshot, context)
             versions.snapshotSaved(context)

@@ -32,8 +32,10 @@ package struct LinearizableReads {
         }
     }
 
-    /// The timeout of a round, after which another one is started.
+    /// After this time without an answer another round begins. The earlier ones may still get theirs.
     package static let retryInterval: Duration = .milliseconds(500)
+    /// The most rounds under way. The answer to an older one would come after its reads' deadlines.
+    private static let roundLimit: Int = 32
 
     private struct Round {
         var id: UInt64
@@ -43,8 +45,8 @@ package struct LinearizableReads {
 
     /// Arrived since the last round began.
     private var queued: [Read] = []
-    /// The round under way: at most one.
-    private var round: Round?
+    /// The rounds under way, oldest first.
+    private var rounds: [Round] = []
     /// Confirmed, waiting for their index to be applied; indexes ascending.
     private var confirmed: [(index: LogIndex, started: Instant, reads: [Read])] = []
     /// How many rounds were confirmed since ``takeConfirmed(where:)``.
@@ -52,13 +54,13 @@ package struct LinearizableReads {
     /// When the newest round began whose index has been applied: the state contains everything that was acknowledged
     /// before then. Nil before the first.
     package private(set) var stateAsOf: Instant?
-    /// Rounds that timed out and were restarted.
+    /// Rounds without an answer when the next one began.
     package private(set) var slowRounds: UInt64 = 0
 
     package init() {}
 
     package var count: Int {
-        queued.count + (round?.reads.count ?? 0) + confirmed.reduce(0) { $0 + $1.reads.count }
+        queued.count + rounds.reduce(0) { $0 + $1.reads.count } + confirmed.reduce(0) { $0 + $1.reads.count }
     }
 
     package mutating func enqueue(_ read: Read) { queued.append(read) }
@@ -67,32 +69,37 @@ package struct LinearizableReads {
     var hasConfirmedRound: Bool { !confirmed.isEmpty }
 
     /// When the newest round began that is not yet applied.
-    package var newestRound: Instant? { round?.started ?? confirmed.last?.started }
+    package var newestRound: Instant? { rounds.last?.started ?? confirmed.last?.started }
 
     /// Whether a round should begin: reads wait and none is under way, or the current one has timed out.
     /// - Parameter isWanted: whether other reads need a round, too.
     package func needsRound(at now: Instant, isWanted: Bool = false) -> Bool {
         let isWanted = isWanted || !queued.isEmpty
-        guard let round else { return isWanted }
+        guard let round = rounds.last else { return isWanted }
         assert(now >= round.started, "the round begins in the future")
-        return now - round.started >= Self.retryInterval && (isWanted || !round.reads.isEmpty)
+        return now - round.started >= Self.retryInterval && (isWanted || rounds.contains { !$0.reads.isEmpty })
     }
 
-    /// Begins a round with the given ID, for all reads that wait for an index.
+    /// Begins a round with the given ID, for the reads that have arrived since the last one.
     package mutating func beginRound(_ id: UInt64, at now: Instant) {
-        assert(round?.id != id, "the response to the last round would confirm this one")
-        assert(round.map { now - $0.started >= Self.retryInterval } ?? true, "a second round while one is under way")
-        var reads = round?.reads ?? []
-        if round != nil { slowRounds += 1 }
+        assert(rounds.allSatisfy { $0.id != id }, "the response to an earlier round would confirm this one")
+        assert(rounds.last.map { now - $0.started >= Self.retryInterval } ?? true, "the last round is not overdue")
+        if !rounds.isEmpty { slowRounds += 1 }
+        var reads: [Read] = []
         reads.append(contentsOf: queued)
         queued.removeAll(keepingCapacity: true)
-        round = Round(id: id, started: now, reads: reads)
+        rounds.append(Round(id: id, started: now, reads: reads))
+        guard rounds.count > Self.roundLimit else { return }
+        let oldest: Round = rounds.removeFirst()
+        rounds[0].reads.insert(contentsOf: oldest.reads, at: 0)
     }
 
-    /// The current round has its index; responses to earlier rounds are ignored.
+    /// A round has its index, which serves the reads of earlier rounds, too.
     package mutating func confirm(_ id: UInt64, at index: LogIndex) {
-        guard let finished = round, finished.id == id else { return }
-        round = nil
+        guard let place = rounds.firstIndex(where: { $0.id == id }) else { return }
+        var finished: Round = rounds[place]
+        if place > 0 { finished.reads = rounds[...place].flatMap(\.reads) }
+        rounds.removeSubrange(...place)
         assert(confirmed.last.map { $0.started <= finished.started } ?? true, "the round began before a confirmed one")
         // Read indexes never decrease, except from a faulty peer; waiting longer is harmless.
         confirmed.append((max(index, confirmed.last?.index ?? .zero), finished.started, finished.reads))
@@ -127,8 +134,8 @@ package struct LinearizableReads {
 
     /// Removes and returns every read without an index: the leader has changed, or the member stops.
     package mutating func takeUnconfirmed() -> [Read] {
-        let reads = (round?.reads ?? []) + queued
-        round = nil
+        let reads = rounds.flatMap(\.reads) + queued
+        rounds = []
         queued = []
         return reads
     }
@@ -148,7 +155,7 @@ package struct LinearizableReads {
             reads.removeAll { $0.deadline <= now }
         }
         split(&queued)
-        if round != nil { split(&round!.reads) }
+        for i in rounds.indices { split(&rounds[i].reads) }
         for i in confirmed.indices { split(&confirmed[i].reads) }
         return expired
     }

@@ -11,6 +11,8 @@ internal import RaftCore
 struct ReadRounds {
     private var linearizable = LinearizableReads()
     private var bounded = BoundedReads()
+    /// Reads that first wait for a write of the member's own log, each with its number once it is handed out.
+    private var awaitingLog: [(read: LinearizableReads.Read, sequence: UInt64?)] = []
 
     /// Read indexes that got no response in time.
     var slowRounds: UInt64 { linearizable.slowRounds }
@@ -24,14 +26,41 @@ struct ReadRounds {
         linearizable.enqueue(read)
     }
 
-    /// Enqueues requests whose number is limited elsewhere.
-    mutating func enqueue(unlimited read: LinearizableReads.Read) {
-        assert({ if case .lease = read.body { true } else { false } }(), "only lease requests are limited elsewhere")
-        linearizable.enqueue(read)
+    /// Enqueues requests whose number is limited elsewhere, or that have waited here before.
+    mutating func enqueue(unlimited read: LinearizableReads.Read) { linearizable.enqueue(read) }
+
+    /// Takes in a read that is to show that the log works, also in a cluster without changes.
+    mutating func enqueue(behindWrite read: LinearizableReads.Read) throws(EtcdError) {
+        try checkRoom()
+        awaitingLog.append((read, nil))
+    }
+
+    /// The write for such reads, if new ones have come. Raft must have nothing ready.
+    mutating func takeWrite(_ context: MemberContext) -> WALWork? {
+        guard let last = awaitingLog.last, last.sequence == nil, context.failure == nil else { return nil }
+        let work: WALWork = context.node.rewriteHardState()
+        for i in awaitingLog.indices where awaitingLog[i].sequence == nil { awaitingLog[i].sequence = work.sequence }
+        return work
+    }
+
+    mutating func logged(through sequence: UInt64) {
+        let count: Int = awaitingLog.prefix { $0.sequence ?? .max <= sequence }.count
+        for each in awaitingLog.prefix(count) { linearizable.enqueue(each.read) }
+        awaitingLog.removeFirst(count)
+    }
+
+    /// Refuses the reads that wait for the log, and for which the condition holds.
+    mutating func refuseAwaitingLog(
+        _ error: EtcdError, _ context: MemberContext, where isMeant: (LinearizableReads.Read) -> Bool = { _ in true }
+    ) {
+        for each in awaitingLog where isMeant(each.read) { context.responses.refuse(each.read.address, error) }
+        awaitingLog.removeAll { isMeant($0.read) }
     }
 
     private func checkRoom() throws(EtcdError) {
-        guard linearizable.count + bounded.count < MemberLimits.pendingRequests else { throw .tooManyRequests }
+        guard linearizable.count + bounded.count + awaitingLog.count < MemberLimits.pendingRequests else {
+            throw .tooManyRequests
+        }
     }
 
     /// Takes in a read with a bound on the state's age.
@@ -106,6 +135,7 @@ struct ReadRounds {
     mutating func takeUnconfirmed() -> [LinearizableReads.Read] { linearizable.takeUnconfirmed() }
 
     mutating func expire(_ context: MemberContext) {
+        refuseAwaitingLog(.timeout, context) { $0.deadline <= context.now }
         for read in linearizable.takeExpired(at: context.now) {
             context.metrics.readIndexesFailed += 1
             // In etcd the list of alarms is a proposal, which ends with this error if there is no leader.
@@ -115,6 +145,7 @@ struct ReadRounds {
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
+        refuseAwaitingLog(error, context)
         for read in linearizable.takeAll() { context.responses.refuse(read.address, error) }
         for read in bounded.takeAll() { context.responses.refuse(read.address, error) }
         assert(linearizable.count + bounded.count == 0, "a read waits that was to be refused")

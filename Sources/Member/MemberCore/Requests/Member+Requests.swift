@@ -82,7 +82,8 @@ extension Member {
         case .compaction(let bytes): try propose(.compaction, bytes, request, address, deadline)
         case .alarm(let bytes):
             if try context.decode({ () throws(WireError) in try AlarmCommand(bytes) }).action == .get {
-                return try awaitReadIndex(request, address, deadline)
+                // `endpoint health` relies on that: etcd puts this request into its log.
+                return try rounds.enqueue(behindWrite: pendingRead(request, address, deadline))
             }
             try context.checkAlarm(bytes)
             try propose(.alarm, bytes, request, address, deadline)
@@ -147,11 +148,16 @@ extension Member {
         _ request: ClientRequest, _ address: RequestToken, _ deadline: Instant, isAuthorized: Bool = true
     ) throws(EtcdError) {
         assert(deadline > context.now, "a request that has expired waits for a read index")
+        try rounds.enqueue(pendingRead(request, address, deadline, isAuthorized: isAuthorized))
+    }
+
+    private func pendingRead(
+        _ request: ClientRequest, _ address: RequestToken, _ deadline: Instant, isAuthorized: Bool = true
+    ) -> LinearizableReads.Read {
         let isChecked = isAuthorized && context.applier.auth.isEnabled
-        try rounds.enqueue(
-            LinearizableReads.Read(
-                address: address, body: request.body, deadline: deadline, identity: request.identity,
-                authorizedAt: isChecked ? context.applier.auth.revision : nil, readLimit: readLimit(request)))
+        return LinearizableReads.Read(
+            address: address, body: request.body, deadline: deadline, identity: request.identity,
+            authorizedAt: isChecked ? context.applier.auth.revision : nil, readLimit: readLimit(request))
     }
 
     /// Answers a read from the state if that is new enough, or lets it wait for a confirmation.

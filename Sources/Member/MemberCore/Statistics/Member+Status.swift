@@ -51,6 +51,7 @@ extension Member {
     func answerAlarms(_ request: [UInt8], to address: RequestToken) {
         do throws(EtcdError) {
             let command = try context.decode { () throws(WireError) in try AlarmCommand(request) }
+            if isCommitStalled { throw .timeout }
             var response = Etcdserverpb_AlarmResponse()
             response.header = context.fullHeader
             for alarm in context.applier.alarms.all + quarantineAlarms

@@ -164,6 +164,9 @@ package struct HTTPEndpoints: Sendable {
             if statistics.isDiskFull, !excluded.contains("NOSPACE") { return reason("ALARM NOSPACE") }
             if statistics.quarantine != nil { return reason("RANGE ERROR:\(EtcdError.quarantined.message)") }
             if !isSerializable && !statistics.hasLeader { return reason("RAFT NO LEADER") }
+            if !isSerializable && statistics.isCommitStalled {
+                return reason("RANGE ERROR:\(EtcdError.timeout.message)")
+            }
             return probe.probe(linearizable: !isSerializable).map { error in
                 error.map { "RANGE ERROR:\($0.message)" } ?? ""
             }

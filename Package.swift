@@ -430,7 +430,8 @@ var targets: [Target] = [
             "MartletCommandSupport", "MartletClient", "martlet", "TestSupport", protobuf, nioCore, logging,
         ]),
     tests(
-        "BackupTests", ["Base", "MartletOperations", "MartletS3", "MartletClient", "HTTPTestSupport", "TestSupport"]),
+        "BackupTests",
+        ["Base", "MartletOperations", "MartletBackup", "MartletS3", "MartletClient", "HTTPTestSupport", "TestSupport"]),
     tests(
         "ClientTests",
         [

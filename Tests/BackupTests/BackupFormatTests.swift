@@ -105,11 +105,18 @@ import Testing
                 Int64.random(in: 1...1 << Int64.random(in: 1...60, using: &random), using: &random),
                 Int64.random(in: 0...1 << 47, using: &random)
             )
-            for name: BackupName in [
-                .history(start: time), .snapshot(revision: revision, time: time), .changes(revision...revision + 9),
-                .snapshot(revision: revision, time: time, steps: 3),
-                .step(.init(number: 2, revision: revision, from: time, to: time / 2)),
-            ] {
+            #expect(BackupName.history(of: BackupName.history(time) + "/x") == time)
+            let link = ChainLink(before: random.next() >> (random.next() % 64), after: random.next())
+            var names = [BackupName(.mark, revision...revision, time: time, link: link)]
+            for kind: BackupName.Kind in [.snapshot, .changes, .step] {
+                for link in [link, nil] {
+                    let steps = random.next(below: 3) + (kind == .step ? 1 : 0)
+                    names.append(
+                        BackupName(
+                            kind, revision...revision + 9, time: time, steps: steps, steppedFrom: time / 2, link: link))
+                }
+            }
+            for name in names {
                 #expect(BackupName("\(name)") == name && BackupName("\(name).partial") == nil)
                 var odd = Array("\(name)")
                 odd[Int.random(in: odd.indices, using: &random)] = "09-.+Té".randomElement(using: &random) ?? "0"
@@ -127,7 +134,10 @@ import Testing
             (position.revision, position.time, position.runTime) = (number(), number(), number())
             var header = BackupHeader(
                 .snapshot, history: number(), from: position.revision, to: position, contentBytes: number())
-            (header.users.revision, header.steps) = (random.next(), Int(number()))
+            (header.users.revision, header.position.steps) = (random.next(), Int(number()))
+            (header.chainBefore, header.position.chain, header.position.recipients) = (
+                random.next(), random.next(), .max
+            )
             #expect(try header.encoded.count == 256 && BackupHeader(decoding: header.encoded, path: "") == header)
         }
     }
@@ -136,6 +146,7 @@ import Testing
     @Test func theExamplesOfTheFormatPage() async throws {
         var position = BackupPosition()
         (position.clusterID, position.raftIndex, position.runTime) = (0xC1, 9, 50)
+        position.chain = ChainLink.extend(0, by: 500, 0xC1, 1)
         var batch = ChangeBatch(after: position)
         var (put, delete) = (RevisionChanges(2), RevisionChanges(3))
         put.put([0x61], [0x31], created: 2, version: 1, lease: 7)
@@ -149,23 +160,27 @@ import Testing
         }
         try await withDirectory { directory in
             try BackupWriter(directory).write(batch, timesToLive: [7: 60], history: 500)
-            let path = directory + "/history-19700101T000000500Z/changes-000000000002-000000000003.zst"
+            let path = try #require(try files("changes-", in: directory).first)
             let (written, bytes) = (try Self.read(path), try contents(path))
-            try #require(blocks.count == 3, "\(Hex.text(bytes)) \(Hex.text(written.content))")
+            try #require(blocks.count == 4, "\(path) \(Hex.text(bytes)) \(Hex.text(written.content))")
+            #expect(page.contains(path.dropFirst(directory.count + 1)))
             try Data(blocks[0]).write(to: URL(fileURLWithPath: path))
             #expect(try Self.read(path) == written && written.content == blocks[1])
             #expect(blocks[0].starts(with: written.header.encoded))
 
-            try Data(blocks[2]).write(to: URL(fileURLWithPath: path))
             var older = written
-            older.header.position.runTime = 0
-            #expect(try Self.read(path) == older)
+            (older.header.chainBefore, older.header.position.chain) = (nil, 0)
+            for block in blocks[2...] {
+                try Data(block).write(to: URL(fileURLWithPath: path))
+                #expect(try Self.read(path) == older)
+                older.header.position.runTime = 0
+            }
 
             var newer = Array(written.header.encoded.dropLast(4))
-            newer[10] = 3
+            newer[10] = 4
             newer.append(bigEndian: CRC32C.checksum(newer))
             let refusal = #expect(throws: BackupDamage.self) { try BackupHeader(decoding: newer, path: path) }
-            #expect(refusal?.reason.contains("version 3") == true)
+            #expect(refusal?.reason.contains("version 4") == true)
         }
     }
 }

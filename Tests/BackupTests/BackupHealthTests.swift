@@ -160,6 +160,39 @@ import Testing
         }
     }
 
+    /// The member's log has a disk of its own, so it goes on with the changes.
+    @Test func leavesAMemberThatGivesNoSnapshots() async throws {
+        guard let martlet = Programs.martlet(for: "backup") else { return }
+        try await SmallFileSystem.with(for: "backup") { disk in
+            try await withDirectory { directory in
+                var all = (0..<3).map { number in
+                    TestServer.Options(
+                        dataDirectory: "\(number == 0 ? disk.directory : directory)/m\(number)",
+                        arguments: ["--wal-dir=\(directory)/wal\(number)"])
+                }
+                let founders = all.indices.map { "m\($0)=\(all[$0].peerURL)" }.joined(separator: ",")
+                for number in all.indices { (all[number].name, all[number].initialCluster) = ("m\(number)", founders) }
+                var servers = try all.map { try TestServer(martlet, $0) }
+                for server in servers { _ = try await server.everything() }
+                await servers[1].crash()
+                let backup = try RunningBackup(
+                    directory + "/backup", of: servers.prefix(2).map(\.endpoint), ["--snapshot-interval=1s"])
+                try await backup.claim(1)
+                servers[1] = try await TestServer.start(martlet, all[1])
+                try disk.fill()
+                try await withClient([servers[2].endpoint]) { client in
+                    try await eventually(backup.log) {
+                        _ = try? await client.put("k", ByteString(bytes: [UInt8](repeating: 1, count: 100_000)))
+                        let later = backup.log.components(separatedBy: "watching \(servers[1].endpoint)").dropFirst()
+                        return later.last?.contains("took a snapshot") == true
+                    }
+                }
+                #expect(backup.log.contains("no snapshot from \(servers[0].endpoint)"))
+                for server in servers { await server.crash() }
+            }
+        }
+    }
+
     @Test(arguments: [true, false]) func passesValuesAboveItsLimit(fromMartlet: Bool) async throws {
         let program = fromMartlet ? Programs.martlet(for: "backup") : Programs.etcd35(for: "backup")
         try await withMember(program, arguments: ["--max-request-bytes=\(32 << 20)"]) { server, path in

@@ -84,19 +84,45 @@ import Testing
         }
     }
 
+    @Test func aCompactedRestoreHasNoRoomForReplacedValues() async throws {
+        try await withMember { server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(try await put("ad", into: server))
+            let revision = try await withClient([server.endpoint]) { client in
+                for round: UInt8 in 0..<40 {
+                    try await client.put("b", ByteString(bytes: [UInt8](repeating: round, count: 500_000)))
+                    try await client.put("c", "\(round)")
+                    if round % 7 == 0 { try await client.delete(.key("c")) }
+                }
+                try await client.delete(.key("d"))
+                try await client.delete(.key("a"))
+                return try await client.everything().revision
+            }
+            try await backup.claim(revision)
+            try await withRestored(path, ["--bump-revision=1000", "--mark-compacted"], on: server.program) { restored in
+                let (page, original) = (try await restored.everything(), try await server.everything())
+                #expect(page.revision == revision + 1000 && page.entries == original.entries)
+                let status = try await withClient([restored.endpoint]) { try await $0.status() }
+                #expect(status.databaseBytes < 5 << 20)
+            }
+        }
+    }
+
     @Test func damagedAndMissingFilesAreNamed() async throws {
         try await withBackup { path, server, times in
             let changes = try files("changes-", in: path)
             let (victim, whole) = (changes[2], try contents(changes[2]))
+            // The name of a missing file is known up to its revisions.
+            let named = try #require(victim.firstMatch(of: /.*changes-\d+-\d+/)).output
             var flipped = whole
             flipped[whole.count - 6] ^= 1
             for bytes in [flipped, whole.dropLast(), Data(), try contents(changes[1]), nil] {
                 try bytes?.write(to: URL(fileURLWithPath: victim)) ?? FileManager.default.removeItem(atPath: victim)
                 for result in [try await restore(path), try await restore(path, "--time", times[6] ?? "")] {
-                    #expect(result.errorText.contains(victim) && result.errorText.contains("use --revision 3"))
+                    #expect(result.errorText.contains(named) && result.errorText.contains("use --revision 3"))
                 }
                 let listing = try await utl(["backup", "list", path, "--verify"])
-                #expect(listing.status == 1 && listing.errorText.contains(victim) && listing.text.contains(", 1, 3, "))
+                #expect(listing.status == 1 && listing.errorText.contains(named) && listing.text.contains(", 1, 3, "))
             }
             try await restore(path, "--revision=3").succeeded()
 
@@ -112,8 +138,8 @@ import Testing
             let sound = try contents(snapshots[1])
             try sound.dropLast(9).write(to: URL(fileURLWithPath: snapshots[1]))
             func expire(time: Int64 = .max, runTime: Int64 = .max) throws -> (removed: Int, damaged: [BackupDamage]) {
-                var retention = Retention(of: try BackupWriter(path))
-                return try retention.removeExpired(time: time, runTime: runTime)
+                var retention = Retention()
+                return try retention.removeExpired(in: BackupWriter(path), time: time, runTime: runTime)
             }
             let expiry = try expire()
             #expect(expiry.removed == 0 && expiry.damaged.map(\.path) == [snapshots[1]])
@@ -121,7 +147,7 @@ import Testing
             #expect(try result.succeeded().hasPrefix("restored revision 6") && result.errorText.contains(snapshots[1]))
             try sound.write(to: URL(fileURLWithPath: snapshots[1]))
             #expect(try expire(time: 0).removed == 0 && expire(runTime: 0).removed == 0)
-            #expect(try expire().removed == changes.count)
+            #expect(try expire().removed == changes.count + 2, "with a snapshot and its mark")
             try await restore(path).succeeded()
             try FileManager.default.removeItem(atPath: snapshots[1])
             #expect(try await restore(path).errorText.contains("the snapshot is missing"))

@@ -20,9 +20,9 @@ import Testing
 
     /// - Returns: the revisions, and the bytes of the largest section.
     private func read(_ writer: BackupWriter) throws -> (revisions: [Int64], largest: Int) {
-        let history = try #require(try writer.location.histories().first)
+        let line = try #require(try writer.location.lines().first)
         var (revisions, largest) = ([Int64](), 0)
-        for path in history.changes(after: 1).flatMap({ history.storedPaths(of: .changes($0)) }) {
+        for path in line.changes(after: 1).flatMap(line.storedPaths) {
             try StoredChanges.read(BackupFile("\(writer.directory)/\(path)")) { section in
                 #expect(section.changes.allSatisfy { $0.leaseSeconds == $0.revision.main })
                 revisions += section.changes.map(\.revision.main)
@@ -36,16 +36,27 @@ import Testing
         try await withDirectory { directory in
             let writer = try BackupWriter(directory)
             try write(Array(stride(from: 1, to: 200_000, by: 2000)), valueBytes: 10, to: writer)
-            var merger = ChangeMerger(of: writer)
-            #expect(try merger.merge(runTime: 200_000).isEmpty)
+            var merger = ChangeMerger()
+            #expect(try merger.merge(in: writer, runTime: 200_000).isEmpty)
             // The parts stay for a round.
             #expect(try files("changes-", in: directory).count == 103 && read(writer).revisions == Array(2...101))
-            merger = ChangeMerger(of: writer)
-            _ = try merger.merge(runTime: 200_000)
+            merger = ChangeMerger()
+            _ = try merger.merge(in: writer, runTime: 200_000)
             #expect(try files("changes-", in: directory).count == 3 + 10 && read(writer).revisions == Array(2...101))
-            for _ in 0..<2 { _ = try merger.merge(runTime: 240_000) }
+            for _ in 0..<2 { _ = try merger.merge(in: writer, runTime: 240_000) }
             #expect(try files("changes-", in: directory).count == 4 && read(writer).revisions == Array(2...101))
             #expect(try writer.end()?.position.checksums.count == ChangeBatch.overlap && writer.runTime() == 198_001)
+        }
+    }
+
+    /// Its merged files would be encrypted for the present recipients.
+    @Test func aHistoryForOtherRecipientsStaysAsItIs() async throws {
+        try await withDirectory { directory in
+            let writer = try BackupWriter(directory)
+            try write(Array(1...7), valueBytes: 10, to: writer)
+            var merger = ChangeMerger(recipients: 5)
+            _ = try merger.merge(in: writer, runTime: 60_000)
+            #expect(try files("changes-", in: directory).count == 7)
         }
     }
 
@@ -53,8 +64,8 @@ import Testing
         try await withDirectory { directory in
             let writer = try BackupWriter(directory)
             try write(Array(1...40), valueBytes: 500_000, to: writer)
-            var merger = ChangeMerger(of: writer)
-            for _ in 0..<2 { _ = try merger.merge(runTime: 60_000) }
+            var merger = ChangeMerger()
+            for _ in 0..<2 { _ = try merger.merge(in: writer, runTime: 60_000) }
             let (revisions, largest) = try read(writer)
             #expect(try files("changes-", in: directory).count == 1 && revisions == Array(2...41) && largest < 5 << 20)
         }
@@ -67,10 +78,11 @@ import Testing
             let parts = try files("changes-", in: directory)
             try FileManager.default.removeItem(atPath: parts[3])
             try contents(parts[5]).dropLast().write(to: URL(fileURLWithPath: parts[5]))
-            var merger = ChangeMerger(of: writer)
+            var merger = ChangeMerger()
             #expect(
-                try merger.merge(runTime: 60_000).map(\.path) == [parts[5]] && merger.merge(runTime: 60_000).isEmpty)
-            #expect(try writer.location.histories().first?.changes == [2...4, 6...6, 7...7, 8...8])
+                try merger.merge(in: writer, runTime: 60_000).map(\.path) == [parts[5]]
+                    && merger.merge(in: writer, runTime: 60_000).isEmpty)
+            #expect(try writer.location.lines().map { $0.chain.map(\.revision) } == [[4], [6, 7, 8]])
         }
     }
 
@@ -79,11 +91,13 @@ import Testing
             let writer = try BackupWriter(directory)
             try write(Array(1...7), valueBytes: 10, to: writer)
             let parts = try files("changes-", in: directory)
-            var merger = ChangeMerger(of: writer)
-            _ = try merger.merge(runTime: 60_000)
+            var merger = ChangeMerger()
+            _ = try merger.merge(in: writer, runTime: 60_000)
             let merged = try #require(files("changes-", in: directory).first { !parts.contains($0) })
             try Data().write(to: URL(fileURLWithPath: merged))
-            #expect(try merger.merge(runTime: 60_000).map(\.path) == [merged] && read(writer).revisions == Array(2...8))
+            #expect(
+                try merger.merge(in: writer, runTime: 60_000).map(\.path) == [merged]
+                    && read(writer).revisions == Array(2...8))
         }
     }
 }

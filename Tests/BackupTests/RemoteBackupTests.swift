@@ -24,6 +24,7 @@ import Testing
                     path, of: [server.endpoint], flags, to: Self.url,
                     environment: bucket.environment.merging(clock.environment(path)) { $1 })
                 for keys in ["a", "bc"] { try await backup.claim(try await put(keys, into: server), remotely: true) }
+                try await eventually(backup.log) { try await backup.metric("verified_age_seconds").isFinite }
                 let rules = try String(
                     contentsOfFile: PackageFiles.root + "/deploy/prometheus/backup-alerts.yml", encoding: .utf8)
                 for name in rules.matches(of: /martlet_backup_([a-z_]+)/) {

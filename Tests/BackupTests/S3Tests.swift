@@ -60,7 +60,8 @@ import Testing
                     #expect(try store.open("history-1/\(size)").all() == bytes)
                 }
             }
-            #expect(try await !server.curl("GET", "backups?uploads=").succeeded().contains("history-left"))
+            // Another writer's upload.
+            #expect(try await server.curl("GET", "backups?uploads=").succeeded().contains("history-left"))
             for number in 0..<1000 { try store.write(Pieces([1]), size: 1, to: "history-2/\(number)") }
             for _ in 0..<2 { try store.remove("history-1/1") }
             // The empty object counts as missing.

@@ -10,7 +10,7 @@ package struct BackupListOptions: ParsableArguments {
         the number of snapshots. The exit code is 1 if a file is damaged or missing, or nothing can be restored.
         """
 
-    @Flag(help: "Reads every file, and checks its checksums.") var verify: Bool = false
+    @Flag(help: "Reads every file, and checks that the newest state restores.") var verify: Bool = false
     @OptionGroup var keys: IdentityOptions
     @Argument(help: "The directory of `martletctl backup run`, a copy, or s3://BUCKET/PREFIX.", completion: .directory)
     var directory: [String] = []

@@ -48,7 +48,7 @@ package struct IdentityOptions: ParsableArguments {
 package struct BackupTargetOptions: ParsableArguments {
     @Option(help: "The last revision to restore.") var revision: String?
     @Option(help: "Restores all that the backup had received at this time (RFC 3339).") var time: String?
-    @Option(help: "The history, as `backup list` names it, if several have the revision.") var history: String?
+    @Option(help: "The history or line, as `backup list` names it, if several have the state.") var history: String?
 
     package init() {}
 

@@ -3,10 +3,12 @@ internal import Platform
 
 /// The time of day, which may step, and the time that backups have run in a directory, which does not. Both are in
 /// milliseconds.
-struct BackupClock: Sendable {
-    struct Reading {
+package struct BackupClock: Sendable {
+    package struct Reading: Sendable {
         let time: Int64
         let runTime: Int64
+
+        package init(time: Int64, runTime: Int64) { (self.time, self.runTime) = (time, runTime) }
     }
 
     /// A reading that took longer would look like a step.
@@ -32,7 +34,7 @@ struct BackupClock: Sendable {
 }
 
 /// Gives the times of one history, which ascend but for the steps that it reports.
-struct StepDetector {
+struct StepDetector: Sendable {
     /// A clock that is slewed takes the run time with it, so even this is a step. Smaller ones add up.
     private static let leastStep: Int64 = 500
 

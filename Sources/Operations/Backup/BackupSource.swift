@@ -5,11 +5,15 @@ internal import MartletOperations
 internal import SwiftProtobuf
 
 /// Where a cluster stands.
-struct ClusterHead: Sendable {
+package struct ClusterHead: Sendable {
     let clusterID: UInt64
-    let revision: Int64
+    package let revision: Int64
     /// At least every index that was committed before the question.
     let raftIndex: UInt64
+
+    package init(clusterID: UInt64, revision: Int64, raftIndex: UInt64) {
+        (self.clusterID, self.revision, self.raftIndex) = (clusterID, revision, raftIndex)
+    }
 }
 
 /// The one member that a backup reads from until something fails. All calls are those of etcd's public API.
@@ -28,9 +32,13 @@ struct BackupSource: Sendable {
     }
 
     /// The member that first answers as part of a quorum.
-    static func first(of client: EtcdClient, unlimited: EtcdClient) async throws -> BackupSource {
+    /// - Parameter avoided: endpoints that are not asked.
+    static func first(of client: EtcdClient, unlimited: EtcdClient, avoiding avoided: Set<String>) async throws
+        -> BackupSource
+    {
         try await withThrowingTaskGroup(of: BackupSource.self) { group in
-            for (member, other) in zip(client.eachEndpoint, unlimited.eachEndpoint) {
+            for (member, other) in zip(client.eachEndpoint, unlimited.eachEndpoint)
+            where !avoided.contains(member.endpoint) {
                 group.addTask {
                     let source: BackupSource = BackupSource(
                         endpoint: member.endpoint, client: member.client, unlimitedClient: other.client)

@@ -1,13 +1,8 @@
+internal import MartletOperations
 internal import Synchronization
 
 /// What a running backup tells about itself: its log and its metrics. Ages are measured by a clock that does not step.
 package final class BackupStatus: Sendable {
-    /// A state of the backup.
-    struct Reach: Equatable {
-        let history: Int64
-        let revision: Int64
-    }
-
     /// Instants are nil for never.
     struct Figures {
         /// All that the cluster had committed at this instant can be restored.
@@ -51,10 +46,14 @@ package final class BackupStatus: Sendable {
         func age(_ instant: ContinuousClock.Instant?) -> String {
             instant.map { "\(((.now - $0) / .milliseconds(1)).rounded() / 1000)" } ?? "+Inf"
         }
+        // Both the trial restore and the reading back of the copy.
+        let verifiedAt: ContinuousClock.Instant? = figures.verifiedAt.flatMap { local in
+            figures.remote == nil ? local : figures.remote?.verifiedAt.map { min($0, local) }
+        }
         var families: [(name: String, type: String, help: String, value: String)] = [
             ("age_seconds", "gauge", "Time since the backup last had all changes.", age(figures.completeAt)),
             ("snapshot_age_seconds", "gauge", "Age of the newest snapshot.", age(figures.snapshotAt)),
-            ("verified_age_seconds", "gauge", "Time since the newest state was restored.", age(figures.verifiedAt)),
+            ("verified_age_seconds", "gauge", "Time since the newest state was verified.", age(verifiedAt)),
             ("revision", "gauge", "The newest revision that can be restored.", "\(figures.revision)"),
             ("failures_total", "counter", "Failed connections, writes, snapshots and checks.", "\(figures.failures)"),
         ]
@@ -75,20 +74,22 @@ package final class BackupStatus: Sendable {
 struct RemoteAge {
     private static let markLimit: Int = 1024
 
+    /// When the last round of reading back began that found no fault.
+    var verifiedAt: ContinuousClock.Instant?
     private var copiedAt: ContinuousClock.Instant?
     /// Since when the comparisons with the store fail.
     private var failingSince: ContinuousClock.Instant?
     /// Of the newest history. Nil while the copy cannot restore that.
-    private(set) var reach: BackupStatus.Reach?
+    private(set) var reach: CopyState.Reach?
     /// States that the copy lacks, each with the last instant at which it was the cluster's; oldest first.
-    private var marks: [(state: BackupStatus.Reach, instant: ContinuousClock.Instant)] = []
+    private var marks: [(state: CopyState.Reach, instant: ContinuousClock.Instant)] = []
 
     var completeAt: ContinuousClock.Instant? { copiedAt.map { min($0, failingSince ?? $0) } }
 
     mutating func noteComparison(hasFailed: Bool) { failingSince = hasFailed ? failingSince ?? .now : nil }
 
     /// The local files reach `state`, which is all that the cluster had at `instant`.
-    mutating func mark(_ state: BackupStatus.Reach, at instant: ContinuousClock.Instant) {
+    mutating func mark(_ state: CopyState.Reach, at instant: ContinuousClock.Instant) {
         marks.removeAll { $0.state == state || $0.state.history != state.history }
         // Without a mark the age is too high, never too low.
         if marks.count >= Self.markLimit { marks = stride(from: 0, to: marks.count, by: 2).map { marks[$0] } }
@@ -96,14 +97,13 @@ struct RemoteAge {
         copied(reach)
     }
 
-    mutating func copied(_ new: BackupStatus.Reach?) {
-        if let reach, new?.history ?? reach.history == reach.history, new?.revision ?? 0 < reach.revision {
+    mutating func copied(_ new: CopyState.Reach?) {
+        if let reach, new?.history ?? reach.history == reach.history, new?.includes(reach) != true {
             // Files were lost.
             copiedAt = nil
         }
         reach = new
-        let reached: Int = marks.prefix { $0.state.history == new?.history && $0.state.revision <= new?.revision ?? 0 }
-            .count
+        let reached: Int = marks.prefix { new?.includes($0.state) == true }.count
         if reached > 0 { copiedAt = marks[reached - 1].instant }
         marks.removeFirst(reached)
     }

@@ -14,50 +14,59 @@ actor ChangeRecorder {
     /// How long the last changes wait for their leases when the watch has ended.
     private static let lastPatience: Duration = .seconds(2)
 
-    /// The start of the current history; nil if the next connection begins a new one.
-    private(set) var history: Int64?
-    private(set) var durable: BackupPosition = BackupPosition()
+    /// Nil if the next connection begins a new history.
+    private var recording: Recording?
     /// The newest snapshot of the current history, unless it is known not to lead to the end.
     private var newest: BackupHeader?
+    /// The oldest snapshot that has the same users and leases as `newest`.
+    private var sufficient: BackupName?
     /// The cluster's, when it was last asked. Only snapshots hold them.
     private var users: UsersVersion?
-    private var hasFiles: Bool = false
     /// Older releases of etcd skip deletions at the compaction revision, and would do so again.
     private var hasBrokenAtOnce: Bool = false
-    /// With the seconds of their leases, once these are known.
-    private var sealed: [(batch: ChangeBatch, timesToLive: [Int64: Int64]?)] = []
-    private var open: ChangeBatch = ChangeBatch(after: BackupPosition())
     private var stream: ChangeStream = ChangeStream(after: 1)
     private var leases: LeaseMemory = LeaseMemory()
-    private var detector: StepDetector = StepDetector(after: 0)
-    private var stepCount: Int = 0
-    private var unwrittenSteps: [ClockStep] = []
     /// The oldest revision of the cluster that is not durable yet, and when the cluster was asked.
     private var awaited: (revision: Int64, instant: ContinuousClock.Instant)?
     private let writer: BackupWriter
     private let clock: BackupClock
     private let status: BackupStatus
     private let copy: RemoteCopy?
+    private let recipients: UInt32
 
-    init(_ writer: BackupWriter, _ clock: BackupClock, _ status: BackupStatus, copy: RemoteCopy?) throws {
-        (self.writer, self.clock, self.status, self.copy) = (writer, clock, status, copy)
+    init(_ writer: BackupWriter, _ clock: BackupClock, _ status: BackupStatus, copy: RemoteCopy?, recipients: UInt32)
+        throws
+    {
+        (self.writer, self.clock, self.status, self.copy, self.recipients) = (writer, clock, status, copy, recipients)
         do {
             guard let end = try writer.end() else { return }
-            (history, durable, hasFiles, stepCount) = (end.history, end.position, true, end.steps)
-            (open, detector) = (ChangeBatch(after: end.position), StepDetector(after: end.time))
-            // Changes of version 1 may lack leases without saying so.
-            guard let snapshot = end.snapshot, snapshot.position.runTime > 0 else { return }
-            newest = snapshot
+            guard end.position.recipients == recipients else {
+                status.log("beginning a new history: the recipients have changed")
+                return
+            }
+            recording = Recording(continuing: end)
+            guard let snapshot = end.snapshot else { return }
+            (newest, sufficient) = (snapshot, snapshot.name)
             let now: BackupClock.Reading = clock.read()
             let age: Int64 = max(now.time - snapshot.position.time, now.runTime - snapshot.position.runTime)
             status.update {
                 $0.revision = end.position.revision
                 // With a clock that is behind, its age is unknown.
-                $0.snapshotAt = now.time < end.time ? nil : .now - .milliseconds(age)
+                $0.snapshotAt = now.time < end.position.time ? nil : .now - .milliseconds(age)
             }
         } catch let damage as BackupDamage {
             status.log("beginning a new history: \(damage)")
         }
+    }
+
+    /// The start of the current history.
+    var history: Int64? { recording?.history }
+    var durable: BackupPosition { recording?.durable ?? BackupPosition() }
+
+    /// What a copy needs to have all that is durable.
+    var reach: CopyState.Reach? {
+        guard let history, let sufficient else { return nil }
+        return CopyState.Reach(history: history, revision: durable.revision, snapshot: sufficient)
     }
 
     /// The one from which the end of the history restores whole.
@@ -66,28 +75,28 @@ actor ChangeRecorder {
     /// Prepares for a new watch.
     /// - Returns: the revision at which that begins.
     func begin(at head: ClusterHead, compacted: Int64) throws -> Int64 {
-        if hasFiles {
+        if recording?.hasFiles == true {
             do { stream = try ChangeStream(continuing: durable, in: head, compacted: compacted) } catch {
                 endHistory(error)
             }
         }
-        if !hasFiles {
-            history = try writer.nextHistory(at: clock.read().time)
-            (durable, detector, stepCount, unwrittenSteps) = (BackupPosition(), StepDetector(after: 0), 0, [])
-            (durable.clusterID, durable.raftIndex) = (head.clusterID, head.raftIndex)
+        if recording?.hasFiles != true {
             // A little earlier than needed, so that even a quiet cluster can be recognised later.
             let lead: Int64 = hasBrokenAtOnce ? 0 : Int64(ChangeBatch.overlap)
-            durable.revision = max(1, head.revision - lead, min(compacted, head.revision))
-            stream = ChangeStream(after: durable.revision)
+            let revision: Int64 = max(1, head.revision - lead, min(compacted, head.revision))
+            let start: Int64 = try writer.nextHistory(at: clock.read().time)
+            recording = Recording(history: start, of: head, after: revision, recipients: recipients)
+            stream = ChangeStream(after: revision)
         }
-        (sealed, open, awaited, leases) = ([], ChangeBatch(after: durable), nil, LeaseMemory())
+        recording?.rewind()
+        (awaited, leases) = (nil, LeaseMemory())
         return stream.next
     }
 
     func endHistory(_ cause: HistoryBreak) {
-        if hasFiles { status.log("beginning a new history: \(cause.reason)") }
-        hasBrokenAtOnce = !hasFiles
-        (history, newest, hasFiles) = (nil, nil, false)
+        hasBrokenAtOnce = recording?.hasFiles != true
+        if !hasBrokenAtOnce { status.log("beginning a new history: \(cause.reason)") }
+        (recording, newest, sufficient) = (nil, nil, nil)
     }
 
     /// The revision that the watch has to deliver next; one that it repeats, perhaps.
@@ -99,28 +108,36 @@ actor ChangeRecorder {
     /// The time for what arrives now, and the number of the last step before it.
     @discardableResult func stamp() -> (time: Int64, runTime: Int64, steps: Int) {
         let reading: BackupClock.Reading = clock.read()
-        let (time, before): (Int64, Int64?) = detector.observe(reading)
-        if let before {
-            stepCount += 1
-            let step: ClockStep = ClockStep(number: stepCount, revision: open.position.revision, from: before, to: time)
-            unwrittenSteps.append(step)
-            status.log("warning: \(step)")
-        }
-        return (time, reading.runTime, stepCount)
+        let stamped: (time: Int64, step: ClockStep?)? = recording?.stamp(reading)
+        if let step = stamped?.step { status.log("warning: \(step)") }
+        return (stamped?.time ?? reading.time, reading.runTime, recording?.steps ?? 0)
     }
 
     func take(_ events: [Data], isFragment: Bool, from source: BackupSource) async throws {
         let now: Int64 = stamp().time
-        try stream.take(events, isFragment: isFragment) { open.append($0, at: now) }
-        if open.byteCount >= Self.batchBytes { try await flush(asking: source) }
-        while sealed.count >= Self.sealedLimit { try await Task.sleep(for: .milliseconds(10)) }
+        try stream.take(events, isFragment: isFragment) { recording?.append($0, at: now) }
+        if recording?.openBytes ?? 0 >= Self.batchBytes { try await flush(asking: source) }
+        while recording?.sealed.count ?? 0 >= Self.sealedLimit {
+            try await writeSealed(asking: source)
+            try await Task.sleep(for: .milliseconds(10))
+        }
+    }
+
+    /// Gives a snapshot its place in the chain, and waits until that is durable.
+    func mark(_ snapshot: (tail: [UInt8], time: Int64), asking source: BackupSource) async throws -> ChainLink {
+        let now: Int64 = stamp().time
+        guard let link = recording?.mark(snapshot, at: now) else { throw OperationError("its history has ended") }
+        while true {
+            try await writeSealed(asking: source)
+            if recording?.sealed.contains(where: { $0.batch.position.chain == link.after }) != true { return link }
+            try await Task.sleep(for: .milliseconds(10))
+        }
     }
 
     /// - Parameter instant: when the member was asked.
     func observe(_ head: ClusterHead, at instant: ContinuousClock.Instant) {
         guard stream.isProven else { return }
-        open.position.raftIndex = max(open.position.raftIndex, head.raftIndex)
-        if open.isEmpty, sealed.isEmpty { durable.raftIndex = open.position.raftIndex }
+        recording?.observe(raftIndex: head.raftIndex)
         awaited = awaited ?? (head.revision, instant)
         report()
     }
@@ -128,7 +145,8 @@ actor ChangeRecorder {
     func observe(_ users: UsersVersion?) { self.users = users }
 
     func published(_ header: BackupHeader) {
-        (newest, hasFiles) = (header, true)
+        if snapshot?.users != header.users { sufficient = header.name }
+        newest = header
         let age: Int64 = clock.runTime() - header.position.runTime
         status.update { $0.snapshotAt = .now - .milliseconds(age) }
         report()
@@ -142,20 +160,35 @@ actor ChangeRecorder {
 
     /// Makes all that has been received durable, with the times of its leases.
     func flush(asking source: BackupSource) async throws {
-        if let batch = seal() {
-            let unknown: [Int64] = leases.unknown(among: batch.leases)
-            let known: [Int64: Int64] = leases.known(among: batch.leases)
+        seal()
+        try await writeSealed(asking: source)
+    }
+
+    private func writeSealed(asking source: BackupSource) async throws {
+        while let first = recording?.sealed.first(where: { $0.timesToLive == nil && !$0.isAsked })?.batch {
+            update(first) { $0.isAsked = true }
+            defer { update(first) { $0.isAsked = false } }
+            let unknown: [Int64] = leases.unknown(among: first.leases)
+            let known: [Int64: Int64] = leases.known(among: first.leases)
             let found: [Int64: Int64] = unknown.isEmpty ? [:] : try await source.timesToLive(of: unknown)
             leases.learn(found)
-            let place: Int? = sealed.firstIndex { $0.batch.firstRevision == batch.firstRevision }
-            if let place { sealed[place].timesToLive = known.merging(found) { $1 } }
+            update(first) { $0.timesToLive = known.merging(found) { $1 } }
         }
         try write()
+    }
+
+    private func update(_ batch: ChangeBatch, _ change: (inout Recording.Pending) -> Void) {
+        guard let place = recording?.sealed.firstIndex(where: { $0.batch.position.chain == batch.position.chain }),
+            var pending = recording?.sealed[place]
+        else { return }
+        change(&pending)
+        recording?.sealed[place] = pending
     }
 
     /// The same when the watch has ended. The cluster may be gone, so changes are written even without their leases.
     func flushLast(asking source: BackupSource) async throws {
         seal()
+        var sealed: [Recording.Pending] = recording?.sealed ?? []
         let wanted: Set<Int64> = Set(sealed.filter { $0.timesToLive == nil }.flatMap(\.batch.leases))
         // A task of its own, because this one may have been cancelled.
         let found: [Int64: Int64] = await Task {
@@ -173,45 +206,34 @@ actor ChangeRecorder {
             }
             sealed[place].batch.position.lacksLeasesAt = lacksAt
         }
+        recording?.sealed = sealed
         try write()
     }
 
-    @discardableResult private func seal() -> ChangeBatch? {
-        open.position.runTime = stamp().runTime
-        guard !open.isEmpty else { return nil }
-        sealed.append((open, nil))
-        defer { open = ChangeBatch(after: open.position) }
-        return open
+    private func seal() {
+        stamp()
+        recording?.seal()
     }
 
     /// A batch whose leases are not known yet holds back those behind it; whoever asks for them writes all.
     private func write() throws {
-        guard let history else { return }
-        while let step = unwrittenSteps.first, hasFiles || sealed.first?.timesToLive != nil {
-            try writer.write(step, history: history)
-            unwrittenSteps.removeFirst()
-        }
-        while let (batch, timesToLive) = sealed.first, let timesToLive {
-            let path: String = try writer.write(batch, timesToLive: timesToLive, history: history)
-            sealed.removeFirst()
-            (durable, hasFiles) = (batch.position, true)
-            copy?.send(path)
-        }
+        while let path = try recording?.writeNext(with: writer) { copy?.send(path) }
         report()
     }
 
     /// Changes without a snapshot restore nothing.
     private func report() {
-        guard snapshot != nil, let history else { return }
+        guard snapshot != nil, let history, let sufficient else { return }
         let reached: (revision: Int64, instant: ContinuousClock.Instant)? = awaited.flatMap {
             $0.revision <= durable.revision && users ?? snapshot?.users == snapshot?.users ? $0 : nil
         }
         if reached != nil { awaited = nil }
-        status.update { [revision = durable.revision, base = snapshot?.position.revision ?? 0] in
+        status.update { [revision = durable.revision] in
             $0.revision = revision
             guard let reached else { return }
             $0.completeAt = reached.instant
-            $0.remote?.mark(.init(history: history, revision: max(reached.revision, base)), at: reached.instant)
+            $0.remote?.mark(
+                .init(history: history, revision: reached.revision, snapshot: sufficient), at: reached.instant)
         }
     }
 }

@@ -1,28 +1,28 @@
 internal import FoundationEssentials
 internal import MartletEtcdProto
-internal import MartletOperations
+package import MartletOperations
 internal import SwiftProtobuf
 
 /// Why a cluster does not continue a history, or cannot be shown to.
-struct HistoryBreak: Error {
+package struct HistoryBreak: Error {
     let reason: String
 }
 
 /// Makes whole revisions of a watch's responses, and proves that they continue a history: the watch begins before the
 /// history's end, and has to repeat its last revisions.
-struct ChangeStream {
+package struct ChangeStream {
     /// The revision that the watch has to deliver next.
-    private(set) var next: Int64
+    package private(set) var next: Int64
     /// The checksums of the revisions that are still to be repeated.
     private var expected: ArraySlice<UInt32> = []
     /// A revision whose events may go on in the next fragment.
     private var open: RevisionChanges?
 
     /// For a history that has nothing to compare with.
-    init(after revision: Int64) { next = revision + 1 }
+    package init(after revision: Int64) { next = revision + 1 }
 
     /// - Parameter compacted: the cluster's compaction revision, as far as it is known.
-    init(continuing end: BackupPosition, in head: ClusterHead, compacted: Int64) throws(HistoryBreak) {
+    package init(continuing end: BackupPosition, in head: ClusterHead, compacted: Int64) throws(HistoryBreak) {
         guard head.clusterID == end.clusterID else {
             throw HistoryBreak(
                 reason: "the cluster is \(String(head.clusterID, radix: 16)), not \(String(end.clusterID, radix: 16))")
@@ -66,7 +66,11 @@ struct ChangeStream {
     }
 
     private mutating func close(_ emit: (RevisionChanges) -> Void) throws(HistoryBreak) {
-        guard let changes = open.take() else { return }
+        if let changes = open.take() { try take(changes, emit: emit) }
+    }
+
+    /// - Parameter changes: all of revision `next`.
+    package mutating func take(_ changes: RevisionChanges, emit: (RevisionChanges) -> Void) throws(HistoryBreak) {
         if let checksum = expected.popFirst() {
             guard checksum == changes.checksum else {
                 throw HistoryBreak(reason: "the cluster has other changes at revision \(next), as after a restore")

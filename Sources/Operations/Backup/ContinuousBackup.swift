@@ -54,10 +54,12 @@ package struct ContinuousBackup: Sendable {
         (self.settings, self.status) = (settings, status)
         let clock: BackupClock = BackupClock(after: try writer.runTime())
         copy = try destination.map {
-            try RemoteCopy(of: writer.location, to: $0, keep: settings.retention, status: status)
+            try RemoteCopy(of: directory, to: $0, settings, status: status)
         }
-        recorder = try ChangeRecorder(writer, clock, status, copy: copy)
-        housekeeping = Housekeeping(keep: settings.retention, writer: writer, clock: clock, status: status, copy: copy)
+        let recipients: UInt32 = destination?.recipientsChecksum ?? 0
+        recorder = try ChangeRecorder(writer, clock, status, copy: copy, recipients: recipients)
+        housekeeping = Housekeeping(
+            keep: settings.retention, writer: writer, clock: clock, status: status, copy: copy, recipients: recipients)
         snapshots = SnapshotSchedule(settings: settings, writer: writer, recorder: recorder, status: status)
     }
 
@@ -73,9 +75,8 @@ package struct ContinuousBackup: Sendable {
 
     private func awaitCopy() async {
         let end: ContinuousClock.Instant = .now + Self.copyPatience
-        guard let history = await recorder.history, copy != nil else { return }
-        let wanted = BackupStatus.Reach(history: history, revision: await recorder.durable.revision)
-        while status.figures.remote?.reach != wanted {
+        guard let wanted = await recorder.reach, copy != nil else { return }
+        while status.figures.remote?.reach?.includes(wanted) != true {
             guard .now < end else { return status.log("warning: the copy lacks files; the next start sends them") }
             try? await Task.sleep(for: .milliseconds(20))
         }
@@ -83,12 +84,22 @@ package struct ContinuousBackup: Sendable {
 
     private func followMembers(_ client: EtcdClient, unlimited: EtcdClient) async throws {
         var pause: Duration = Self.retryPauses.lowerBound
+        // Members that have given no snapshot, since all were last tried.
+        var avoided: Set<String> = []
         while !Task.isCancelled {
             let start: ContinuousClock.Instant = .now
-            do { try await follow(BackupSource.first(of: client, unlimited: unlimited)) } catch let cause
-                as HistoryBreak
-            {
+            let endpoints: Set<String> = Set(client.eachEndpoint.map(\.endpoint))
+            let skipped: Set<String> = avoided.isSuperset(of: endpoints) ? [] : avoided
+            // They are asked again if no other answers.
+            avoided = []
+            do {
+                let source: BackupSource = try await .first(of: client, unlimited: unlimited, avoiding: skipped)
+                avoided = skipped
+                try await follow(source, hasOthers: endpoints.count > 1)
+            } catch let cause as HistoryBreak {
                 await recorder.endHistory(cause)
+            } catch let failure as SnapshotSchedule.MemberFailure {
+                avoided.insert(failure.endpoint)
             } catch {
                 if Self.isFatal(error) { throw error }
                 if !Task.isCancelled { status.failed("\(error); trying again") }
@@ -103,12 +114,12 @@ package struct ContinuousBackup: Sendable {
         [.unauthenticated, .permissionDenied].contains((error as? ClientError)?.code)
     }
 
-    private func follow(_ source: BackupSource) async throws {
+    private func follow(_ source: BackupSource, hasOthers: Bool) async throws {
         var (compacted, mode): (Int64, WatchMode) = (0, .limited)
         while true {
             do {
                 return try await record(
-                    from: mode.hasLimit ? source : source.unlimited, compacted: compacted, mode)
+                    from: mode.hasLimit ? source : source.unlimited, compacted: compacted, mode, hasOthers: hasOthers)
             } catch {
                 do { try await recorder.flushLast(asking: source) } catch let failure {
                     status.failed("cannot write the last changes: \(failure)")
@@ -127,13 +138,12 @@ package struct ContinuousBackup: Sendable {
     }
 
     /// A snapshot is published only while the watch lives, so the two come from the same process and history.
-    private func record(from source: BackupSource, compacted: Int64, _ mode: WatchMode) async throws {
-        try await checkCopy()
+    private func record(from source: BackupSource, compacted: Int64, _ mode: WatchMode, hasOthers: Bool) async throws {
         let head: ClusterHead = try await source.head()
         let first: Int64 = try await recorder.begin(at: head, compacted: compacted)
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await watch(source, from: first, mode) }
-            group.addTask { try await snapshots.run(with: source, from: head.revision) }
+            group.addTask { try await snapshots.run(with: source, from: head.revision, mayLeave: hasOthers) }
             group.addTask { try await probe(source, since: head, mode) }
             group.addTask {
                 while true {
@@ -144,12 +154,6 @@ package struct ContinuousBackup: Sendable {
             }
             defer { group.cancelAll() }
             try await group.next()
-        }
-    }
-
-    private func checkCopy() async throws {
-        if let reason = await recorder.history.flatMap({ copy?.obstacle(to: $0) }) {
-            throw HistoryBreak(reason: reason)
         }
     }
 
@@ -182,7 +186,6 @@ package struct ContinuousBackup: Sendable {
             guard head.clusterID == first.clusterID else {
                 throw OperationError("\(source.endpoint) is another cluster now")
             }
-            try await checkCopy()
             await recorder.observe(head, at: time)
             let next: Int64 = await recorder.next
             if next != progress.next || next > head.revision { progress = (next, time) }

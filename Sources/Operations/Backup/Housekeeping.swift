@@ -9,10 +9,11 @@ struct Housekeeping: Sendable {
     let clock: BackupClock
     let status: BackupStatus
     let copy: RemoteCopy?
+    let recipients: UInt32
 
     /// Until its task is cancelled.
     func run() async {
-        var (retention, merger): (Retention, ChangeMerger) = (Retention(of: writer), ChangeMerger(of: writer))
+        var (retention, merger): (Retention, ChangeMerger) = (Retention(), ChangeMerger(recipients: recipients))
         let interval: Duration = min(max(keep / 8, Self.intervals.lowerBound), Self.intervals.upperBound)
         while !Task.isCancelled {
             await attempt("remove expired files") { retention = try await removeExpired(retention) }
@@ -31,7 +32,7 @@ struct Housekeeping: Sendable {
             var retention: Retention = state
             // Files of version 1 count as written at the first start of a later release.
             let (removed, damaged): (Int, [BackupDamage]) = try retention.removeExpired(
-                time: now.time - span, runTime: now.runTime - span, interrupt: interrupt)
+                in: writer, time: now.time - span, runTime: now.runTime - span, interrupt: interrupt)
             for damage in damaged { status.failed("\(damage); keeping older files") }
             if removed > 0 { status.log("removed \(removed) expired files") }
             copy?.expire(before: retention.base)
@@ -42,7 +43,7 @@ struct Housekeeping: Sendable {
     private func merge(_ state: ChangeMerger) async throws -> ChangeMerger {
         try await blocking { interrupt in
             var merger: ChangeMerger = state
-            for damage in try merger.merge(runTime: clock.runTime(), interrupt: interrupt) {
+            for damage in try merger.merge(in: writer, runTime: clock.runTime(), interrupt: interrupt) {
                 status.failed("\(damage)")
             }
             return merger

@@ -1,13 +1,14 @@
 internal import Base
 internal import MartletOperations
+internal import Platform
 internal import Synchronization
 
 /// Takes the snapshots of a backup while its changes are being recorded: when one is due, and when the newest state
 /// does not restore.
 struct SnapshotSchedule: Sendable {
-    /// The member's snapshot has stopped, and another member may do better.
-    private struct Stalled: Error, CustomStringConvertible {
-        let description: String
+    /// The member gives no snapshot, and another may do better. It has been logged.
+    struct MemberFailure: Error {
+        let endpoint: String
     }
 
     /// The question goes through the cluster's log.
@@ -21,22 +22,27 @@ struct SnapshotSchedule: Sendable {
     let recorder: ChangeRecorder
     let status: BackupStatus
 
-    /// Ends only with its task, when the user lacks the rights, or when the member stalls. Other failures must not stop
+    /// Ends only with its task, when the user lacks the rights, or to leave the member. Other failures must not stop
     /// the changes.
-    /// - Parameter revision: the member's when the watch began.
-    func run(with source: BackupSource, from revision: Int64) async throws {
+    /// - Parameters:
+    ///   - revision: the member's when the watch began.
+    ///   - mayLeave: whether there are other members to ask.
+    func run(with source: BackupSource, from revision: Int64, mayLeave: Bool) async throws {
         try await waitUntilDurable(revision)
         var pause: Duration = Self.retryPauses.lowerBound
         var nextTrial: ContinuousClock.Instant = (status.figures.verifiedAt ?? .now - settings.verifyInterval)
         nextTrial += settings.verifyInterval
         while true {
+            var isAsking: Bool = false
             do {
                 try await checkFiles()
                 // Asked before the snapshot: a change that comes between the two causes another one.
                 let users: UsersVersion? = try await source.users()
                 await recorder.observe(users)
                 if await untilDue(users) <= .zero {
+                    isAsking = true
                     try await take(from: source, users: users)
+                    isAsking = false
                     if status.figures.verifiedAt == nil { nextTrial = .now }
                 }
                 if nextTrial <= .now { nextTrial = .now + (try await verify()) }
@@ -44,9 +50,11 @@ struct SnapshotSchedule: Sendable {
                 try await Task.sleep(for: min(Self.usersInterval, await untilDue(users), nextTrial - .now))
             } catch {
                 try Task.checkCancellation()
-                if ContinuousBackup.isFatal(error) || error is Stalled { throw error }
-                status.failed("no snapshot: \(error)")
+                if ContinuousBackup.isFatal(error) { throw error }
+                status.failed("no snapshot from \(source.endpoint): \(error)")
+                // Also before it leaves, so that changes arrive while all members fail.
                 try await Task.sleep(for: pause)
+                if isAsking, mayLeave, !(error is DiskError) { throw MemberFailure(endpoint: source.endpoint) }
                 pause = min(pause * 2, Self.retryPauses.upperBound)
             }
         }
@@ -61,8 +69,8 @@ struct SnapshotSchedule: Sendable {
 
     private func checkFiles() async throws {
         guard let newest = await recorder.snapshot else { return }
-        let revision: Int64 = await recorder.durable.revision
-        do { try await blocking { _ in try writer.check(newest, upTo: revision) } } catch let damage as BackupDamage {
+        let end: BackupPosition = await recorder.durable
+        do { try await blocking { _ in try writer.check(newest, upTo: end) } } catch let damage as BackupDamage {
             await distrust(damage)
         }
     }
@@ -124,10 +132,12 @@ struct SnapshotSchedule: Sendable {
         // A snapshot ahead of the changes could hold revisions that the cluster loses, and the history goes on without.
         try await waitUntilDurable(revision)
         (position.revision, position.checksums) = (revision, [])
-        (position.time, position.runTime) = (arrival.time, arrival.runTime)
+        (position.time, position.runTime, position.steps) = arrival
+        let link: ChainLink = try await recorder.mark((file.tail, arrival.time), asking: source)
+        position.chain = link.after
         var header: BackupHeader = BackupHeader(
             .snapshot, history: history, from: revision, to: position, contentBytes: file.byteCount)
-        (header.users, header.steps) = (users, arrival.steps)
+        (header.users, header.chainBefore) = (users, link.before)
         try await blocking { [header] _ in try file.publish(as: header) }
         return header
     }
@@ -151,7 +161,7 @@ struct SnapshotSchedule: Sendable {
                     let before: Int64 = file.byteCount
                     try await Task.sleep(for: Self.silenceLimit)
                     if file.byteCount == before {
-                        throw Stalled(description: "the snapshot of \(source.endpoint) stalls")
+                        throw OperationError("it stalls")
                     }
                 }
             }

@@ -30,7 +30,7 @@ final class S3Requests: Sendable {
     /// The most that an answer may have.
     static let answerBytes: Int = 16 << 20
     private static let attempts: Int = 3
-    /// A store that asks for patience gets this much: a failure would waste a restore, or the parts sent so far.
+    /// A store that is busy, or stops answering, gets this much: a failure would waste a restore, or the parts sent so far.
     private static let busyTime: TimeAmount = .seconds(30)
     private static let patience: TimeAmount = .seconds(15)
     /// A request may take as much longer as its bytes need at this rate.
@@ -40,6 +40,8 @@ final class S3Requests: Sendable {
     private let client: HTTPClient
     /// What the store has corrected: the bucket's region, and the milliseconds by which its clock is ahead.
     private let learnt: Mutex<(region: String, skew: Int64)>
+    /// A store that has never answered is more likely mistyped than away.
+    private let hasAnswered: Atomic<Bool> = Atomic(false)
 
     init(_ settings: S3Settings) throws {
         self.settings = settings
@@ -79,10 +81,14 @@ final class S3Requests: Sendable {
                 let collector = ResponseAccumulator(request: request, maxBodySize: Self.answerBytes)
                 response = try client.execute(request: request, delegate: collector, deadline: .now() + limit).wait()
             } catch {
-                guard !isLast else { throw OperationError("\(settings.url): no answer from \(request.host): \(error)") }
+                let isAway: Bool = hasAnswered.load(ordering: .relaxed) && .now() - start < Self.busyTime
+                guard !isLast || isAway else {
+                    throw OperationError("\(settings.url): no answer from \(request.host): \(error)")
+                }
                 pause(after: attempt)
                 continue
             }
+            hasAnswered.store(true, ordering: .relaxed)
             let answer: Answer = Answer(
                 status: response.status.code, headers: response.headers,
                 body: response.body.map { Array($0.readableBytesView) } ?? [])

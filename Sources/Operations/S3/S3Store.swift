@@ -1,6 +1,5 @@
 package import MartletOperations
 internal import NIOHTTP1
-internal import Synchronization
 
 /// The files of a backup in a bucket of S3, or of a store with its API.
 package final class S3Store: FileStore {
@@ -11,26 +10,29 @@ package final class S3Store: FileStore {
     private static let stem: String = "history-"
 
     private let requests: S3Requests
-    /// The keys of this process's uploads in parts.
-    private let uploading: Mutex<[String]> = Mutex([])
 
     package var name: String { requests.settings.url }
     private var prefix: String { requests.settings.prefix }
 
     package init(_ settings: S3Settings) throws { requests = try S3Requests(settings) }
 
-    package func list() throws -> [String] {
+    package func list() throws -> [String] { try sizes().keys.sorted() }
+
+    package func sizes() throws -> [String: Int64] {
         var query: [String: String] = ["list-type": "2", "prefix": prefix + Self.stem]
-        var (paths, tokens): ([String], Set<String>) = ([], [])
+        var (sizes, tokens): ([String: Int64], Set<String>) = ([:], [])
         while true {
             let page: XMLText = XMLText(try requests.send(.GET, query: query, expecting: 400_000).body)
             guard page.closes("ListBucketResult") else { throw OperationError("\(name): the answer is no listing") }
-            // No file of a backup is empty, so such an object is as good as missing.
-            let objects: [XMLText] = page.elements("Contents").filter { $0["Size"] != "0" }
-            for key in objects.compactMap({ $0["Key"]?.utf8 }) where key.starts(with: prefix.utf8) {
-                paths.append(String(decoding: key.dropFirst(prefix.utf8.count), as: UTF8.self))
+            for object in page.elements("Contents") {
+                guard let key = object["Key"]?.utf8, key.starts(with: prefix.utf8) else { continue }
+                guard let size = object["Size"].flatMap({ Int64($0) }) else {
+                    throw OperationError("\(name): the store's listing lacks sizes")
+                }
+                // No file of a backup is empty, so such an object is as good as missing.
+                if size > 0 { sizes[String(decoding: key.dropFirst(prefix.utf8.count), as: UTF8.self)] = size }
             }
-            guard page["IsTruncated"] == "true" else { return paths }
+            guard page["IsTruncated"] == "true" else { return sizes }
             guard let token = page["NextContinuationToken"], tokens.insert(token).inserted else {
                 throw OperationError("\(name): the store's listing does not go on")
             }
@@ -55,10 +57,6 @@ package final class S3Store: FileStore {
             _ = try requests.send(.PUT, key, body: input.take(partBytes))
             return
         }
-        uploading.withLock { $0.append(key) }
-        defer { uploading.withLock { keys in _ = keys.firstIndex(of: key).map { keys.remove(at: $0) } } }
-        // It needs rights that the upload itself does not.
-        try? abortLeftUploads()
         guard let upload = XMLText(try requests.send(.POST, key, query: ["uploads": ""]).body)["UploadId"] else {
             throw OperationError("\(name): the store does not begin an upload in parts")
         }
@@ -87,18 +85,6 @@ package final class S3Store: FileStore {
             throw OperationError("\(name): the store has not confirmed the end of an upload")
         }
     }
-
-    /// The parts that a killed process has sent are kept, and billed, until somebody aborts them.
-    private func abortLeftUploads() throws {
-        let page = XMLText(try requests.send(.GET, query: ["uploads": "", "prefix": prefix + Self.stem]).body)
-        let own: String? = uploading.withLock { $0.count == 1 ? $0[0] : nil }
-        for upload in page.elements("Upload") {
-            guard let key = upload["Key"], let id = upload["UploadId"], key.hasPrefix(prefix + Self.stem),
-                key == own || uploading.withLock({ !$0.contains(key) })
-            else { continue }
-            _ = try requests.send(.DELETE, key, query: ["uploadId": id])
-        }
-    }
 }
 
 /// Reads an object in ranges, so that memory and each wait are bounded, and a failure repeats little.
@@ -123,6 +109,8 @@ private final class S3Object: ByteSource {
                 .GET, key, headers: ["range": "bytes=\(offset)-\(offset + count - 1)"], expecting: count)
         } catch let refusal as S3Refusal where refusal.code == "NoSuchKey" {
             throw BackupDamage(path: shown, reason: "there is no such object", isMissing: true)
+        } catch let refusal as S3Refusal where refusal.code == "InvalidObjectState" {
+            throw BackupDamage(path: shown, reason: "the store has archived it")
         } catch let refusal as S3Refusal where refusal.status == 416 {
             return []
         }

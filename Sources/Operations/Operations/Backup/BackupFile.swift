@@ -34,11 +34,13 @@ package struct BackupFile {
     package func read(_ take: ([UInt8]) throws -> Void) throws {
         var left: Int64 = header.contentBytes
         var refusal: (any Error)?
+        var tail: [UInt8] = []
         do {
             try Self.asDamage(of: path) {
                 try Packing.unpack(input, with: []) { piece in
                     guard piece.count <= left else { throw damage("its content is longer than its header says") }
                     left -= Int64(piece.count)
+                    tail = Array((tail + piece.suffix(8)).suffix(8))
                     do { try take(piece) } catch {
                         refusal = error
                         throw error
@@ -50,6 +52,10 @@ package struct BackupFile {
             throw refusal ?? error
         }
         guard left == 0 else { throw damage("it is cut short") }
+        guard header.kind == .snapshot, let before = header.chainBefore else { return }
+        guard ChainLink.extend(before, bySnapshotEnding: tail, of: header.position.time) == header.position.chain else {
+            throw damage("its content is not what its link names")
+        }
     }
 
     func damage(_ reason: String) -> BackupDamage { BackupDamage(path: path, reason: reason) }

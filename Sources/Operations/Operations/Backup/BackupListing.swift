@@ -2,8 +2,9 @@ internal import Base
 
 /// What can be restored from a backup's directory.
 package struct BackupListing {
-    /// Every revision from a snapshot on, up to the end of its history or a gap.
+    /// Every revision from a snapshot on, up to the end of its line or a gap.
     package struct Stretch {
+        /// The name of its line.
         package let history: String
         package let clusterID: UInt64
         package let first: (revision: Int64, time: Int64)
@@ -11,9 +12,9 @@ package struct BackupListing {
         package fileprivate(set) var snapshots: Int = 1
     }
 
-    /// Oldest first.
+    /// By history, oldest first.
     package private(set) var stretches: [Stretch] = []
-    /// Files that are damaged or missing.
+    /// Files that are damaged or missing, and why the newest state does not restore.
     package private(set) var problems: [String] = []
     /// Histories whose first snapshot is not there, or not yet.
     package private(set) var withoutSnapshot: [String] = []
@@ -21,47 +22,69 @@ package struct BackupListing {
 
     /// - Parameter verifying: reads every file; otherwise only names and a few headers.
     package init(of location: BackupLocation, verifying: Bool) throws {
-        for var history in try location.histories() {
-            if history.snapshots.isEmpty { withoutSnapshot.append(history.name) }
-            steps += history.steps
-            for snapshot in history.snapshots { try add(snapshot, of: &history, verifying: verifying) }
+        let lines: [BackupLine] = try location.lines()
+        for (index, listed) in lines.enumerated() {
+            let others: [BackupLine] = lines[..<index].filter { $0.start == listed.start }
+            if others.isEmpty, lines.allSatisfy({ $0.start != listed.start || $0.snapshots.isEmpty }) {
+                withoutSnapshot.append(listed.history)
+            }
+            if let first = listed.chain.first, !others.contains(where: { $0.chain.first == first }),
+                let before = others.last(where: { $0.lastRevision <= first.firstRevision })
+            {
+                note("\(listed.gap(after: before.lastRevision))")
+            }
+            steps += listed.steps.filter { !steps.contains($0) }
+            var (line, found): (BackupLine, [Stretch]) = (listed, [])
+            for snapshot in listed.snapshots { try add(snapshot, of: &line, to: &found, verifying: verifying) }
+            stretches += found
+        }
+        guard verifying, !stretches.isEmpty else { return }
+        do {
+            if let later = try RestoreChoice(.newest, named: nil, among: lines, at: location, { _ in }).passedOver {
+                note("the newest state does not restore: the snapshot is missing in \(later.path), or not finished")
+            }
+        } catch let refusal as OperationError {
+            note("the newest state does not restore: \(refusal)")
         }
     }
 
-    private mutating func add(_ snapshot: BackupHistory.Snapshot, of history: inout BackupHistory, verifying: Bool)
-        throws
-    {
+    /// Lines share files.
+    private mutating func note(_ problem: String) { if !problems.contains(problem) { problems.append(problem) } }
+
+    private mutating func add(
+        _ snapshot: BackupName, of line: inout BackupLine, to found: inout [Stretch], verifying: Bool
+    ) throws {
         let header: BackupHeader
         do {
-            let file: BackupFile = try history.open(snapshot.name)
+            let file: BackupFile = try line.open(snapshot)
             if verifying { try file.read { _ in } }
             header = file.header
         } catch let damage as BackupDamage {
             // A running backup may have let it expire.
-            if damage.isMissing, try !history.listedAgain().snapshots.contains(snapshot) { return }
-            return problems.append("\(damage)")
+            if damage.isMissing, try !line.listedAgain().snapshots.contains(snapshot) { return }
+            return note("\(damage)")
         }
-        if let open = stretches.last, open.history == history.name, snapshot.revision <= open.last.revision {
-            stretches[stretches.count - 1].snapshots += 1
-            if snapshot.revision == open.last.revision { stretches[stretches.count - 1].last.time = snapshot.time }
+        if let open = found.last, snapshot.revision <= open.last.revision {
+            found[found.count - 1].snapshots += 1
+            if snapshot.revision == open.last.revision { found[found.count - 1].last.time = snapshot.time }
             return
         }
         let first: (revision: Int64, time: Int64) = (snapshot.revision, snapshot.time)
         var stretch: Stretch = Stretch(
-            history: history.name, clusterID: header.position.clusterID, first: first, last: first)
+            history: line.name, clusterID: header.position.clusterID, first: first, last: first)
         // The last two, so that there is a time if the last one is damaged.
-        if !verifying, let skipped = history.changes(after: snapshot.revision).dropLast(2).last {
-            stretch.last.revision = skipped.upperBound
+        if !verifying, let skipped = line.changes(after: snapshot.revision).dropLast(2).last {
+            stretch.last.revision = skipped.revision
         }
         do {
-            try history.forEachFile(after: stretch.last.revision) { file in
+            try line.forEachFile(after: stretch.last.revision) { file in
                 if verifying { try StoredChanges.read(file) { _ in } }
                 stretch.last = (file.header.position.revision, file.header.position.time)
                 return true
             }
         } catch let damage as BackupDamage {
-            problems.append("\(damage)")
+            note("\(damage)")
         }
-        stretches.append(stretch)
+        found.append(stretch)
     }
 }

@@ -8,28 +8,11 @@ internal import Platform
 
 /// Makes a data directory from a backup: a snapshot, and the changes behind it up to a revision or a time.
 package struct BackupRestore {
-    package enum Target: Equatable {
-        case newest
-        case revision(Int64)
-        /// Milliseconds since 1970: all that the backup had received by then.
-        case time(Int64)
-    }
-
-    /// The state that has been restored.
-    package struct Point {
-        package let history: String
-        package let snapshot: BackupHistory.Snapshot
-        package fileprivate(set) var revision: Int64
-        /// When the backup received it.
-        package fileprivate(set) var time: Int64
-        package fileprivate(set) var changes: Int = 0
-        /// Leases that have got `fallbackLeaseSeconds`.
-        package fileprivate(set) var unknownLeases: Int = 0
-        fileprivate var leaseChecksum: UInt32 = 0
-    }
+    package typealias Target = RestoreChoice.Target
+    package typealias Point = RestoredPoint
 
     package var target: Target = .newest
-    /// The name of the history to restore from; nil for the one that has the target.
+    /// The name of the history or the line to restore from; nil for the one that has the target.
     package var history: String?
     /// For leases that had ended before the backup could ask for their time to live.
     package var fallbackLeaseSeconds: Int64 = 60
@@ -47,16 +30,21 @@ package struct BackupRestore {
         guard try restore.newCluster().members.count == 1 || target != .newest else {
             throw OperationError("all members must restore the same state: give each the same --revision or --time")
         }
-        let all: [BackupHistory] = try location.histories()
+        let all: [BackupLine] = try location.lines()
         let choice: RestoreChoice = try RestoreChoice(target, named: history, among: all, at: location, warn)
         var reached: Point?
-        let founded: Restore.Founded = try restore.build(from: choice.history.path) { database in
+        let founded: Restore.Founded = try restore.build(from: choice.line.path) { database in
             let point: Point = try fill(database, choice, warn, progress)
+            // The cluster has compacted since the snapshot, or it would have passed its quota.
+            if restore.revisionBump > 0, point.changes > 0 {
+                try DatabaseFile(database, patience: .zero).removeReplacedRows(progress: progress)
+            }
             try LinuxDisk().open(database, .readWrite).sync()
             reached = point
             // Members that were restored to different states get different cluster IDs, and so refuse each other.
             let state: String = "\(point.revision)/\(point.leaseChecksum)/\(restore.revisionBump)"
-            return try restore.newCluster(origin: "/\(point.history)/\(point.snapshot.name)/\(state)")
+            let fork: String = choice.line.isLinked ? "/\(point.chain)" : ""
+            return try restore.newCluster(origin: "/\(choice.line.history)/\(point.snapshot)/\(state)\(fork)")
         }
         guard let reached else { preconditionFailure("a restore without a database") }
         if let start = founded.revision, let known = all.map(\.lastRevision).max(), start <= known {
@@ -72,7 +60,7 @@ package struct BackupRestore {
     package func entries(from key: [UInt8], to end: [UInt8], warn: (String) -> Void, progress: Progress) throws -> (
         Point, [Mvccpb_KeyValue]
     ) {
-        let choice = try RestoreChoice(target, named: history, among: location.histories(), at: location, warn)
+        let choice = try RestoreChoice(target, named: history, among: location.lines(), at: location, warn)
         let directory: String = FileManager.default.temporaryDirectory.path + "/martlet-\(UUID())"
         try LinuxDisk().createDirectory(directory)
         defer { try? LinuxDisk().removeTree(directory) }
@@ -82,15 +70,14 @@ package struct BackupRestore {
 
     /// Restores the newest state from this snapshot and no other, and checks every page.
     /// - Returns: its revision.
-    func rehearse(_ snapshot: BackupHistory.Snapshot, of history: BackupHistory, at path: String) throws -> Int64 {
-        try extract(history.open(snapshot.name), to: path) { _, _ in }
-        var point: Point = Point(
-            history: history.name, snapshot: snapshot, revision: snapshot.revision, time: snapshot.time)
-        try advance(&point, in: path, RestoreChoice(newestOf: history)) { _, _ in }
+    func rehearse(_ snapshot: BackupName, of line: BackupLine, at path: String) throws -> Int64 {
+        try extract(line.open(snapshot), to: path) { _, _ in }
+        var point: Point = Point(snapshot, of: line)
+        try advance(&point, in: path, RestoreChoice(line)) { _, _ in }
         let database: Database = try DatabaseFile(path, patience: .zero).open()
         defer { try? database.close() }
         if let problem = try database.check().first {
-            throw BackupDamage(path: history.path(of: snapshot.name), reason: "its restore is damaged: \(problem)")
+            throw BackupDamage(path: line.path(of: snapshot), reason: "its restore is damaged: \(problem)")
         }
         return try database.revision()
     }
@@ -98,27 +85,13 @@ package struct BackupRestore {
     private func fill(_ database: String, _ choice: RestoreChoice, _ warn: (String) -> Void, _ progress: Progress)
         throws -> Point
     {
-        let history: BackupHistory = choice.history
-        for snapshot in choice.snapshots {
-            do { try extract(history.open(snapshot.name), to: database, progress) } catch let damage as BackupDamage {
-                guard snapshot != choice.snapshots.last else {
-                    throw OperationError(
-                        "\(damage). There is no older snapshot in its history; `backup list --verify` shows what is "
-                            + "left, and --history chooses another")
-                }
-                warn("\(damage); looking for an older snapshot")
-                continue
-            }
-            var point: Point = Point(
-                history: history.name, snapshot: snapshot, revision: snapshot.revision, time: snapshot.time)
-            do { try advance(&point, in: database, choice, progress) } catch let damage as BackupDamage {
-                throw OperationError(
-                    "\(damage); the last revision that can be had before it is \(point.revision), of "
-                        + "\(RFC3339.text(milliseconds: point.time)): use --revision \(point.revision)")
-            }
-            return point
+        var point: Point = try choice.loadSnapshot(warn) { try extract($0, to: database, progress) }
+        do { try advance(&point, in: database, choice, progress) } catch let damage as BackupDamage {
+            throw OperationError(
+                "\(damage); the last revision that can be had before it is \(point.revision), of "
+                    + "\(RFC3339.text(milliseconds: point.time)): use --revision \(point.revision)")
         }
-        preconditionFailure("a choice without a snapshot")
+        return point
     }
 
     private func extract(_ source: BackupFile, to path: String, _ progress: Progress) throws {
@@ -138,31 +111,12 @@ package struct BackupRestore {
     private func advance(_ point: inout Point, in database: String, _ choice: RestoreChoice, _ progress: Progress)
         throws
     {
-        var history: BackupHistory = choice.history
         var replay: ChangeReplay = try ChangeReplay(onto: database)
         defer { replay.close() }
         guard replay.revision == point.revision else {
-            throw OperationError("\(history.path(of: point.snapshot.name)) has revision \(replay.revision)")
+            throw OperationError("\(choice.line.path(of: point.snapshot)) has revision \(replay.revision)")
         }
-        let base: Int64 = point.revision
-        var hasArrived: Bool = base >= choice.lastRevision
-        if !hasArrived {
-            try history.forEachFile(after: base) { file in
-                var next: Point = point
-                try StoredChanges.read(file) { section in
-                    try interrupt()
-                    for change in section.changes where change.revision.main > point.revision && !hasArrived {
-                        hasArrived = change.revision.sub == 0 && !choice.includes(change.revision.main, of: change.time)
-                        if hasArrived { break }
-                        try replay.add(change, of: section)
-                        (next.revision, next.time, next.changes) = (change.revision.main, change.time, next.changes + 1)
-                    }
-                }
-                point = next
-                progress(point.revision - base, choice.lastRevision - base)
-                return !hasArrived && point.revision < choice.lastRevision
-            }
-        }
+        try choice.advance(&point, progress: progress, interrupt: interrupt) { try replay.add($0, of: $1) }
         (point.unknownLeases, point.leaseChecksum) = try replay.finish(fallbackSeconds: fallbackLeaseSeconds)
     }
 }

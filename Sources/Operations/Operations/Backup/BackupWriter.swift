@@ -12,9 +12,6 @@ package final class BackupWriter: Sendable {
         package let position: BackupPosition
         /// Its newest snapshot, if the changes lead from there to the end.
         package let snapshot: BackupHeader?
-        /// The number of the clock's last step, and its last reading.
-        package let steps: Int
-        package let time: Int64
     }
 
     /// The files that are being written.
@@ -48,41 +45,37 @@ package final class BackupWriter: Sendable {
         return lock
     }
 
-    /// Nil if there is no history, or the newest has nothing by which a cluster can be recognised.
+    /// Nil if there is no history, or the newest is of an earlier version.
     /// - Throws: `BackupDamage` if its last file is damaged.
     package func end() throws -> End? {
-        guard let history = try location.histories().last else { return nil }
-        let snapshot: BackupHeader? = history.snapshots.last.flatMap {
-            history.reach(from: $0.revision) == history.lastRevision ? try? history.open($0.name).header : nil
+        guard let line = try location.lines().last, line.isLinked, let last = line.chain.last else { return nil }
+        guard last.kind != .snapshot else { throw line.gap(after: last.revision) }
+        let snapshot: BackupHeader? = line.snapshots.last.flatMap {
+            line.reach(from: $0.revision) == line.lastRevision ? try? line.open($0).header : nil
         }
-        var position: BackupPosition? = snapshot?.position
-        if let last = history.changes.last {
-            guard last.upperBound == history.lastRevision else { throw history.gap(after: last.upperBound) }
-            let file: BackupFile = try history.open(.changes(last))
-            try file.read { _ in }
-            position = file.header.position
-        }
-        let steps: Int = max(history.steps.last?.number ?? 0, history.snapshots.last?.steps ?? 0)
-        return position.map {
-            End(history: history.start, position: $0, snapshot: snapshot, steps: steps, time: history.endTime)
-        }
+        let file: BackupFile = try line.open(last)
+        try file.read { _ in }
+        return End(history: line.start, position: file.header.position, snapshot: snapshot)
     }
 
     /// The most that the newest files have recorded; see `BackupPosition.runTime`.
     package func runTime() throws -> Int64 {
-        try location.histories().flatMap { history in
-            [history.snapshots.last?.name, history.changes.last.map { .changes($0) }].compactMap { name in
-                name.flatMap { try? history.open($0) }?.header.position.runTime
+        try location.lines().flatMap { line in
+            [line.snapshots.last, line.chain.last].compactMap { name in
+                name.flatMap { try? line.open($0) }?.header.position.runTime
             }
         }.max() ?? 0
     }
 
-    /// Checks by their names that a snapshot and the changes from there to `revision` are still there.
+    /// Checks by their names that a snapshot and the chain from there to `end` are still there.
     /// - Throws: `BackupDamage`.
-    package func check(_ snapshot: BackupHeader, upTo revision: Int64) throws {
-        let (history, base): (BackupHistory, BackupHistory.Snapshot) = try find(snapshot)
-        _ = try history.open(base.name)
-        if case let reach = history.reach(from: base.revision), reach < revision { throw history.gap(after: reach) }
+    package func check(_ snapshot: BackupHeader, upTo end: BackupPosition) throws {
+        let (line, base): (BackupLine, BackupName) = try find(snapshot)
+        _ = try line.open(base)
+        let reach: Int64 = line.reach(from: base.revision)
+        // A file that has been merged since is inside a later one.
+        guard reach > end.revision || (reach == end.revision && line.chain.contains { $0.link?.after == end.chain })
+        else { throw line.gap(after: reach) }
     }
 
     /// Restores a snapshot and all changes behind it into a file that it checks and removes.
@@ -91,26 +84,26 @@ package final class BackupWriter: Sendable {
     /// - Throws: `BackupDamage` if they do not restore.
     package func rehearse(from snapshot: BackupHeader, interrupt: @escaping () throws -> Void) throws -> Int64 {
         defer { discard(.received) }
-        let (history, base): (BackupHistory, BackupHistory.Snapshot) = try find(snapshot)
+        let (line, base): (BackupLine, BackupName) = try find(snapshot)
         var restore: BackupRestore = BackupRestore(location)
         restore.interrupt = interrupt
-        return try restore.rehearse(base, of: history, at: prepare(.received))
+        return try restore.rehearse(base, of: line, at: prepare(.received))
     }
 
-    private func find(_ snapshot: BackupHeader) throws -> (BackupHistory, BackupHistory.Snapshot) {
+    private func find(_ snapshot: BackupHeader) throws -> (BackupLine, BackupName) {
         _ = try prepare(.received)
-        guard let history = try location.histories().first(where: { $0.start == snapshot.history }),
-            let found = history.snapshots.first(where: { $0.name == snapshot.name })
+        guard let name = snapshot.name,
+            let line = try location.lines().last(where: { $0.start == snapshot.history && $0.snapshots.contains(name) })
         else { throw BackupDamage(path: "\(directory)/\(Self.path(of: snapshot))", reason: "it is missing") }
-        return (history, found)
+        return (line, name)
     }
 
-    /// The start of a new history: behind all others, even if the clock has been set back.
+    /// The start of a new history: behind the starts and the ends of all others, even if the clock has been set back.
     package func nextHistory(at time: Int64) throws -> Int64 {
         _ = try prepare(.changes)
-        return try disk.list(directory).reduce(time) { latest, name in
-            if case .history(let start)? = BackupName(name) { max(latest, start + 1) } else { latest }
-        }
+        let taken: [Int64] =
+            try disk.list(directory).compactMap(BackupName.history(of:)) + location.lines().map(\.endTime)
+        return taken.reduce(time) { max($0, $1 + 1) }
     }
 
     /// - Returns: its path in the directory.
@@ -118,22 +111,9 @@ package final class BackupWriter: Sendable {
         -> String
     {
         let content: [UInt8] = batch.content(timesToLive: timesToLive)
-        let header: BackupHeader = BackupHeader(
-            .changes, history: history, from: batch.firstRevision, to: batch.position,
-            contentBytes: Int64(content.count))
+        let header: BackupHeader = batch.header(history: history, contentBytes: content.count)
         try write(.changes, header) { try $0(content) }
         return Self.path(of: header)
-    }
-
-    /// Its name says all.
-    @discardableResult package func write(_ step: ClockStep, history: Int64) throws -> String {
-        let path: String = "\(BackupName.history(start: history))/\(BackupName.step(step))"
-        defer { discard(.changes) }
-        let file: any DiskFile = try disk.open(prepare(.changes), .truncate)
-        try ZstdCompression(threads: 0).process([], isLast: true) { try file.write($0.span.bytes, at: 0) }
-        try file.sync()
-        try publish(.changes, at: path)
-        return path
     }
 
     func write(_ part: Part, _ header: BackupHeader, content: (([UInt8]) throws -> Void) throws -> Void) throws {
@@ -156,7 +136,7 @@ package final class BackupWriter: Sendable {
 
     private static func path(of header: BackupHeader) -> String {
         guard let name = header.name else { preconditionFailure("a file without revisions") }
-        return "\(BackupName.history(start: header.history))/\(name)"
+        return "\(BackupName.history(header.history))/\(name)"
     }
 
     func discard(_ part: Part) { try? disk.remove(path(of: part)) }

@@ -35,7 +35,7 @@ package struct RevisionChanges: Sendable {
     package var checksum: UInt32 { CRC32C.checksum(rows) }
 }
 
-/// Consecutive revisions that become one file. Format: docs/formats/backup.md.
+/// What becomes one file of the chain: consecutive revisions, a mark or a step. Format: docs/formats/backup.md.
 package struct ChangeBatch: Sendable {
     enum Field {
         static let lease: Int = 1
@@ -45,14 +45,40 @@ package struct ChangeBatch: Sendable {
     /// How many revisions a cluster has to repeat to show that it continues a history.
     package static let overlap: Int = 32
 
+    package private(set) var kind: BackupName.Kind = .changes
     package let firstRevision: Int64
+    package let chainBefore: UInt64
+    package private(set) var steppedFrom: Int64 = 0
     package var position: BackupPosition
     package private(set) var leases: Set<Int64> = []
     private var revisions: [UInt8] = []
 
     package init(after position: BackupPosition) {
-        firstRevision = position.revision + 1
+        (firstRevision, chainBefore) = (position.revision + 1, position.chain)
         self.position = position
+    }
+
+    /// The place of a snapshot in the chain.
+    /// - Parameter snapshot: the last bytes of its content, and when the first arrived.
+    package init(marking snapshot: (tail: [UInt8], time: Int64), after position: BackupPosition, at time: Int64) {
+        self.init(after: position)
+        (kind, self.position.time) = (.mark, time)
+        self.position.chain = ChainLink.extend(chainBefore, bySnapshotEnding: snapshot.tail, of: snapshot.time)
+    }
+
+    package init(stepFrom from: Int64, to: Int64, after position: BackupPosition) {
+        self.init(after: position)
+        (kind, steppedFrom, self.position.time) = (.step, from, to)
+        self.position.steps += 1
+        self.position.chain = ChainLink.extend(chainBefore, by: UInt64(from), UInt64(to))
+    }
+
+    package func header(history: Int64, contentBytes: Int) -> BackupHeader {
+        var header: BackupHeader = BackupHeader(
+            kind, history: history, from: min(firstRevision, position.revision), to: position,
+            contentBytes: Int64(contentBytes))
+        (header.chainBefore, header.steppedFrom) = (chainBefore, steppedFrom)
+        return header
     }
 
     package var isEmpty: Bool { revisions.isEmpty }
@@ -61,9 +87,7 @@ package struct ChangeBatch: Sendable {
     /// - Parameter time: when it was received.
     package mutating func append(_ changes: RevisionChanges, at time: Int64) {
         precondition(changes.revision == position.revision + 1, "a gap before revision \(changes.revision)")
-        (position.revision, position.time) = (changes.revision, time)
-        if position.checksums.count >= Self.overlap { position.checksums.removeFirst() }
-        position.checksums.append(changes.checksum)
+        position.advance(to: changes.revision, checksum: changes.checksum, at: time)
         leases.formUnion(changes.leases)
         let (revision, time): (UInt64, UInt64) = (UInt64(position.revision), UInt64(position.time))
         let size: Int =

@@ -7,6 +7,8 @@ package protocol FileStore: Sendable {
     var name: String { get }
     /// The paths in all histories.
     func list() throws -> [String]
+    /// The same with their bytes.
+    func sizes() throws -> [String: Int64]
     /// - Throws: `BackupDamage` if the file is missing or cannot be read, also from the source; another error if the
     ///   store cannot be asked.
     func open(_ path: String) throws -> any ByteSource
@@ -33,7 +35,7 @@ package struct DirectoryStore: FileStore {
 
     package func list() throws -> [String] {
         try LinuxDisk().list(name).flatMap { history -> [String] in
-            guard case .history? = BackupName(history) else { return [] }
+            guard BackupName.history(of: history) != nil else { return [] }
             do throws(DiskError) { return try LinuxDisk().list("\(name)/\(history)").map { "\(history)/\($0)" } } catch
             {
                 // The retention of a running backup has removed it.
@@ -41,6 +43,17 @@ package struct DirectoryStore: FileStore {
                 return []
             }
         }
+    }
+
+    package func sizes() throws -> [String: Int64] {
+        var sizes: [String: Int64] = [:]
+        for path in try list() {
+            do throws(DiskError) { sizes[path] = try LinuxDisk().open("\(name)/\(path)", .read).size() } catch {
+                // It has been removed or renamed since the listing.
+                guard error.reason == .notFound else { throw error }
+            }
+        }
+        return sizes
     }
 
     package func open(_ path: String) throws -> any ByteSource {
@@ -90,13 +103,26 @@ package struct BackupLocation: Sendable {
 
     package init(directory: String) { self.init(DirectoryStore(directory)) }
 
-    /// Oldest first.
-    package func histories() throws -> [BackupHistory] {
-        let first: [BackupHistory] = BackupHistory.all(try store.list(), at: self)
-        guard first.contains(where: \.hasGap) else { return first }
-        // A listing may miss a file that is added meanwhile, and see a later one.
-        return BackupHistory.all(try store.list(), at: self).map { second in
-            first.first { $0.start == second.start }.map { second.upTo($0.lastRevision) } ?? second
+    /// By history, and then by their last revisions.
+    package func lines() throws -> [BackupLine] {
+        let listed: [String] = try store.list()
+        let first: [BackupLine] = BackupLine.all(listed, at: self)
+        let hasGap: Bool =
+            zip(first, first.dropFirst()).contains { $0.start == $1.start }
+            || first.contains { line in
+                zip(line.chain, line.chain.dropFirst()).contains { $0.revision + 1 < $1.firstRevision }
+            }
+        guard hasGap else { return first }
+        // A listing may miss a file that is added meanwhile, and see a later one. So may the second, behind the first.
+        let (known, ends): (Set<String>, [Int64: Int64]) = (
+            Set(listed), Dictionary(first.map { ($0.start, $0.lastRevision) }, uniquingKeysWith: max)
+        )
+        let second: [String] = try store.list().filter { path in
+            if known.contains(path) { return true }
+            guard let file = BackupName.file(of: path), let end = BackupName.history(of: path).flatMap({ ends[$0] })
+            else { return false }
+            return file.kind != .snapshot && file.firstRevision <= end
         }
+        return try BackupLine.folding(BackupLine.all(second, at: self))
     }
 }

@@ -11,6 +11,7 @@ package final class ReceivedSnapshot: Sendable {
     private struct Streams {
         let compressed: BackupFile.Unfinished
         var digest: SnapshotDigest = SnapshotDigest()
+        var tail: [UInt8] = []
     }
 
     private let writer: BackupWriter
@@ -28,10 +29,14 @@ package final class ReceivedSnapshot: Sendable {
 
     package var byteCount: Int64 { streams.withLock { $0.digest.byteCount } }
 
+    /// Its last bytes.
+    package var tail: [UInt8] { streams.withLock { $0.tail } }
+
     package func append(_ bytes: [UInt8]) throws {
         try streams.withLock { streams in
             try file.write(bytes.span.bytes, at: streams.digest.byteCount)
             streams.digest.update(bytes)
+            streams.tail = Array((streams.tail + bytes.suffix(8)).suffix(8))
             try streams.compressed.append(bytes)
         }
     }

@@ -16,6 +16,12 @@ package struct StoredChanges {
         package let key: Range<Int>
     }
 
+    package struct Summary {
+        package let revision: Int64
+        package let time: Int64
+        package let checksum: UInt32
+    }
+
     /// The longest lease that a server grants, in seconds.
     package static let longestLease: Int64 = 9_000_000_000
     /// A merged file can be far larger than memory should be.
@@ -23,16 +29,22 @@ package struct StoredChanges {
 
     package let bytes: [UInt8]
     package private(set) var changes: [Change] = []
+    package private(set) var revisions: [Summary] = []
     /// Granted seconds by lease.
     package private(set) var timesToLive: [Int64: Int64] = [:]
 
     /// Passes a file to `take` in sections. Its checksum is known only behind the last one.
     package static func read(_ file: BackupFile, take: (StoredChanges) throws -> Void) throws {
         var (held, next, timesToLive): ([UInt8], Int64, [Int64: Int64]) = ([], file.header.firstRevision, [:])
+        var chain: UInt64 = file.header.chainBefore ?? 0
         func pass(_ count: Int) throws {
             let section = try StoredChanges(Array(held[..<count]), from: &next, timesToLive, path: file.path)
             (held, timesToLive) = (Array(held[count...]), section.timesToLive)
             guard next <= file.header.position.revision + 1 else { throw file.damage("it has too many revisions") }
+            for stored in section.revisions {
+                chain = ChainLink.extend(
+                    chain, by: UInt64(stored.revision), UInt64(stored.time), UInt64(stored.checksum))
+            }
             try take(section)
         }
         try file.read { piece in
@@ -44,6 +56,9 @@ package struct StoredChanges {
         }
         try pass(held.count)
         guard next > file.header.position.revision else { throw file.damage("it ends with revision \(next - 1)") }
+        guard file.header.chainBefore == nil || chain == file.header.position.chain else {
+            throw file.damage("its content is not what its link names")
+        }
     }
 
     /// - Parameters:
@@ -60,7 +75,9 @@ package struct StoredChanges {
                     guard (1...Self.longestLease).contains(seconds) else { throw .outOfRange(field: 2) }
                     timesToLive[try lease.signed(1)] = seconds
                 } else if field == ChangeBatch.Field.revision {
-                    try Self.read(next, in: try value.bytes(field), of: bytes.span, timesToLive, into: &changes)
+                    let range: Range<Int> = try value.bytes(field)
+                    let summary: Summary = try Self.read(next, in: range, of: bytes.span, timesToLive, into: &changes)
+                    revisions.append(summary)
                     next += 1
                 }
             }
@@ -72,11 +89,13 @@ package struct StoredChanges {
     private static func read(
         _ revision: Int64, in range: Range<Int>, of bytes: Span<UInt8>, _ timesToLive: [Int64: Int64],
         into changes: inout [Change]
-    ) throws(WireError) {
+    ) throws(WireError) -> Summary {
         typealias Field = RevisionChanges.Field
         var cursor: WireCursor = WireCursor(range)
         var (named, time, count): (Int64, Int64, Int64) = (0, 0, 0)
+        var (checksum, start): (CRC32C, Int) = (CRC32C(), range.lowerBound)
         while let (field, value) = try cursor.next(in: bytes) {
+            defer { start = cursor.offset }
             switch field {
             case Field.revision: named = try value.signed(field)
             case Field.time: time = try value.signed(field)
@@ -95,10 +114,12 @@ package struct StoredChanges {
                         lease: stored.lease, leaseSeconds: stored.lease == 0 ? 0 : timesToLive[stored.lease] ?? 0,
                         row: row,
                         key: row.lowerBound + stored.key.lowerBound..<row.lowerBound + stored.key.upperBound))
+                checksum.update(bytes.bytes.extracting(start..<row.upperBound))
                 count += 1
             default: break
             }
         }
         guard named == revision, count > 0 else { throw .outOfRange(field: Field.revision) }
+        return Summary(revision: revision, time: time, checksum: checksum.value)
     }
 }

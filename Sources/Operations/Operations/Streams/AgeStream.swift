@@ -38,6 +38,15 @@ package final class AgeEncryption: ByteSource {
         payload = AgePayload(key, salt: salt)
     }
 
+    /// Whether so many bytes can be the encryption of `plainBytes`, for any number of recipients.
+    package static func fits(_ size: Int64, plainBytes: Int64) -> Bool {
+        let (frameBytes, stanzaBytes): (Int64, Int64) = (70, 98)
+        let chunks: Int64 = max(1, (plainBytes + Int64(AgePayload.chunkBytes) - 1) / Int64(AgePayload.chunkBytes))
+        let stanzas: Int64 =
+            size - plainBytes - chunks * Int64(AgePayload.tagBytes) - Int64(AgePayload.saltBytes) - frameBytes
+        return stanzas > 0 && stanzas % stanzaBytes == 0
+    }
+
     package func next() throws -> [UInt8] {
         if let header = header.take() { return header }
         if payload.hasEnded { return [] }

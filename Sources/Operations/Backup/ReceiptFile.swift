@@ -1,0 +1,46 @@
+internal import MartletPlatformLinux
+internal import Platform
+
+/// Keeps the receipts of a `CopyState` across restarts: a line for each, of which later ones replace earlier ones. It is
+/// not synced: a receipt that is lost is made again from the listing and the directory, without its checksum.
+struct ReceiptFile: Sendable {
+    private let path: String
+    private let disk: LinuxDisk = LinuxDisk()
+
+    init(in directory: String) { path = "\(directory)/receipts" }
+
+    func read() throws -> [String: CopyState.Receipt] {
+        guard try disk.exists(path) else { return [:] }
+        let file: any DiskFile = try disk.open(path, .read)
+        var receipts: [String: CopyState.Receipt] = [:]
+        for line in try file.read(at: 0, count: Int(file.size())).split(separator: UInt8(ascii: "\n")) {
+            let words: [Substring] = String(decoding: line, as: UTF8.self).split(separator: " ")
+            // The last word shows that the line is whole.
+            guard words.count == 4, let size = Int64(words[1]), let checksum = UInt32(words[2], radix: 16),
+                words[3] == "sent" || words[3] == "unsound"
+            else { continue }
+            var receipt: CopyState.Receipt = CopyState.Receipt()
+            (receipt.sent, receipt.isUnsound) = ((size, checksum), words[3] == "unsound")
+            receipts[String(words[0])] = receipt
+        }
+        return receipts
+    }
+
+    func append(_ receipt: CopyState.Receipt, for object: String) throws {
+        let (file, bytes): (any DiskFile, [UInt8]) = (try disk.open(path, .create), Self.line(object, receipt))
+        try file.write(bytes.span.bytes, at: file.size())
+    }
+
+    func replace(by receipts: [String: CopyState.Receipt]) throws {
+        let bytes: [UInt8] = receipts.sorted { $0.key < $1.key }.flatMap { Self.line($0.key, $0.value) }
+        let file: any DiskFile = try disk.open(path + ".part", .truncate)
+        try file.write(bytes.span.bytes, at: 0)
+        try disk.rename(file.path, to: path)
+    }
+
+    private static func line(_ object: String, _ receipt: CopyState.Receipt) -> [UInt8] {
+        let (size, checksum): (Int64, UInt32) = receipt.sent ?? (0, 0)
+        return Array(
+            "\(object) \(size) \(String(checksum, radix: 16)) \(receipt.isUnsound ? "unsound" : "sent")\n".utf8)
+    }
+}

@@ -1,0 +1,249 @@
+import Base
+import Foundation
+import MartletBackup
+import MartletOperations
+import Synchronization
+import TestSupport
+
+/// A model of one cluster, and hosts that back it up into one store with the real recording, merging, expiry and copy.
+/// Every put and every change of the users has a number of its own, so a list of them tells a state from all others.
+final class BackupWorld {
+    struct Cluster {
+        var id: UInt64 = 1
+        var raftIndex: UInt64 = 1
+        /// From revision 2 on.
+        var puts: [Int] = []
+        /// The last one holds.
+        var users: [Int] = [0]
+
+        var head: ClusterHead { ClusterHead(clusterID: id, revision: Int64(puts.count + 1), raftIndex: raftIndex) }
+    }
+
+    /// What a backup's process has in its memory.
+    struct Memory {
+        var recording: Recording?
+        var retention: Retention = Retention()
+        var merger: ChangeMerger = ChangeMerger()
+        var runTime: Int64
+        var snapshot: BackupHeader?
+    }
+
+    /// A host, or its image.
+    final class Host {
+        let directory: String
+        var clockOffset: Int64 = 0
+        var memory: Memory?
+        var process: (writer: BackupWriter, copier: Copier)?
+        /// What it has received, and its copy does not reach yet.
+        var uncopied: [Sighting] = []
+
+        init(_ directory: String) { self.directory = directory }
+    }
+
+    struct Image {
+        let directory: String
+        let memory: Memory?
+        let copy: CopyState?
+        let cluster: Cluster
+    }
+
+    struct Sighting {
+        let time: Int64
+        let history: Int64
+        let puts: [Int]
+    }
+
+    struct State: Equatable {
+        var users: Int
+        var puts: [Int]
+    }
+
+    static let keep: Int64 = 400_000
+
+    let store: MemoryStore = MemoryStore()
+    private(set) var now: Int64 = 1_700_000_000_000
+    private(set) var cluster: Cluster = Cluster()
+    /// Each state of the cluster, and since when it had that.
+    private(set) var timeline: [(time: Int64, cluster: Cluster)] = []
+    /// States that a host has received, and called restorable from the store.
+    private(set) var copied: [Sighting] = []
+    private var hosts: [Host] = []
+    private var serial: Int = 0
+    private let root: String
+
+    init() throws {
+        // Thousands of files are synced.
+        let isInMemory: Bool = FileManager.default.isWritableFile(atPath: "/dev/shm")
+        root = isInMemory ? "/dev/shm/martlet-backup-\(UUID())" : try PackageFiles.temporaryDirectory("backup")
+        timeline = [(now, cluster)]
+    }
+
+    deinit { try? FileManager.default.removeItem(atPath: root) }
+
+    private func number() -> Int {
+        serial += 1
+        return serial
+    }
+
+    func wait(_ milliseconds: Int64) {
+        now += milliseconds
+        for host in hosts { host.memory?.runTime += milliseconds }
+    }
+
+    func become(_ next: Cluster) {
+        wait(1)
+        cluster = next
+        timeline.append((now, next))
+        wait(1)
+    }
+
+    func put() {
+        var next: Cluster = cluster
+        next.puts.append(number())
+        next.raftIndex += 1
+        become(next)
+    }
+
+    func changeUsers() {
+        var next: Cluster = cluster
+        next.users.append(number())
+        next.raftIndex += 1
+        become(next)
+    }
+
+    /// With an empty disk, or as the image has it: a process in that goes on where it was.
+    func boot(_ image: Image? = nil) throws -> Host {
+        let host: Host = Host("\(root)/\(number())")
+        hosts.append(host)
+        if let image { try FileManager.default.copyItem(atPath: image.directory, toPath: host.directory) }
+        try start(host, memory: image?.memory, copy: image?.copy)
+        return host
+    }
+
+    func start(_ host: Host, memory: Memory? = nil, copy: CopyState? = nil) throws {
+        stop(host)
+        let writer: BackupWriter = try BackupWriter(host.directory)
+        let copier: Copier = try Copier(of: host.directory, to: BackupDestination(store, recipients: []), state: copy)
+        host.process = (writer, copier)
+        let end: BackupWriter.End? = try writer.end()
+        let runTime: Int64 = try writer.runTime() + 1
+        host.memory =
+            memory
+            ?? Memory(recording: end.map { Recording(continuing: $0) }, runTime: runTime, snapshot: end?.snapshot)
+        if copy == nil { _ = try copier.list() }
+    }
+
+    func stop(_ host: Host) { (host.process, host.memory) = (nil, nil) }
+
+    func image(of host: Host, withMemory: Bool) throws -> Image {
+        let directory: String = "\(root)/\(number())"
+        try FileManager.default.copyItem(atPath: host.directory, toPath: directory)
+        return Image(
+            directory: directory, memory: withMemory ? host.memory : nil,
+            copy: withMemory ? host.process?.copier.state : nil, cluster: cluster)
+    }
+
+    /// Connects, and receives all that is new. It takes a snapshot if it needs one.
+    /// - Parameter sending: whether the new files of the chain reach the store at once.
+    func record(_ host: Host, snapshot isDue: Bool = false, sending: Bool = true) throws {
+        wait(1)
+        guard var memory = host.memory, let (writer, copier) = host.process else { return }
+        let reading: BackupClock.Reading = BackupClock.Reading(time: now + host.clockOffset, runTime: memory.runTime)
+        var found: [RevisionChanges]? = memory.recording.flatMap { try? changes(continuing: $0.durable) }
+        if found == nil {
+            let after: Int64 = max(1, cluster.head.revision - 3)
+            let history: Int64 = try writer.nextHistory(at: now + host.clockOffset)
+            memory.recording = Recording(history: history, of: cluster.head, after: after, recipients: 0)
+            (memory.snapshot, host.uncopied) = (nil, [])
+            found = stride(from: after + 1, through: cluster.head.revision, by: 1).map { changes(at: $0) }
+        }
+        guard var recording = memory.recording else { return }
+        recording.observe(raftIndex: cluster.raftIndex)
+        let time: Int64 = recording.stamp(reading).time
+        for revision in found ?? [] { recording.append(revision, at: time) }
+        recording.seal()
+        let users: UsersVersion = UsersVersion(revision: UInt64(cluster.users.last ?? 0))
+        var content: [UInt8] = Array("\(([Int(users.revision)] + cluster.puts).map { "\($0) " }.joined())#".utf8)
+        content += UInt64(CRC32C.checksum(content)).bigEndianBytes
+        var link: ChainLink?
+        if isDue || memory.snapshot?.users != users { link = recording.mark((content, time), at: time) }
+        while let path = try recording.writeNext(with: writer) { if sending { try copier.send(path) } }
+        if let link {
+            var header: BackupHeader = BackupHeader(
+                .snapshot, history: recording.history, from: recording.durable.revision, to: recording.durable,
+                contentBytes: Int64(content.count))
+            (header.users, header.chainBefore, header.position.checksums) = (users, link.before, [])
+            let name: String = header.name?.description ?? ""
+            try BackupFile.write(header, to: "\(host.directory)/\(BackupName.history(recording.history))/\(name)") {
+                try $0(content)
+            }
+            memory.snapshot = header
+        }
+        if link != nil || found?.isEmpty == false {
+            host.uncopied.append(Sighting(time: now, history: recording.history, puts: cluster.puts))
+        }
+        memory.recording = recording
+        host.memory = memory
+    }
+
+    private func changes(at revision: Int64) -> RevisionChanges {
+        var changes: RevisionChanges = RevisionChanges(revision)
+        changes.put(Array("\(cluster.puts[Int(revision) - 2])".utf8), [], created: revision, version: 1, lease: 0)
+        return changes
+    }
+
+    private func changes(continuing end: BackupPosition) throws -> [RevisionChanges] {
+        var stream: ChangeStream = try ChangeStream(continuing: end, in: cluster.head, compacted: 0)
+        var found: [RevisionChanges] = []
+        while stream.next <= cluster.head.revision { try stream.take(changes(at: stream.next)) { found.append($0) } }
+        return found
+    }
+
+    /// Expires and merges the host's files, and compares them with the store's.
+    /// - Returns: what it calls restorable then.
+    @discardableResult func keepHouse(_ host: Host, listing: Bool = true) throws -> CopyState.Reach? {
+        guard var memory = host.memory, let (writer, copier) = host.process else { return nil }
+        _ = try memory.retention.removeExpired(
+            in: writer, time: now + host.clockOffset - Self.keep, runTime: memory.runTime - Self.keep)
+        _ = try memory.merger.merge(in: writer, runTime: memory.runTime)
+        host.memory = memory
+        if listing { _ = try copier.list() }
+        let local: [BackupLine] = try copier.localLines()
+        try copier.sendMissing(local)
+        try copier.removeNeedless(before: memory.retention.base, local)
+        copier.survey(local)
+        guard listing, let reach = copier.state.reach, reach.history == memory.recording?.history else { return nil }
+        copied += host.uncopied.filter { $0.puts.count < reach.revision }
+        host.uncopied.removeAll { $0.puts.count < reach.revision }
+        return reach
+    }
+
+    /// - Throws: its refusal.
+    func restore(_ target: RestoreChoice.Target, named name: String? = nil, from other: MemoryStore? = nil) throws
+        -> State
+    {
+        let location: BackupLocation = BackupLocation(other ?? store)
+        let choice: RestoreChoice = try RestoreChoice(target, named: name, among: location.lines(), at: location) { _ in
+        }
+        var numbers: [Int] = []
+        func load(_ file: BackupFile) throws {
+            var content: [UInt8] = []
+            try file.read { content += $0 }
+            numbers = String(decoding: content.dropLast(9), as: UTF8.self).split(separator: " ").compactMap { Int($0) }
+        }
+        var point: RestoredPoint = try choice.loadSnapshot({ _ in }, load: load)
+        try choice.advance(&point, progress: { _, _ in }, interrupt: {}) { change, section in
+            numbers.append(Int(String(decoding: section.bytes[change.key], as: UTF8.self)) ?? -1)
+        }
+        return State(users: numbers[0], puts: Array(numbers.dropFirst()))
+    }
+
+    /// Whether the cluster had a state at some time between two others. Users are those of the last snapshot.
+    func had(_ state: State, from first: Int64 = 0, to last: Int64 = .max) -> Bool {
+        timeline.indices.contains { index in
+            let (since, cluster): (Int64, Cluster) = timeline[index]
+            return cluster.puts == state.puts && cluster.users.contains(state.users) && since <= last
+                && (index + 1 == timeline.count || timeline[index + 1].time >= first)
+        }
+    }
+}

@@ -1,0 +1,71 @@
+import MartletOperations
+import Synchronization
+
+/// An object store in memory whose listing may be late.
+final class MemoryStore: FileStore {
+    struct Contents {
+        var objects: [String: [UInt8]] = [:]
+        /// Stored, and not listed yet.
+        var hidden: Set<String> = []
+        /// Removed, and still listed with these sizes.
+        var ghosts: [String: Int64] = [:]
+        var isLate: Bool = false
+        var damaged: Set<String> = []
+        /// Sound objects that got other bytes.
+        var replaced: [String] = []
+        var removed: [String] = []
+    }
+
+    let name: String = "memory"
+    let contents: Mutex<Contents> = Mutex(Contents())
+
+    func list() -> [String] { sizes().keys.sorted() }
+
+    func sizes() -> [String: Int64] {
+        contents.withLock { all in
+            all.objects.filter { !all.hidden.contains($0.key) }.mapValues { Int64($0.count) }
+                .merging(all.ghosts) { stored, _ in stored }
+        }
+    }
+
+    func open(_ path: String) throws -> any ByteSource {
+        guard let bytes = contents.withLock({ $0.objects[path] }) else {
+            throw BackupDamage(path: path, reason: "there is no such object", isMissing: true)
+        }
+        return Pieces(bytes)
+    }
+
+    func write(_ source: any ByteSource, size: Int64, to path: String) throws {
+        let bytes: [UInt8] = try source.all()
+        contents.withLock { all in
+            if all.isLate, all.objects[path] == nil { all.hidden.insert(path) }
+            if all.damaged.remove(path) == nil, all.objects[path] ?? bytes != bytes { all.replaced.append(path) }
+            all.objects[path] = bytes
+        }
+    }
+
+    func remove(_ path: String) {
+        contents.withLock { all in
+            guard let bytes = all.objects.removeValue(forKey: path) else { return }
+            if all.isLate { all.ghosts[path] = Int64(bytes.count) }
+            all.damaged.remove(path)
+            all.removed.append(path)
+        }
+    }
+
+    /// The same objects as a writer of version 2 would have left them: without links.
+    /// - Parameter checksums: whether the headers keep those of the last revisions.
+    func withoutLinks(checksums: Bool) throws -> MemoryStore {
+        let older: MemoryStore = MemoryStore()
+        for (path, bytes) in contents.withLock({ $0.objects }).sorted(by: { $0.key < $1.key }) {
+            guard var header = try? BackupHeader(decoding: bytes, path: path), header.kind != .mark else { continue }
+            let content: ArraySlice<UInt8> = bytes.dropFirst(header.encoded.count)
+            (header.chainBefore, header.position.chain) = (nil, 0)
+            if !checksums { header.position.checksums = [] }
+            guard let file = header.name else { continue }
+            try older.write(
+                Pieces(header.encoded + content), size: 0, to: "\(BackupName.history(header.history))/\(file)")
+        }
+        return older
+    }
+}

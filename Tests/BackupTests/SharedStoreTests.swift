@@ -1,0 +1,315 @@
+import Base
+import Foundation
+import MartletBackup
+import MartletOperations
+import Synchronization
+import Testing
+
+/// Several writers, and images of them, on one store.
+@Suite struct SharedStoreTests {
+    /// Up to three hosts, while they and the cluster are reverted, restored and cloned.
+    private final class Run {
+        let world: BackupWorld
+        private(set) var faults: [String] = []
+        private(set) var counts: (restored: Int, refused: Int, claims: Int) = (0, 0, 0)
+        private var random: SeededGenerator
+        private let stepsClocks: Bool
+        private let harmsStore: Bool
+        /// The reader gets files without links, as in version 2.
+        private let isLinkless: Bool
+        private var hosts: [BackupWorld.Host]
+        private var images: [BackupWorld.Image] = []
+        private var claims: [(time: Int64, history: Int64, puts: [Int])] = []
+
+        init(seed: UInt64, isLinkless: Bool = false) throws {
+            let world: BackupWorld = try BackupWorld()
+            (self.world, random, self.isLinkless) = (world, SeededGenerator(seed: seed), isLinkless)
+            (stepsClocks, harmsStore) = (seed % 4 == 2 || seed % 8 == 7, seed % 4 == 3)
+            hosts = [try world.boot()]
+        }
+
+        func play(rounds: Int) throws {
+            for round in 1...rounds {
+                world.wait(Int64(1000 + random.next(below: 25_000)))
+                if random.chance(1, in: 3) { try disturb() }
+                for _ in 0..<random.next(below: 3) { world.put() }
+                if random.chance(1, in: 12) { world.changeUsers() }
+                for host in hosts where random.chance(5, in: 6) {
+                    try world.record(host, snapshot: random.chance(1, in: 10), sending: random.chance(5, in: 6))
+                    // It has just recorded, so what it claims is the cluster's state.
+                    if random.chance(1, in: 2) { try keepHouse(host) }
+                }
+                guard round % 10 == 0 else { continue }
+                try check()
+                if !faults.isEmpty, !isLinkless {
+                    return faults.append("at \(world.now):\n" + world.store.list().joined(separator: "\n"))
+                }
+            }
+            faults += world.store.contents.withLock { $0.replaced }.map { "\($0) was replaced" }
+        }
+
+        private func keepHouse(_ host: BackupWorld.Host) throws {
+            let reach: CopyState.Reach? = try world.keepHouse(host, listing: random.chance(2, in: 3))
+            let (isUnsound, removed): (Bool, [String]) = world.store.contents.withLock { all in
+                defer { all.removed = [] }
+                return (all.isLate || !all.damaged.isEmpty, all.removed)
+            }
+            // With a wrong clock, the line of its clone looks expired to a host.
+            if stepsClocks, hosts.count > 1 {
+                claims.removeAll { claim in removed.contains { BackupName.history(of: $0) == claim.history } }
+            }
+            guard let reach, !isUnsound, reach.revision == world.cluster.head.revision else { return }
+            claims.append((world.now, reach.history, world.cluster.puts))
+        }
+
+        private func disturb() throws {
+            let index: Int = random.next(below: hosts.count)
+            let (host, image): (BackupWorld.Host, BackupWorld.Image?) = (hosts[index], images.last)
+            switch random.next(below: 12) {
+            case 0: world.stop(host)
+            case 1: try world.start(host)
+            case 2, 3: images.append(try world.image(of: host, withMemory: random.chance(2, in: 3)))
+            case 4, 5, 6:
+                guard let image else { return }
+                world.stop(host)
+                if random.chance(3, in: 4) { world.become(image.cluster) }
+                hosts[index] = try world.boot(image)
+            case 7:
+                if hosts.count == 3 { world.stop(hosts.removeFirst()) }
+                hosts.append(try world.boot(random.chance(1, in: 2) ? image : nil))
+            case 8:
+                var restored: BackupWorld.Cluster = world.timeline[random.next(below: world.timeline.count)].cluster
+                if random.chance(1, in: 2) { (restored.id, restored.raftIndex) = (random.next(), 1) }
+                world.become(restored)
+            default:
+                if stepsClocks {
+                    host.clockOffset = [0, 0, -30_000, 45_000, -86_400_000, 86_400_000][random.next(below: 6)]
+                }
+                if harmsStore { harm() }
+            }
+        }
+
+        private func harm() {
+            let (kind, pick): (Int, Int) = (random.next(below: 4), random.next(below: 1 << 20))
+            claims = []
+            world.store.contents.withLock { all in
+                (all.isLate, all.hidden, all.ghosts) = (kind == 0, [], [:])
+                guard kind > 1, !all.objects.isEmpty else { return }
+                let path: String = all.objects.keys.sorted()[pick % all.objects.count]
+                if kind == 2 {
+                    all.objects[path] = nil
+                    all.damaged.remove(path)
+                } else {
+                    all.objects[path]?.removeLast(1)
+                    all.damaged.insert(path)
+                }
+            }
+        }
+
+        private func check() throws {
+            let store: MemoryStore = isLinkless ? try world.store.withoutLinks(checksums: false) : world.store
+            var targets: [RestoreChoice.Target] = [.newest]
+            for _ in 0..<4 {
+                targets.append(.revision(Int64(max(1, world.cluster.puts.count + 3 - random.next(below: 20)))))
+                targets.append(.time(world.now - Int64(random.next(below: Int(BackupWorld.keep) / 2))))
+            }
+            for target in targets {
+                guard let state = try? world.restore(target, from: store) else {
+                    counts.refused += 1
+                    continue
+                }
+                counts.restored += 1
+                judge(state, of: target)
+            }
+            guard !isLinkless else { return }
+            claims.removeAll { world.now - $0.time > BackupWorld.keep / 2 }
+            let lines: [BackupLine] = try BackupLocation(store).lines()
+            for claim in claims.prefix(1) + claims.suffix(2) {
+                counts.claims += 1
+                let target: RestoreChoice.Target = .revision(Int64(claim.puts.count + 1))
+                let names: [String] = lines.filter { $0.start == claim.history }.map(\.name)
+                let results: [Result<[Int], any Error>] = names.map { name in
+                    Result { try world.restore(target, named: name).puts }
+                }
+                if results.contains(where: { (try? $0.get()) == claim.puts }) { continue }
+                faults.append("\(target) of \(names) was called restorable at \(claim.time), and gives \(results)")
+            }
+        }
+
+        private func judge(_ state: BackupWorld.State, of target: RestoreChoice.Target) {
+            guard world.had(state) else { return faults.append("\(target) gives \(state), which never existed") }
+            var time: Int64 = world.now
+            switch target {
+            case .revision(let revision):
+                if state.puts.count + 1 != revision { faults.append("\(target) gives \(state)") }
+                return
+            case .time(let wanted): time = wanted
+            case .newest: break
+            }
+            guard !stepsClocks else { return }
+            // Lost files at the end look like a backup that has stopped.
+            let seen: Int64 = harmsStore ? 0 : world.copied.map(\.time).filter { $0 <= time }.max() ?? 0
+            if !world.had(state, from: seen, to: time) {
+                faults.append("\(target) gives \(state), which is stale or later; copied at \(seen)")
+            }
+        }
+    }
+
+    @Test func aRestoreGivesAStateThatExistedOrRefuses() throws {
+        let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
+        var total: (restored: Int, refused: Int, claims: Int) = (0, 0, 0)
+        for seed in first..<first + (isSoak ? 400 : 24) {
+            let run: Run = try Run(seed: seed)
+            try run.play(rounds: 60)
+            #expect(run.faults.isEmpty, "seed \(seed): \(run.faults.joined(separator: "\n"))")
+            total = (
+                total.restored + run.counts.restored, total.refused + run.counts.refused,
+                total.claims + run.counts.claims
+            )
+        }
+        print("shared store: \(total)")
+        #expect(total.restored > total.refused && total.claims > 100)
+    }
+
+    /// The control: a reader that takes files for a line because their revisions fit, and histories by their names.
+    @Test func withoutLinksItFindsMixedAndStaleStates() throws {
+        var missing: Set<String> = ["never existed", "stale"]
+        for seed: UInt64 in 0..<40 where !missing.isEmpty {
+            let run: Run = try Run(seed: seed * 4, isLinkless: true)
+            try run.play(rounds: 60)
+            missing = missing.filter { word in !run.faults.contains { $0.contains(word) } }
+        }
+        #expect(missing.isEmpty)
+    }
+
+    private func write(_ count: Int, to world: BackupWorld, _ host: BackupWorld.Host, each: Int64 = 1000) throws {
+        for _ in 0..<count {
+            world.wait(each)
+            world.put()
+            try world.record(host)
+            try world.keepHouse(host)
+        }
+    }
+
+    /// - Returns: the puts of the future that is lost.
+    private func revert(_ world: BackupWorld, clockToo: Bool = false) throws -> (lost: [Int], host: BackupWorld.Host) {
+        let host: BackupWorld.Host = try world.boot()
+        try write(5, to: world, host)
+        let (image, time): (BackupWorld.Image, Int64) = (try world.image(of: host, withMemory: true), world.now)
+        try write(8, to: world, host)
+        world.stop(host)
+        let lost: [Int] = world.cluster.puts
+        world.become(image.cluster)
+        let reverted: BackupWorld.Host = try world.boot(image)
+        if clockToo { reverted.clockOffset = time - world.now }
+        return (lost, reverted)
+    }
+
+    @Test(arguments: [3, 12]) func afterARevertTheLineThatWentOnIsRestored(puts: Int) throws {
+        let world: BackupWorld = try BackupWorld()
+        let (lost, host): ([Int], BackupWorld.Host) = try revert(world)
+        let before: Int64 = world.now - 500
+        try write(puts, to: world, host)
+        #expect(try world.restore(.newest).puts == world.cluster.puts)
+        #expect(try world.restore(.time(before)).puts == Array(lost.dropLast()))
+        #expect(try world.restore(.revision(4)).puts == Array(lost.prefix(3)))
+        #expect(throws: OperationError.self) { try world.restore(.revision(8)) }
+        let listing: BackupListing = try BackupListing(of: BackupLocation(world.store), verifying: true)
+        let named: [[Int]] = try listing.stretches.map { try world.restore(.newest, named: $0.history).puts }
+        #expect(Set(named) == [lost, world.cluster.puts] && listing.problems.isEmpty)
+
+        // The lost line expires like any other past.
+        for _ in 0..<3 {
+            try world.record(host, snapshot: true)
+            try write(3, to: world, host, each: BackupWorld.keep / 2)
+        }
+        #expect(try BackupLocation(world.store).lines().count == 1 && world.restore(.newest).puts == world.cluster.puts)
+    }
+
+    @Test func linesOfTheSameTimeAreRefusedWithTheirNames() throws {
+        let world: BackupWorld = try BackupWorld()
+        try write(4, to: world, revert(world, clockToo: true).host)
+        let refusal: OperationError? = #expect(throws: OperationError.self) { try world.restore(.newest) }
+        let listing: BackupListing = try BackupListing(of: BackupLocation(world.store), verifying: true)
+        #expect(listing.stretches.count == 2 && listing.problems.count == 1)
+        #expect(listing.stretches.allSatisfy { refusal?.description.contains($0.history + ": revisions") == true })
+    }
+
+    @Test func filesWithoutLinksAreCheckedByTheirHeaders() throws {
+        let world: BackupWorld = try BackupWorld()
+        try write(12, to: world, revert(world).host)
+        let (unchecked, checked): (MemoryStore, MemoryStore) = (
+            try world.store.withoutLinks(checksums: false), try world.store.withoutLinks(checksums: true)
+        )
+        // The first file behind the fork is that of the lost line.
+        let lost: String = try #require(world.store.list().first { $0.contains("changes-000000000007") })
+        let one: MemoryStore = MemoryStore()
+        try one.write(world.store.open(lost), size: 0, to: lost)
+        for (store, checksums) in [(unchecked, false), (checked, true)] {
+            let older: MemoryStore = try one.withoutLinks(checksums: checksums)
+            for path in older.list() { try store.write(older.open(path), size: 0, to: path) }
+        }
+        #expect(try !world.had(world.restore(.newest, from: unchecked)), "the control")
+        let refusal: BackupDamage? = #expect(throws: BackupDamage.self) { try world.restore(.newest, from: checked) }
+        #expect(refusal?.reason.contains("does not continue") == true)
+    }
+
+    @Test func aHostThatReturnsAfterAStandInIsRestored() throws {
+        let world: BackupWorld = try BackupWorld()
+        let first: BackupWorld.Host = try world.boot()
+        try write(5, to: world, first)
+        world.stop(first)
+        let standIn: BackupWorld.Host = try world.boot()
+        try write(5, to: world, standIn)
+        world.stop(standIn)
+        let (time, puts): (Int64, [Int]) = (world.now, world.cluster.puts)
+        try world.start(first)
+        for each: Int64 in [1000, 30_000] {
+            try write(4, to: world, first, each: each)
+            #expect(try world.restore(.newest).puts == world.cluster.puts)
+            #expect(try world.restore(.time(world.now)).puts == world.cluster.puts)
+            #expect(try world.restore(.time(time)).puts == puts && world.restore(.revision(11)).puts == puts)
+        }
+    }
+
+    @Test(arguments: ["cut", "changed"]) func aDamagedObjectIsFoundAndSentAgain(damage: String) throws {
+        let world: BackupWorld = try BackupWorld()
+        let host: BackupWorld.Host = try world.boot()
+        try write(3, to: world, host)
+        // The checksums outlast the process.
+        try world.start(host)
+        let copier: Copier = try #require(host.process?.copier)
+        #expect(try copier.readBack() == [])
+        for path in world.store.list() {
+            world.store.contents.withLock { all in
+                if damage == "cut" { all.objects[path]?.removeLast(1) } else { all.objects[path]?[20] ^= 1 }
+            }
+            let found: [String]? = damage == "cut" ? try copier.list() : try copier.readBack()
+            #expect(found == [path] && !copier.state.has(path))
+            try world.keepHouse(host)
+            #expect(try copier.readBack() == [] && world.restore(.newest).puts == world.cluster.puts)
+        }
+    }
+
+    /// The remote age counts from the last state that the copy's reach includes.
+    @Test func aCopyWithoutTheSnapshotOfChangedUsersLacksThatState() throws {
+        let world: BackupWorld = try BackupWorld()
+        let host: BackupWorld.Host = try world.boot()
+        try write(3, to: world, host)
+        world.changeUsers()
+        try world.record(host)
+        let before: CopyState.Reach = try #require(host.process?.copier.state.reach)
+        let snapshot: BackupName = try #require(host.memory?.snapshot?.name)
+        let wanted: CopyState.Reach = CopyState.Reach(history: before.history, revision: 4, snapshot: snapshot)
+        #expect(before.revision == 4 && !before.includes(wanted))
+        #expect(try world.keepHouse(host)?.includes(wanted) == true)
+    }
+
+    @Test func verificationFailsWithoutTheNewestSnapshot() throws {
+        let world: BackupWorld = try BackupWorld()
+        for _ in 0..<2 { try write(3, to: world, world.boot()) }
+        #expect(try BackupListing(of: BackupLocation(world.store), verifying: true).problems.isEmpty)
+        world.store.remove(try #require(world.store.list().last { $0.contains("snapshot") }))
+        #expect(try BackupListing(of: BackupLocation(world.store), verifying: true).problems.count == 1)
+    }
+}

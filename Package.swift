@@ -203,25 +203,42 @@ var targets: [Target] = [
         name: "CMartletZstd", path: "Sources/Support/CZstd", pkgConfig: "libzstd",
         providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]),
     layer(
+        "MartletStreams", at: "Sources/Backup/Streams",
+        ["Base", "Platform", "MartletPlatformLinux", "CMartletZlib", "CMartletZstd", crypto]),
+    layer(
         "MartletOperations", at: "Sources/Operations/Operations",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "RaftCore", "MartletRaftProto",
             "MartletWAL",
             "MartletSnapshotStore", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletMembership",
-            "MartletMemberCore", "MartletMemberRuntime", "MartletApply", "CMartletZlib", "CMartletZstd", crypto,
-            protobuf,
+            "MartletMemberCore", "MartletMemberRuntime", "MartletApply", "MartletStreams", crypto, protobuf,
         ]),
     layer(
-        "MartletS3", at: "Sources/Operations/S3",
+        "MartletBackupFormat", at: "Sources/Backup/BackupFormat",
         [
-            "Base", "MartletOperations", crypto, nioCore, nioHTTP1, nioSSL,
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletBackend", "MartletStreams",
+            "MartletOperations",
+        ]),
+    layer(
+        "MartletBackupStores", at: "Sources/Backup/BackupStores",
+        [
+            "Base", "Platform", "MartletPlatformLinux", "MartletStreams", "MartletOperations", "MartletBackupFormat",
+            crypto, nioCore, nioHTTP1, nioSSL,
             .product(name: "AsyncHTTPClient", package: "async-http-client"),
         ]),
     layer(
-        "MartletBackup", at: "Sources/Operations/Backup",
+        "MartletBackupRestoring", at: "Sources/Backup/BackupRestoring",
         [
-            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletClient", "MartletOperations",
-            protobuf, nioCore, nioPosix, nioHTTP1,
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletBolt", "MartletBackend",
+            "MartletMembership", "MartletOperations", "MartletBackupFormat",
+        ]),
+    layer(
+        "MartletBackupRecording", at: "Sources/Backup/BackupRecording",
+        [
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletBolt", "MartletClient",
+            "MartletStreams", "MartletOperations",
+            "MartletBackupFormat", "MartletBackupStores", "MartletBackupRestoring", protobuf, nioCore, nioPosix,
+            nioHTTP1,
         ]),
     layer(
         "MartletAdministration", at: "Sources/Operations/Administration",
@@ -231,18 +248,22 @@ var targets: [Target] = [
         ]),
     layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",
-        ["Base", "MartletPlatformLinux", "MartletOperations", "MartletS3", arguments]),
+        [
+            "Base", "MartletPlatformLinux", "MartletStreams", "MartletOperations", "MartletBackupFormat",
+            "MartletBackupStores", "MartletBackupRestoring", arguments,
+        ]),
     .executableTarget(
         name: "martletutl",
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletMVCC", "MartletMembership", "MartletMemberRuntime",
-            "MartletOperations", "MartletCommandSupport", arguments,
+            "MartletOperations", "MartletBackupFormat", "MartletBackupRestoring", "MartletCommandSupport", arguments,
         ], path: "Sources/Commands/martletutl", swiftSettings: strict),
     .executableTarget(
         name: "martletctl",
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletClient", "MartletOperations",
-            "MartletBackup",
+            "MartletStreams", "MartletBackupFormat", "MartletBackupStores", "MartletBackupRestoring",
+            "MartletBackupRecording",
             "MartletCommandSupport", protobuf, algorithms, nioCore, nioPosix, logging, arguments,
             "MartletUsage", "MartletAdministration",
         ], path: "Sources/Commands/martletctl", swiftSettings: strict),
@@ -431,7 +452,10 @@ var targets: [Target] = [
         ]),
     tests(
         "BackupTests",
-        ["Base", "MartletOperations", "MartletBackup", "MartletS3", "MartletClient", "HTTPTestSupport", "TestSupport"]),
+        [
+            "Base", "MartletStreams", "MartletOperations", "MartletBackupFormat", "MartletBackupStores",
+            "MartletBackupRestoring", "MartletBackupRecording", "MartletClient", "HTTPTestSupport", "TestSupport",
+        ]),
     tests(
         "ClientTests",
         [

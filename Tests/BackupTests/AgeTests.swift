@@ -1,6 +1,6 @@
 import Base
 import Foundation
-import MartletOperations
+import MartletStreams
 import TestSupport
 import Testing
 
@@ -74,8 +74,8 @@ extension ByteSource {
             for place in good.indices {
                 var odd = good
                 odd[place] = odd[place] == "q" ? "p" : "q"
-                #expect(throws: OperationError.self) { try AgeRecipient(String(odd)) }
-                #expect(throws: OperationError.self) { try AgeRecipient(String(good[..<place])) }
+                #expect(throws: MalformedBytes.self) { try AgeRecipient(String(odd)) }
+                #expect(throws: MalformedBytes.self) { try AgeRecipient(String(good[..<place])) }
             }
             let text = String(decoding: try contents(keys[0].file), as: UTF8.self)
             #expect(try AgeIdentity.all(in: Array(("\u{FEFF}" + text.replacing("\n", with: " \r\n")).utf8)).count == 1)

@@ -1,6 +1,7 @@
 import Base
 import Foundation
-import MartletOperations
+import MartletBackupFormat
+import MartletBackupRecording
 import TestSupport
 import Testing
 

@@ -1,7 +1,8 @@
 import Base
 import Foundation
+import MartletBackupFormat
+import MartletBackupRecording
 import MartletClient
-import MartletOperations
 import TestSupport
 import Testing
 

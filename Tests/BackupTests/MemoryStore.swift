@@ -1,4 +1,5 @@
-import MartletOperations
+import MartletBackupFormat
+import MartletStreams
 import Synchronization
 
 /// An object store in memory whose listing may be late.

@@ -1,5 +1,6 @@
 import Foundation
-import MartletS3
+import MartletBackupStores
+import MartletStreams
 import TestSupport
 import Testing
 

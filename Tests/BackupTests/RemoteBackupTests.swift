@@ -1,7 +1,8 @@
 import Foundation
+import MartletBackupFormat
+import MartletBackupStores
 import MartletClient
-import MartletOperations
-import MartletS3
+import MartletStreams
 import TestSupport
 import Testing
 

@@ -1,7 +1,9 @@
 import Base
 import Foundation
+import MartletBackupFormat
+import MartletBackupStores
 import MartletOperations
-import MartletS3
+import MartletStreams
 import TestSupport
 import Testing
 

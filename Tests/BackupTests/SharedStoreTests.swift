@@ -1,6 +1,8 @@
 import Base
 import Foundation
-import MartletBackup
+import MartletBackupFormat
+import MartletBackupRecording
+import MartletBackupRestoring
 import MartletOperations
 import Synchronization
 import Testing

@@ -1,5 +1,6 @@
 import Foundation
 import MartletClient
+import MartletStreams
 import TestSupport
 import Testing
 

@@ -28,10 +28,10 @@ enum CodeRules {
         // The bytes of a key, for `Hasher`.
         "Sources/Operations/Operations/DatabaseFile+Inspection.swift",
         // The streams of zlib and zstd.
-        "Sources/Operations/Operations/Streams/GzipStream.swift",
-        "Sources/Operations/Operations/Streams/ZstdStream.swift",
+        "Sources/Backup/Streams/GzipStream.swift",
+        "Sources/Backup/Streams/ZstdStream.swift",
         // The bytes of a key of swift-crypto.
-        "Sources/Operations/Operations/Streams/AgeHeader.swift",
+        "Sources/Backup/Streams/AgeHeader.swift",
         // The bytes of gRPC's messages.
         "Sources/Client/MartletClient/Connection/Attempt.swift",
         // Hashes all bytes of a key at once.

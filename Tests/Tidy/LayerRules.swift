@@ -100,7 +100,8 @@ enum LayerRules {
         "martletctl": sockets.union([
             "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "CommandSupport",
             "SwiftProtobuf", "AsyncAlgorithms", "ArgumentParser", "Logging", "Dispatch", "FoundationEssentials",
-            "Glibc", "Synchronization", "Usage", "Administration", "Backup",
+            "Glibc", "Synchronization", "Usage", "Administration", "Streams", "BackupFormat", "BackupStores",
+            "BackupRestoring", "BackupRecording",
         ]),
         "Administration": [
             "Base", "EtcdProto", "Usage", "Membership", "MemberCore", "MartletClient", "SwiftProtobuf", "NIOCore",
@@ -108,23 +109,35 @@ enum LayerRules {
         ],
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
-            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Apply", "CZlib", "CZstd", "Crypto",
+            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Apply", "Streams", "Crypto",
             "SwiftProtobuf", "FoundationEssentials", "Synchronization", "Dispatch",
         ],
-        "S3": [
-            "Base", "Operations", "AsyncHTTPClient", "Crypto", "NIOCore", "NIOHTTP1", "NIOSSL", "Glibc",
+        "Streams": ["Base", "Platform", "PlatformLinux", "CZlib", "CZstd", "Crypto", "FoundationEssentials"],
+        "BackupFormat": [
+            "Base", "Platform", "PlatformLinux", "EtcdProto", "Backend", "Streams", "Operations", "Dispatch",
+            "Synchronization",
+        ],
+        "BackupStores": [
+            "Base", "Platform", "PlatformLinux", "Streams", "Operations", "BackupFormat", "AsyncHTTPClient", "Crypto",
+            "NIOCore", "NIOHTTP1", "NIOSSL", "Glibc",
             "FoundationEssentials", "Synchronization",
         ],
-        "Backup": sockets.union([
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "SwiftProtobuf",
+        "BackupRestoring": [
+            "Base", "Platform", "PlatformLinux", "EtcdProto", "Bolt", "Backend", "Membership", "Operations",
+            "BackupFormat", "FoundationEssentials",
+        ],
+        "BackupRecording": sockets.union([
+            "Base", "Platform", "PlatformLinux", "EtcdProto", "Bolt", "MartletClient", "Streams", "Operations",
+            "BackupFormat", "BackupStores", "BackupRestoring", "SwiftProtobuf",
             "Dispatch", "FoundationEssentials", "Synchronization",
         ]),
         "CommandSupport": [
-            "Base", "Platform", "PlatformLinux", "Operations", "S3", "ArgumentParser", "Glibc", "FoundationEssentials",
+            "Base", "Platform", "PlatformLinux", "Streams", "Operations", "BackupFormat", "BackupStores",
+            "BackupRestoring", "ArgumentParser", "Glibc", "FoundationEssentials",
         ],
         "martletutl": [
             "Base", "Platform", "PlatformLinux", "MVCC", "Membership", "MemberRuntime", "Operations", "CommandSupport",
-            "ArgumentParser",
+            "BackupFormat", "BackupRestoring", "ArgumentParser",
         ],
     ]
 

@@ -1,6 +1,7 @@
 internal import ArgumentParser
 internal import Base
-internal import MartletOperations
+internal import MartletBackupFormat
+internal import MartletBackupRestoring
 
 /// `backup list`, which both tools have.
 package struct BackupListOptions: ParsableArguments {

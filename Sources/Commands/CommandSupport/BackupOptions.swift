@@ -1,9 +1,11 @@
 internal import ArgumentParser
 internal import Base
 internal import FoundationEssentials
-package import MartletOperations
+package import MartletBackupFormat
+package import MartletBackupRestoring
+internal import MartletBackupStores
 internal import MartletPlatformLinux
-internal import MartletS3
+internal import MartletStreams
 internal import Platform
 
 /// The keys that open encrypted files.

@@ -1,6 +1,7 @@
 package import ArgumentParser
 internal import Base
 package import MartletOperations
+internal import MartletStreams
 
 /// `snapshot restore`, which both tools have.
 package struct RestoreOptions: ParsableArguments {

@@ -1,5 +1,6 @@
 internal import Glibc
 internal import MartletOperations
+internal import MartletStreams
 
 /// Standard input, a pipe or a file, read from its beginning to its end.
 final class StreamSource: ByteSource {

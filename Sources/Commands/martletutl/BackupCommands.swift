@@ -1,5 +1,7 @@
 internal import ArgumentParser
 internal import Base
+internal import MartletBackupFormat
+internal import MartletBackupRestoring
 internal import MartletCommandSupport
 internal import MartletOperations
 

@@ -21,10 +21,10 @@ package struct SnapshotStatus: Equatable {
 
 extension DatabaseFile {
     /// Stands for a key in a set, in 16 bytes whatever its length.
-    struct Digest: Hashable {
+    package struct Digest: Hashable {
         private let halves: SIMD2<Int>
 
-        init(_ key: RawSpan) {
+        package init(_ key: RawSpan) {
             var halves: SIMD2<Int> = .zero
             for half in 0..<2 {
                 var hasher: Hasher = Hasher()

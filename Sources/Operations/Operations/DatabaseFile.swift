@@ -1,7 +1,8 @@
 internal import Base
 internal import MartletBackend
-internal import MartletBolt
+package import MartletBolt
 internal import MartletPlatformLinux
+internal import MartletStreams
 internal import Platform
 
 /// Why an operation on files has not been carried out.
@@ -31,10 +32,10 @@ package struct DatabaseFile {
     }
 
     /// Address space for a file and its growth.
-    static func mapCapacity(for size: Int64) -> Int { max(64 << 30, Int(size) * 2) }
+    package static func mapCapacity(for size: Int64) -> Int { max(64 << 30, Int(size) * 2) }
 
     /// Checks every page.
-    func open(writing: Bool = false) throws -> Database {
+    package func open(writing: Bool = false) throws -> Database {
         let database: Database = try whenReleased { capacity in
             var options: Database.Options = Database.Options()
             options.readOnly = !writing
@@ -79,5 +80,15 @@ package struct DatabaseFile {
             }
             Parker().park(until: clock.now() + .milliseconds(50))
         }
+    }
+}
+
+extension Packing {
+    /// For readers that need the pages in place, and would call such a file damaged.
+    static func refuse(_ path: String) throws {
+        guard let packing = try ofFile(path) else { return }
+        throw OperationError(
+            "\(path) is \(packing == .age ? "encrypted" : "compressed"): `snapshot restore` takes it as it is; for "
+                + "this command, unpack it with `\(packing.rawValue) -d`")
     }
 }

@@ -3,9 +3,10 @@ internal import MartletBackend
 internal import MartletBolt
 internal import MartletMemberCore
 internal import MartletMemberRuntime
-internal import MartletMembership
+package import MartletMembership
 internal import MartletPlatformLinux
 internal import MartletSnapshotStore
+package import MartletStreams
 internal import MartletWAL
 internal import Platform
 internal import RaftCore
@@ -57,7 +58,7 @@ package struct Restore {
                     try file.write(piece.span.bytes, at: size)
                     size += Int64(piece.count)
                 }
-            } catch let error where error is MalformedBytes || error is OperationError {
+            } catch let error as MalformedBytes {
                 throw OperationError("\(name) cannot be used: \(error)")
             }
             do {
@@ -76,7 +77,7 @@ package struct Restore {
     /// - Parameters:
     ///   - path: what errors call the source.
     ///   - fill: writes and syncs the backend file at the path that it is given.
-    func build(from path: String, fill: (String) throws -> RaftCluster) throws -> Founded {
+    package func build(from path: String, fill: (String) throws -> RaftCluster) throws -> Founded {
         let target: String = disk.absolutePath(dataDirectory)
         let logTarget: String = disk.absolutePath(walDirectory ?? "\(target)/member/wal")
         guard !(target + "/").hasPrefix(logTarget + "/") else {
@@ -105,7 +106,7 @@ package struct Restore {
     }
 
     /// - Parameter origin: added to the token.
-    func newCluster(origin: String = "") throws -> RaftCluster {
+    package func newCluster(origin: String = "") throws -> RaftCluster {
         var settings: MemberConfiguration = MemberConfiguration()
         settings.name = name
         settings.initialClusterToken = clusterToken + origin

@@ -1,10 +1,11 @@
 internal import Base
 internal import Crypto
 internal import MartletPlatformLinux
+internal import MartletStreams
 internal import Platform
 
 /// A snapshot as a server sends it: a backend file, and its SHA-256 behind it.
-struct SnapshotReader {
+package struct SnapshotReader {
     private static let checksumBytes: Int = 32
     private static let blockBytes: Int = 1 << 20
 
@@ -12,9 +13,9 @@ struct SnapshotReader {
     /// A backend file has whole sectors.
     let hasChecksum: Bool
     /// Without the checksum.
-    let size: Int64
+    package let size: Int64
 
-    init(_ path: String) throws {
+    package init(_ path: String) throws {
         file = try LinuxDisk().open(path, .read)
         let length: Int64 = try file.size()
         hasChecksum = length % 512 == Self.checksumBytes

@@ -1,9 +1,9 @@
 internal import MartletMemberCore
 internal import MartletMemberRuntime
-internal import MartletPlatformLinux
-internal import Platform
+package import MartletPlatformLinux
+package import Platform
 
-func parent(of path: String) -> String {
+package func parent(of path: String) -> String {
     guard let slash = path.lastIndex(of: "/") else { return "." }
     return slash == path.startIndex ? "/" : String(path[..<slash])
 }
@@ -60,7 +60,7 @@ struct StagedDirectory {
 }
 
 extension LinuxDisk {
-    func createDirectories(_ path: String) throws(DiskError) {
+    package func createDirectories(_ path: String) throws(DiskError) {
         if try exists(path) { return }
         try createDirectories(parent(of: path))
         try createDirectory(path)
@@ -68,7 +68,7 @@ extension LinuxDisk {
     }
 
     /// Does not follow links: `remove` takes them like files.
-    func removeTree(_ path: String) throws(DiskError) {
+    package func removeTree(_ path: String) throws(DiskError) {
         do { try remove(path) } catch {
             guard error.reason == .directoryNotEmpty else { throw error }
             for name in try list(path) { try removeTree("\(path)/\(name)") }

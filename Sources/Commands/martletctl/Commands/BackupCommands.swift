@@ -1,11 +1,13 @@
 internal import ArgumentParser
 internal import Base
 internal import FoundationEssentials
-internal import MartletBackup
+internal import MartletBackupFormat
+internal import MartletBackupRecording
+internal import MartletBackupStores
 internal import MartletClient
 internal import MartletCommandSupport
-internal import MartletOperations
 internal import MartletPlatformLinux
+internal import MartletStreams
 internal import Platform
 
 struct BackupCommands: ParsableCommand {

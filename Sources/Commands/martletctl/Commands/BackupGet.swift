@@ -2,6 +2,8 @@ internal import ArgumentParser
 internal import Base
 internal import FoundationEssentials
 internal import MartletAdministration
+internal import MartletBackupFormat
+internal import MartletBackupRestoring
 internal import MartletClient
 internal import MartletCommandSupport
 internal import MartletEtcdProto

@@ -1,0 +1,183 @@
+internal import Base
+internal import MartletEtcdProto
+internal import MartletStreams
+
+/// Why a file of a backup cannot be used.
+package struct BackupDamage: Error, CustomStringConvertible {
+    package let path: String
+    package let reason: String
+    package let isMissing: Bool
+
+    package init(path: String, reason: String, isMissing: Bool = false) {
+        (self.path, self.reason, self.isMissing) = (path, reason, isMissing)
+    }
+
+    package var description: String { "\(path) cannot be used: \(reason)" }
+}
+
+/// What `AuthStatus` answers: it differs after each change of users or roles.
+package struct UsersVersion: Equatable, Sendable {
+    package var revision: UInt64
+    package var isEnabled: Bool
+
+    package init(revision: UInt64 = 0, isEnabled: Bool = false) {
+        self.revision = revision
+        self.isEnabled = isEnabled
+    }
+}
+
+/// How far a history has come, and what shows that a cluster continues it.
+package struct BackupPosition: Equatable, Sendable {
+    package var clusterID: UInt64 = 0
+    package var revision: Int64 = 1
+    /// Milliseconds since 1970.
+    package var time: Int64 = 0
+    /// Milliseconds for which backups have run in the directory, by a clock that does not step; 0 in version 1.
+    package var runTime: Int64 = 0
+    /// The last revision that was written without the time of a lease that may have been alive.
+    package var lacksLeasesAt: Int64 = 0
+    /// An index that the cluster has committed.
+    package var raftIndex: UInt64 = 0
+    /// The checksums of the last revisions, the newest at the end.
+    package var checksums: [UInt32] = []
+    /// The checksum of all that the history has recorded; see `ChainLink`.
+    package var chain: UInt64 = 0
+    /// The number of the clock's last step.
+    package var steps: Int = 0
+    /// A checksum of the recipients that the history's copy is encrypted for; 0 for none.
+    package var recipients: UInt32 = 0
+
+    package init() {}
+
+    /// - Parameter time: when the revision arrived.
+    package mutating func advance(to revision: Int64, checksum: UInt32, at time: Int64) {
+        (self.revision, self.time) = (revision, time)
+        if checksums.count >= ChangeBatch.overlap { checksums.removeFirst() }
+        checksums.append(checksum)
+        chain = ChainLink.extend(chain, by: UInt64(revision), UInt64(time), UInt64(checksum))
+    }
+
+    /// Whether both are of one cluster, and have the same checksums for the revisions that both know.
+    package func agrees(with other: BackupPosition) -> Bool {
+        let shared: Int64 = min(revision, other.revision)
+        let ours: ArraySlice<UInt32> = checksums.dropLast(Int(clamping: revision - shared))
+        let theirs: ArraySlice<UInt32> = other.checksums.dropLast(Int(clamping: other.revision - shared))
+        return clusterID == other.clusterID && zip(ours.reversed(), theirs.reversed()).allSatisfy { $0 == $1 }
+    }
+}
+
+/// The beginning of each file: a skippable frame of zstd, in version 1 a gzip header. Format: docs/formats/backup.md.
+package struct BackupHeader: Equatable, Sendable {
+    /// That of a snapshot is padded to this length, so that it can be written behind the content.
+    package static let snapshotBytes: Int = 256
+    /// Enough to tell its length.
+    static let leastBytes: Int = 16
+    private static let version: UInt8 = 3
+    private static let skippable: [UInt8] = [0x5B, 0x2A, 0x4D, 0x18]
+    /// Deflate, an extra field, no time, Unix.
+    private static let gzip: [UInt8] = [0x1F, 0x8B, 8, 4, 0, 0, 0, 0, 0, 3]
+    private static let mark: [UInt8] = Array("MB".utf8)
+    /// The end of the year 9999, beyond which a time has no name.
+    static let timeLimit: Int64 = 253_402_300_800_000
+
+    package var kind: BackupName.Kind
+    /// The time in the name of its history.
+    package var history: Int64
+    package var firstRevision: Int64
+    /// At its end.
+    package var position: BackupPosition
+    package var contentBytes: Int64
+    package var users: UsersVersion = UsersVersion()
+    /// The chain checksum before it; nil before version 3.
+    package var chainBefore: UInt64?
+    /// Of a step: the time that the clock would have shown.
+    package var steppedFrom: Int64 = 0
+
+    package init(
+        _ kind: BackupName.Kind, history: Int64, from first: Int64, to position: BackupPosition, contentBytes: Int64
+    ) {
+        (self.kind, self.history, firstRevision) = (kind, history, first)
+        (self.position, self.contentBytes) = (position, contentBytes)
+    }
+
+    package var encoded: [UInt8] {
+        var fields: [UInt8] = Self.mark + [chainBefore == nil ? 2 : Self.version]
+        let numbers: [UInt64] = [
+            kind.rawValue, UInt64(history), position.clusterID, UInt64(firstRevision), UInt64(position.revision),
+            UInt64(position.time), UInt64(contentBytes), position.raftIndex, users.revision, users.isEnabled ? 1 : 0, 0,
+            UInt64(position.runTime), UInt64(position.steps), UInt64(position.lacksLeasesAt), 0, chainBefore ?? 0,
+            position.chain, UInt64(steppedFrom), UInt64(position.recipients),
+        ]
+        for (field, number) in zip(1..., numbers) where number != 0 {
+            Wire.appendVarintField(field, number, to: &fields)
+        }
+        if kind == .snapshot {
+            // Bytes of one field cannot fill every gap, because their length takes one byte or two.
+            while case let room = Self.snapshotBytes - 12 - fields.count, room > 0 {
+                Wire.appendBytesField(15, [UInt8](repeating: 0, count: (room > 120 ? 100 : room) - 2), to: &fields)
+            }
+        } else if !position.checksums.isEmpty {
+            Wire.appendBytesField(11, position.checksums.flatMap(\.bigEndianBytes), to: &fields)
+        }
+        var bytes: [UInt8] = Self.skippable
+        bytes.append(littleEndian: UInt64(fields.count + 4), count: 4)
+        bytes += fields
+        bytes.append(bigEndian: CRC32C.checksum(bytes))
+        return bytes
+    }
+
+    /// - Parameter start: `leastBytes` of a file.
+    /// - Throws: `MalformedBytes`.
+    static func length(of start: [UInt8]) throws -> Int {
+        guard start.count >= leastBytes else { throw MalformedBytes.cutShort }
+        if start.starts(with: gzip), start[12..<14] == mark[...] { return 16 + (Int(start[14]) | Int(start[15]) << 8) }
+        guard start.starts(with: skippable), start[6..<10] == [0, 0] + mark else {
+            throw MalformedBytes("it does not begin as a file of a backup does")
+        }
+        return 8 + (Int(start[4]) | Int(start[5]) << 8)
+    }
+
+    /// - Parameter bytes: the beginning of the file, which may go on behind the header.
+    package init(decoding bytes: [UInt8], path: String) throws(BackupDamage) {
+        func damage(_ reason: String) -> BackupDamage { BackupDamage(path: path, reason: reason) }
+        let end: Int
+        do { end = try Self.length(of: bytes) - 4 } catch { throw damage("\(error)") }
+        let (place, versions): (Int, ClosedRange<UInt8>) =
+            bytes.starts(with: Self.gzip) ? (16, 1...1) : (10, 2...Self.version)
+        guard end > place, end + 4 <= bytes.count else { throw damage("its header is cut short") }
+        guard CRC32C.checksum(Array(bytes[..<end])) == UInt32(bigEndianBytes: bytes[end..<end + 4]) else {
+            throw damage("the checksum of its header differs")
+        }
+        guard versions.contains(bytes[place]) else {
+            throw damage("it has version \(bytes[place]) of the format, which needs a newer release")
+        }
+        guard let header = try? Self.decode(WireMessage(bytes, in: place + 1..<end), version: bytes[place]) else {
+            throw damage("its header is malformed")
+        }
+        self = header
+    }
+
+    private static func decode(_ message: WireMessage, version: UInt8) throws -> BackupHeader? {
+        var position: BackupPosition = BackupPosition()
+        (position.clusterID, position.revision) = (try message.unsigned(3), try message.signed(5))
+        (position.time, position.raftIndex) = (try message.signed(6), try message.unsigned(8))
+        (position.runTime, position.lacksLeasesAt) = (try message.signed(12), try message.signed(14))
+        (position.steps, position.chain) = (Int(clamping: try message.unsigned(13)), try message.unsigned(17))
+        position.recipients = UInt32(truncatingIfNeeded: try message.unsigned(19))
+        let checksums: [UInt8] = try message.byteString(11)
+        guard let kind = BackupName.Kind(rawValue: try message.unsigned(1)), checksums.count % 4 == 0,
+            (0..<timeLimit).contains(position.time), (0..<timeLimit).contains(position.runTime),
+            position.lacksLeasesAt >= 0, try message.signed(7) >= 0, checksums.count / 4 < position.revision
+        else { return nil }
+        position.checksums = stride(from: 0, to: checksums.count, by: 4).map {
+            UInt32(bigEndianBytes: checksums[$0..<$0 + 4])
+        }
+        var header: BackupHeader = BackupHeader(
+            kind, history: try message.signed(2), from: try message.signed(4), to: position,
+            contentBytes: try message.signed(7))
+        header.users = UsersVersion(revision: try message.unsigned(9), isEnabled: try message.bool(10))
+        header.steppedFrom = try message.signed(18)
+        if version >= 3 { header.chainBefore = try message.unsigned(16) }
+        return header
+    }
+}

@@ -1,0 +1,119 @@
+internal import Base
+internal import MartletBackend
+internal import MartletEtcdProto
+
+/// The changes of one revision, in their order, as rows of bucket `key`.
+package struct RevisionChanges: Sendable {
+    enum Field {
+        static let revision: Int = 1
+        static let time: Int = 2
+        static let put: Int = 3
+        static let delete: Int = 4
+    }
+
+    package let revision: Int64
+    /// The leases that its keys are attached to.
+    private(set) var leases: [Int64] = []
+    private(set) var rows: [UInt8] = []
+
+    package init(_ revision: Int64) { self.revision = revision }
+
+    package mutating func put(_ key: [UInt8], _ value: [UInt8], created: Int64, version: Int64, lease: Int64) {
+        let row: StoredKeyValue = StoredKeyValue(
+            createRevision: created, modRevision: revision, version: version, lease: lease)
+        let size: Int = row.encodedSize(keyCount: key.count, valueCount: value.count)
+        Wire.appendBytesHeader(Field.put, count: size, to: &rows)
+        row.append(key: key[...], value: value[...], to: &rows)
+        if lease != 0, lease != leases.last { leases.append(lease) }
+    }
+
+    package mutating func delete(_ key: [UInt8]) {
+        Wire.appendBytesHeader(Field.delete, count: Wire.bytesFieldSize(1, key.count), to: &rows)
+        Wire.appendBytesField(1, key, to: &rows)
+    }
+
+    package var checksum: UInt32 { CRC32C.checksum(rows) }
+}
+
+/// What becomes one file of the chain: consecutive revisions, a mark or a step. Format: docs/formats/backup.md.
+package struct ChangeBatch: Sendable {
+    enum Field {
+        static let lease: Int = 1
+        static let revision: Int = 2
+    }
+
+    /// How many revisions a cluster has to repeat to show that it continues a history.
+    package static let overlap: Int = 32
+
+    package private(set) var kind: BackupName.Kind = .changes
+    package let firstRevision: Int64
+    package let chainBefore: UInt64
+    package private(set) var steppedFrom: Int64 = 0
+    package var position: BackupPosition
+    package private(set) var leases: Set<Int64> = []
+    private var revisions: [UInt8] = []
+
+    package init(after position: BackupPosition) {
+        (firstRevision, chainBefore) = (position.revision + 1, position.chain)
+        self.position = position
+    }
+
+    /// The place of a snapshot in the chain.
+    /// - Parameter snapshot: the last bytes of its content, and when the first arrived.
+    package init(marking snapshot: (tail: [UInt8], time: Int64), after position: BackupPosition, at time: Int64) {
+        self.init(after: position)
+        (kind, self.position.time) = (.mark, time)
+        self.position.chain = ChainLink.extend(chainBefore, bySnapshotEnding: snapshot.tail, of: snapshot.time)
+    }
+
+    package init(stepFrom from: Int64, to: Int64, after position: BackupPosition) {
+        self.init(after: position)
+        (kind, steppedFrom, self.position.time) = (.step, from, to)
+        self.position.steps += 1
+        self.position.chain = ChainLink.extend(chainBefore, by: UInt64(from), UInt64(to))
+    }
+
+    package func header(history: Int64, contentBytes: Int) -> BackupHeader {
+        var header: BackupHeader = BackupHeader(
+            kind, history: history, from: min(firstRevision, position.revision), to: position,
+            contentBytes: Int64(contentBytes))
+        (header.chainBefore, header.steppedFrom) = (chainBefore, steppedFrom)
+        return header
+    }
+
+    package var isEmpty: Bool { revisions.isEmpty }
+    package var byteCount: Int { revisions.count }
+
+    /// - Parameter time: when it was received.
+    package mutating func append(_ changes: RevisionChanges, at time: Int64) {
+        precondition(changes.revision == position.revision + 1, "a gap before revision \(changes.revision)")
+        position.advance(to: changes.revision, checksum: changes.checksum, at: time)
+        leases.formUnion(changes.leases)
+        let (revision, time): (UInt64, UInt64) = (UInt64(position.revision), UInt64(position.time))
+        let size: Int =
+            Wire.varintFieldSize(RevisionChanges.Field.revision, revision)
+            + Wire.varintFieldSize(RevisionChanges.Field.time, time) + changes.rows.count
+        Wire.appendBytesHeader(Field.revision, count: size, to: &revisions)
+        Wire.appendVarintField(RevisionChanges.Field.revision, revision, to: &revisions)
+        Wire.appendVarintField(RevisionChanges.Field.time, time, to: &revisions)
+        revisions += changes.rows
+    }
+
+    /// - Parameter timesToLive: the granted seconds of leases, as far as they are known.
+    package func content(timesToLive: [Int64: Int64]) -> [UInt8] {
+        var bytes: [UInt8] = []
+        for lease in leases.sorted() {
+            guard let seconds = timesToLive[lease], seconds > 0 else { continue }
+            Wire.appendBytesField(Field.lease, Self.leaseRow(lease, seconds: seconds), to: &bytes)
+        }
+        return bytes + revisions
+    }
+
+    /// The value of a row of bucket `lease`.
+    package static func leaseRow(_ id: Int64, seconds: Int64) -> [UInt8] {
+        var row: [UInt8] = []
+        Wire.appendVarintField(1, UInt64(bitPattern: id), to: &row)
+        Wire.appendVarintField(2, UInt64(seconds), to: &row)
+        return row
+    }
+}

@@ -1,0 +1,142 @@
+internal import FoundationEssentials
+internal import MartletBackupFormat
+internal import MartletClient
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+/// Where a cluster stands.
+package struct ClusterHead: Sendable {
+    let clusterID: UInt64
+    package let revision: Int64
+    /// At least every index that was committed before the question.
+    let raftIndex: UInt64
+
+    package init(clusterID: UInt64, revision: Int64, raftIndex: UInt64) {
+        (self.clusterID, self.revision, self.raftIndex) = (clusterID, revision, raftIndex)
+    }
+}
+
+/// The one member that a backup reads from until something fails. All calls are those of etcd's public API.
+struct BackupSource: Sendable {
+    private static let concurrentLookups: Int = 64
+    /// A member that has just deleted many keys is slow.
+    private static let countPatience: Duration = .seconds(60)
+
+    let endpoint: String
+    private let client: EtcdClient
+    private let unlimitedClient: EtcdClient
+
+    /// The same member, with no limit on the size of its responses.
+    var unlimited: BackupSource {
+        BackupSource(endpoint: endpoint, client: unlimitedClient, unlimitedClient: unlimitedClient)
+    }
+
+    /// The member that first answers as part of a quorum.
+    /// - Parameter avoided: endpoints that are not asked.
+    static func first(of client: EtcdClient, unlimited: EtcdClient, avoiding avoided: Set<String>) async throws
+        -> BackupSource
+    {
+        try await withThrowingTaskGroup(of: BackupSource.self) { group in
+            for (member, other) in zip(client.eachEndpoint, unlimited.eachEndpoint)
+            where !avoided.contains(member.endpoint) {
+                group.addTask {
+                    let source: BackupSource = BackupSource(
+                        endpoint: member.endpoint, client: member.client, unlimitedClient: other.client)
+                    _ = try await source.head()
+                    return source
+                }
+            }
+            defer { group.cancelAll() }
+            var failure: (any Error)?
+            while let result = await group.nextResult() {
+                // The first error says most: the others are timeouts.
+                do { return try result.get() } catch { failure = failure ?? error }
+            }
+            throw failure ?? CancellationError()
+        }
+    }
+
+    func head() async throws -> ClusterHead {
+        // After a linearizable read the member's own state is as new as the cluster's was.
+        let read: Etcdserverpb_RangeResponse = try await client.call(
+            "KV/Range", Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (Data([0]), true) }, as: .repeatable)
+        let status: Etcdserverpb_StatusResponse = try await client.call(
+            "Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
+        return ClusterHead(
+            clusterID: read.header.clusterID, revision: read.header.revision, raftIndex: status.raftIndex)
+    }
+
+    func keyCount(at revision: Int64) async throws -> Int {
+        try await client.withTimeout(Self.countPatience).page(.all, limit: 0, at: revision).count
+    }
+
+    /// Nil from etcd 3.4, which lacks the call.
+    func users() async throws -> UsersVersion? {
+        do {
+            let status: Etcdserverpb_AuthStatusResponse = try await client.call(
+                "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .repeatable)
+            return UsersVersion(revision: status.authRevision, isEnabled: status.enabled)
+        } catch let error as ClientError where error.message.contains("unknown method") {
+            return nil
+        }
+    }
+
+    /// Watches all keys on one stream. The client's own watch would go on at another member, and so perhaps in another
+    /// history.
+    func watch(
+        from revision: Int64, inFragments: Bool,
+        receive: @escaping @Sendable (EncodedWatchResponse) async throws -> Void
+    ) async throws {
+        let request: Etcdserverpb_WatchRequest = .with {
+            ($0.createRequest.key, $0.createRequest.rangeEnd) = (Data([0]), Data([0]))
+            ($0.createRequest.startRevision, $0.createRequest.fragment) = (revision, inFragments)
+        }
+        try await client.call("Watch/Watch", request, as: .repeatable, receive: receive)
+    }
+
+    func snapshot(receive: @escaping @Sendable ([UInt8]) async throws -> Void) async throws {
+        try await client.call("Maintenance/Snapshot", Etcdserverpb_SnapshotRequest(), as: .local) {
+            (part: Etcdserverpb_SnapshotResponse) in try await receive(Array(part.blob))
+        }
+    }
+
+    /// The granted seconds of leases, 0 for one that has ended.
+    func timesToLive(of leases: [Int64]) async throws -> [Int64: Int64] {
+        let (found, failure): ([Int64: Int64], (any Error)?) = await lookUp(leases, until: nil)
+        if let failure { throw failure }
+        return found
+    }
+
+    /// The same without those that get no answer within `limit`.
+    func timesToLive(of leases: [Int64], within limit: Duration) async -> [Int64: Int64] {
+        await lookUp(leases, until: .now + limit).found
+    }
+
+    private func lookUp(_ leases: [Int64], until deadline: ContinuousClock.Instant?) async -> (
+        found: [Int64: Int64], failure: (any Error)?
+    ) {
+        await withThrowingTaskGroup(of: (lease: Int64, seconds: Int64).self) { group in
+            var (found, rest): ([Int64: Int64], ArraySlice<Int64>) = ([:], leases[...])
+            do {
+                while true {
+                    if leases.count - rest.count - found.count < Self.concurrentLookups, let lease = rest.popFirst() {
+                        let asked: EtcdClient = deadline.map { client.withTimeout($0 - .now) } ?? client
+                        group.addTask {
+                            let response: Etcdserverpb_LeaseTimeToLiveResponse = try await asked.call(
+                                "Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease },
+                                as: .repeatable)
+                            return (lease, response.grantedTtl)
+                        }
+                    } else if let answer = try await group.next() {
+                        found[answer.lease] = answer.seconds
+                    } else {
+                        return (found, nil)
+                    }
+                }
+            } catch {
+                group.cancelAll()
+                return (found, error)
+            }
+        }
+    }
+}

@@ -1,0 +1,157 @@
+internal import Base
+package import MartletBackupFormat
+internal import MartletBackupRestoring
+internal import MartletBackupStores
+internal import MartletOperations
+internal import MartletPlatformLinux
+internal import Platform
+internal import Synchronization
+
+/// The one process that adds files to a backup's directory. A file gets its name when it is whole and durable, and
+/// never changes afterwards. Each kind of `Part` may be written by a thread of its own.
+package final class BackupWriter: Sendable {
+    /// Where the newest history ends.
+    package struct End: Sendable {
+        package let history: Int64
+        package let position: BackupPosition
+        /// Its newest snapshot, if the changes lead from there to the end.
+        package let snapshot: BackupHeader?
+    }
+
+    /// The files that are being written.
+    enum Part: String, CaseIterable {
+        case changes = "changes.part"
+        case merged = "merged.part"
+        case received = "received.part"
+        case snapshot = "snapshot.part"
+    }
+
+    package let directory: String
+    private let lock: Mutex<any DiskFile>
+    private let disk: LinuxDisk = LinuxDisk()
+
+    package var location: BackupLocation { BackupLocation(directory: directory) }
+
+    /// Creates a missing directory.
+    package init(_ directory: String) throws {
+        self.directory = directory
+        lock = Mutex(try Self.lock(directory))
+        for part in Part.allCases { discard(part) }
+    }
+
+    private static func lock(_ directory: String) throws -> any DiskFile {
+        let disk: LinuxDisk = LinuxDisk()
+        try disk.createDirectories(disk.absolutePath(directory))
+        let lock: any DiskFile = try disk.open("\(directory)/lock", .create)
+        do throws(DiskError) { try lock.lock(.flock) } catch {
+            throw OperationError(error.reason == .locked ? "another backup is running in \(directory)" : "\(error)")
+        }
+        return lock
+    }
+
+    /// Nil if there is no history, or the newest is of an earlier version.
+    /// - Throws: `BackupDamage` if its last file is damaged.
+    package func end() throws -> End? {
+        guard let line = try location.lines().last, line.isLinked, let last = line.chain.last else { return nil }
+        guard last.kind != .snapshot else { throw line.gap(after: last.revision) }
+        let snapshot: BackupHeader? = line.snapshots.last.flatMap {
+            line.reach(from: $0.revision) == line.lastRevision ? try? line.open($0).header : nil
+        }
+        let file: BackupFile = try line.open(last)
+        try file.read { _ in }
+        return End(history: line.start, position: file.header.position, snapshot: snapshot)
+    }
+
+    /// The most that the newest files have recorded; see `BackupPosition.runTime`.
+    package func runTime() throws -> Int64 {
+        try location.lines().flatMap { line in
+            [line.snapshots.last, line.chain.last].compactMap { name in
+                name.flatMap { try? line.open($0) }?.header.position.runTime
+            }
+        }.max() ?? 0
+    }
+
+    /// Checks by their names that a snapshot and the chain from there to `end` are still there.
+    /// - Throws: `BackupDamage`.
+    package func check(_ snapshot: BackupHeader, upTo end: BackupPosition) throws {
+        let (line, base): (BackupLine, BackupName) = try find(snapshot)
+        _ = try line.open(base)
+        let reach: Int64 = line.reach(from: base.revision)
+        // A file that has been merged since is inside a later one.
+        guard reach > end.revision || (reach == end.revision && line.chain.contains { $0.link?.after == end.chain })
+        else { throw line.gap(after: reach) }
+    }
+
+    /// Restores a snapshot and all changes behind it into a file that it checks and removes.
+    /// - Parameter interrupt: called often; it throws to stop the work.
+    /// - Returns: the restored revision.
+    /// - Throws: `BackupDamage` if they do not restore.
+    package func rehearse(from snapshot: BackupHeader, interrupt: @escaping () throws -> Void) throws -> Int64 {
+        defer { discard(.received) }
+        let (line, base): (BackupLine, BackupName) = try find(snapshot)
+        var restore: BackupRestore = BackupRestore(location)
+        restore.interrupt = interrupt
+        return try restore.rehearse(base, of: line, at: prepare(.received))
+    }
+
+    private func find(_ snapshot: BackupHeader) throws -> (BackupLine, BackupName) {
+        _ = try prepare(.received)
+        guard let name = snapshot.name,
+            let line = try location.lines().last(where: { $0.start == snapshot.history && $0.snapshots.contains(name) })
+        else { throw BackupDamage(path: "\(directory)/\(Self.path(of: snapshot))", reason: "it is missing") }
+        return (line, name)
+    }
+
+    /// The start of a new history: behind the starts and the ends of all others, even if the clock has been set back.
+    package func nextHistory(at time: Int64) throws -> Int64 {
+        _ = try prepare(.changes)
+        let taken: [Int64] =
+            try disk.list(directory).compactMap(BackupName.history(of:)) + location.lines().map(\.endTime)
+        return taken.reduce(time) { max($0, $1 + 1) }
+    }
+
+    /// - Returns: its path in the directory.
+    @discardableResult package func write(_ batch: ChangeBatch, timesToLive: [Int64: Int64], history: Int64) throws
+        -> String
+    {
+        let content: [UInt8] = batch.content(timesToLive: timesToLive)
+        let header: BackupHeader = batch.header(history: history, contentBytes: content.count)
+        try write(.changes, header) { try $0(content) }
+        return Self.path(of: header)
+    }
+
+    func write(_ part: Part, _ header: BackupHeader, content: (([UInt8]) throws -> Void) throws -> Void) throws {
+        do {
+            try BackupFile.write(header, to: prepare(part), content: content)
+            try publish(part, as: header)
+        } catch {
+            discard(part)
+            throw error
+        }
+    }
+
+    /// - Returns: its path, in a directory that is made again if somebody has removed it.
+    func prepare(_ part: Part) throws -> String {
+        try lock.withLock { if try !disk.exists($0.path) { $0 = try Self.lock(directory) } }
+        return path(of: part)
+    }
+
+    private func path(of part: Part) -> String { "\(directory)/\(part.rawValue)" }
+
+    private static func path(of header: BackupHeader) -> String {
+        guard let name = header.name else { preconditionFailure("a file without revisions") }
+        return "\(BackupName.history(header.history))/\(name)"
+    }
+
+    func discard(_ part: Part) { try? disk.remove(path(of: part)) }
+
+    func publish(_ part: Part, as header: BackupHeader) throws { try publish(part, at: Self.path(of: header)) }
+
+    private func publish(_ part: Part, at name: String) throws {
+        let target: String = "\(directory)/\(name)"
+        // Two threads may write a history's first files.
+        try lock.withLock { _ in try disk.createDirectories(parent(of: target)) }
+        try disk.rename(path(of: part), to: target)
+        try disk.syncDirectory(parent(of: target))
+    }
+}

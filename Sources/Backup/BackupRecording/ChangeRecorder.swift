@@ -1,0 +1,261 @@
+internal import Base
+internal import FoundationEssentials
+internal import MartletBackupFormat
+internal import MartletOperations
+
+/// Owns the end of the current history: takes a watch's responses and writes them as files.
+///
+/// Invariants: `durable`, the sealed batches and the open one follow each other without a gap; a revision is in a batch
+/// only if the stream has proven that it continues the history; a step of the clock is written before the changes that
+/// arrive behind it.
+actor ChangeRecorder {
+    /// A batch of this size is written at once, and the watch waits for that.
+    private static let batchBytes: Int = 4 << 20
+    private static let sealedLimit: Int = 2
+    /// How long the last changes wait for their leases when the watch has ended.
+    private static let lastPatience: Duration = .seconds(2)
+
+    /// Nil if the next connection begins a new history.
+    private var recording: Recording?
+    /// The newest snapshot of the current history, unless it is known not to lead to the end.
+    private var newest: BackupHeader?
+    /// The oldest snapshot that has the same users and leases as `newest`.
+    private var sufficient: BackupName?
+    /// The cluster's, when it was last asked. Only snapshots hold them.
+    private var users: UsersVersion?
+    /// Older releases of etcd skip deletions at the compaction revision, and would do so again.
+    private var hasBrokenAtOnce: Bool = false
+    private var stream: ChangeStream = ChangeStream(after: 1)
+    private var leases: LeaseMemory = LeaseMemory()
+    /// The oldest revision of the cluster that is not durable yet, and when the cluster was asked.
+    private var awaited: (revision: Int64, instant: ContinuousClock.Instant)?
+    private let writer: BackupWriter
+    private let clock: BackupClock
+    private let status: BackupStatus
+    private let copy: RemoteCopy?
+    private let recipients: UInt32
+
+    init(_ writer: BackupWriter, _ clock: BackupClock, _ status: BackupStatus, copy: RemoteCopy?, recipients: UInt32)
+        throws
+    {
+        (self.writer, self.clock, self.status, self.copy, self.recipients) = (writer, clock, status, copy, recipients)
+        do {
+            guard let end = try writer.end() else { return }
+            guard end.position.recipients == recipients else {
+                status.log("beginning a new history: the recipients have changed")
+                return
+            }
+            recording = Recording(continuing: end)
+            guard let snapshot = end.snapshot else { return }
+            (newest, sufficient) = (snapshot, snapshot.name)
+            let now: BackupClock.Reading = clock.read()
+            let age: Int64 = max(now.time - snapshot.position.time, now.runTime - snapshot.position.runTime)
+            status.update {
+                $0.revision = end.position.revision
+                // With a clock that is behind, its age is unknown.
+                $0.snapshotAt = now.time < end.position.time ? nil : .now - .milliseconds(age)
+            }
+        } catch let damage as BackupDamage {
+            status.log("beginning a new history: \(damage)")
+        }
+    }
+
+    /// The start of the current history.
+    var history: Int64? { recording?.history }
+    var durable: BackupPosition { recording?.durable ?? BackupPosition() }
+
+    /// What a copy needs to have all that is durable.
+    var reach: CopyState.Reach? {
+        guard let history, let sufficient else { return nil }
+        return CopyState.Reach(history: history, revision: durable.revision, snapshot: sufficient)
+    }
+
+    /// The one from which the end of the history restores whole.
+    var snapshot: BackupHeader? { newest.flatMap { $0.position.revision >= durable.lacksLeasesAt ? $0 : nil } }
+
+    /// Prepares for a new watch.
+    /// - Returns: the revision at which that begins.
+    func begin(at head: ClusterHead, compacted: Int64) throws -> Int64 {
+        if recording?.hasFiles == true {
+            do { stream = try ChangeStream(continuing: durable, in: head, compacted: compacted) } catch {
+                endHistory(error)
+            }
+        }
+        if recording?.hasFiles != true {
+            // A little earlier than needed, so that even a quiet cluster can be recognised later.
+            let lead: Int64 = hasBrokenAtOnce ? 0 : Int64(ChangeBatch.overlap)
+            let revision: Int64 = max(1, head.revision - lead, min(compacted, head.revision))
+            let start: Int64 = try writer.nextHistory(at: clock.read().time)
+            recording = Recording(history: start, of: head, after: revision, recipients: recipients)
+            stream = ChangeStream(after: revision)
+        }
+        recording?.rewind()
+        (awaited, leases) = (nil, LeaseMemory())
+        return stream.next
+    }
+
+    func endHistory(_ cause: HistoryBreak) {
+        hasBrokenAtOnce = recording?.hasFiles != true
+        if !hasBrokenAtOnce { status.log("beginning a new history: \(cause.reason)") }
+        (recording, newest, sufficient) = (nil, nil, nil)
+    }
+
+    /// The revision that the watch has to deliver next; one that it repeats, perhaps.
+    var next: Int64 { stream.next }
+
+    /// Whether the member is known to continue the history, and all up to `revision` is on the disk.
+    func isDurable(_ revision: Int64) -> Bool { stream.isProven && durable.revision >= revision }
+
+    /// The time for what arrives now, and the number of the last step before it.
+    @discardableResult func stamp() -> (time: Int64, runTime: Int64, steps: Int) {
+        let reading: BackupClock.Reading = clock.read()
+        let stamped: (time: Int64, step: ClockStep?)? = recording?.stamp(reading)
+        if let step = stamped?.step { status.log("warning: \(step)") }
+        return (stamped?.time ?? reading.time, reading.runTime, recording?.steps ?? 0)
+    }
+
+    func take(_ events: [Data], isFragment: Bool, from source: BackupSource) async throws {
+        let now: Int64 = stamp().time
+        try stream.take(events, isFragment: isFragment) { recording?.append($0, at: now) }
+        if recording?.openBytes ?? 0 >= Self.batchBytes { try await flush(asking: source) }
+        while recording?.sealed.count ?? 0 >= Self.sealedLimit {
+            try await writeSealed(asking: source)
+            try await Task.sleep(for: .milliseconds(10))
+        }
+    }
+
+    /// Gives a snapshot its place in the chain, and waits until that is durable.
+    func mark(_ snapshot: (tail: [UInt8], time: Int64), asking source: BackupSource) async throws -> ChainLink {
+        let now: Int64 = stamp().time
+        guard let link = recording?.mark(snapshot, at: now) else { throw OperationError("its history has ended") }
+        while true {
+            try await writeSealed(asking: source)
+            if recording?.sealed.contains(where: { $0.batch.position.chain == link.after }) != true { return link }
+            try await Task.sleep(for: .milliseconds(10))
+        }
+    }
+
+    /// - Parameter instant: when the member was asked.
+    func observe(_ head: ClusterHead, at instant: ContinuousClock.Instant) {
+        guard stream.isProven else { return }
+        recording?.observe(raftIndex: head.raftIndex)
+        awaited = awaited ?? (head.revision, instant)
+        report()
+    }
+
+    func observe(_ users: UsersVersion?) { self.users = users }
+
+    func published(_ header: BackupHeader) {
+        if snapshot?.users != header.users { sufficient = header.name }
+        newest = header
+        let age: Int64 = clock.runTime() - header.position.runTime
+        status.update { $0.snapshotAt = .now - .milliseconds(age) }
+        report()
+    }
+
+    /// The newest state cannot be restored, until there is another snapshot.
+    func distrust() {
+        newest = nil
+        status.update { ($0.completeAt, $0.verifiedAt, $0.revision) = (nil, nil, 0) }
+    }
+
+    /// Makes all that has been received durable, with the times of its leases.
+    func flush(asking source: BackupSource) async throws {
+        seal()
+        try await writeSealed(asking: source)
+    }
+
+    private func writeSealed(asking source: BackupSource) async throws {
+        while let first = recording?.sealed.first(where: { $0.timesToLive == nil && !$0.isAsked })?.batch {
+            update(first) { $0.isAsked = true }
+            defer { update(first) { $0.isAsked = false } }
+            let unknown: [Int64] = leases.unknown(among: first.leases)
+            let known: [Int64: Int64] = leases.known(among: first.leases)
+            let found: [Int64: Int64] = unknown.isEmpty ? [:] : try await source.timesToLive(of: unknown)
+            leases.learn(found)
+            update(first) { $0.timesToLive = known.merging(found) { $1 } }
+        }
+        try write()
+    }
+
+    private func update(_ batch: ChangeBatch, _ change: (inout Recording.Pending) -> Void) {
+        guard let place = recording?.sealed.firstIndex(where: { $0.batch.position.chain == batch.position.chain }),
+            var pending = recording?.sealed[place]
+        else { return }
+        change(&pending)
+        recording?.sealed[place] = pending
+    }
+
+    /// The same when the watch has ended. The cluster may be gone, so changes are written even without their leases.
+    func flushLast(asking source: BackupSource) async throws {
+        seal()
+        var sealed: [Recording.Pending] = recording?.sealed ?? []
+        let wanted: Set<Int64> = Set(sealed.filter { $0.timesToLive == nil }.flatMap(\.batch.leases))
+        // A task of its own, because this one may have been cancelled.
+        let found: [Int64: Int64] = await Task {
+            await source.timesToLive(of: Array(wanted), within: Self.lastPatience)
+        }
+        .value
+        var lacksAt: Int64 = durable.lacksLeasesAt
+        for place in sealed.indices {
+            if sealed[place].timesToLive == nil {
+                sealed[place].timesToLive = leases.known(among: wanted).merging(found) { $1 }
+                if sealed[place].batch.leases.contains(where: { sealed[place].timesToLive?[$0] == nil }) {
+                    lacksAt = sealed[place].batch.position.revision
+                    status.failed("no answer about leases up to revision \(lacksAt); a snapshot will have them")
+                }
+            }
+            sealed[place].batch.position.lacksLeasesAt = lacksAt
+        }
+        recording?.sealed = sealed
+        try write()
+    }
+
+    private func seal() {
+        stamp()
+        recording?.seal()
+    }
+
+    /// A batch whose leases are not known yet holds back those behind it; whoever asks for them writes all.
+    private func write() throws {
+        while let path = try recording?.writeNext(with: writer) { copy?.send(path) }
+        report()
+    }
+
+    /// Changes without a snapshot restore nothing.
+    private func report() {
+        guard snapshot != nil, let history, let sufficient else { return }
+        let reached: (revision: Int64, instant: ContinuousClock.Instant)? = awaited.flatMap {
+            $0.revision <= durable.revision && users ?? snapshot?.users == snapshot?.users ? $0 : nil
+        }
+        if reached != nil { awaited = nil }
+        status.update { [revision = durable.revision] in
+            $0.revision = revision
+            guard let reached else { return }
+            $0.completeAt = reached.instant
+            $0.remote?.mark(
+                .init(history: history, revision: reached.revision, snapshot: sufficient), at: reached.instant)
+        }
+    }
+}
+
+/// The granted seconds of leases, for batches that have too many to ask for all.
+private struct LeaseMemory {
+    private static let many: Int = 256
+    /// A client may grant an ID again, with another time to live.
+    private static let duration: Duration = .seconds(60)
+
+    private var seconds: [Int64: Int64] = [:]
+    private var since: ContinuousClock.Instant = .now
+
+    mutating func unknown(among leases: Set<Int64>) -> [Int64] {
+        if .now - since > Self.duration { self = LeaseMemory() }
+        return leases.filter { leases.count <= Self.many || seconds[$0] == nil }.sorted()
+    }
+
+    func known(among leases: Set<Int64>) -> [Int64: Int64] { leases.reduce(into: [:]) { $0[$1] = seconds[$1] } }
+
+    mutating func learn(_ found: [Int64: Int64]) {
+        for (lease, granted) in found { seconds[lease] = granted > 0 ? granted : nil }
+    }
+}

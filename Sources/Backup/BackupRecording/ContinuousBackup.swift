@@ -1,0 +1,204 @@
+internal import Base
+internal import MartletBackupFormat
+package import MartletClient
+internal import MartletEtcdProto
+internal import MartletOperations
+
+/// Keeps snapshots of a cluster, and every change between them, in a directory. See docs/operating/backup.md.
+package struct ContinuousBackup: Sendable {
+    package struct Settings: Sendable {
+        package var snapshotInterval: Duration
+        /// How far back every state can be restored.
+        package var retention: Duration
+        /// How long a change waits for others to share its file.
+        package var flushInterval: Duration
+        /// The time between trial restores.
+        package var verifyInterval: Duration
+
+        package init(snapshotInterval: Duration, retention: Duration, flushInterval: Duration, verifyInterval: Duration)
+        {
+            self.verifyInterval = verifyInterval
+            (self.snapshotInterval, self.retention, self.flushInterval) = (snapshotInterval, retention, flushInterval)
+        }
+    }
+
+    /// The watch needs a revision before this one.
+    private struct Compacted: Error { let revision: Int64 }
+    /// A response of the watch exceeds `responseBytes`, probably.
+    private struct Oversized: Error {}
+    /// The watch can be limited again.
+    private struct CaughtUp: Error {}
+
+    /// For the client's limit, which bounds the memory; see `WatchMode`.
+    package static let responseBytes: Int = 16 << 20
+    /// The least time in another mode: each change of the mode interrupts the watch.
+    private static let wideModeTime: Duration = .seconds(60)
+    private static let probeInterval: Duration = .seconds(1)
+    /// etcd can take a minute for one response.
+    private static let watchPatience: Duration = .seconds(300)
+    /// How long its end waits for the remote copy.
+    private static let copyPatience: Duration = .seconds(5)
+    private static let retryPauses: ClosedRange<Duration> = .milliseconds(50)...(.seconds(2))
+
+    private let settings: Settings
+    private let recorder: ChangeRecorder
+    private let snapshots: SnapshotSchedule
+    private let housekeeping: Housekeeping
+    private let copy: RemoteCopy?
+    private let status: BackupStatus
+
+    /// - Throws: if the directory cannot be used, or another backup runs in it.
+    package init(
+        in directory: String, copyingTo destination: BackupDestination?, _ settings: Settings, status: BackupStatus
+    ) throws {
+        let writer: BackupWriter = try BackupWriter(directory)
+        (self.settings, self.status) = (settings, status)
+        let clock: BackupClock = BackupClock(after: try writer.runTime())
+        copy = try destination.map {
+            try RemoteCopy(of: directory, to: $0, settings, status: status)
+        }
+        let recipients: UInt32 = destination?.recipientsChecksum ?? 0
+        recorder = try ChangeRecorder(writer, clock, status, copy: copy, recipients: recipients)
+        housekeeping = Housekeeping(
+            keep: settings.retention, writer: writer, clock: clock, status: status, copy: copy, recipients: recipients)
+        snapshots = SnapshotSchedule(settings: settings, writer: writer, recorder: recorder, status: status)
+    }
+
+    /// Returns when its task is cancelled, and all that it has received is durable.
+    /// - Parameter unlimited: the same as `client`, but for the limit of `responseBytes`.
+    /// - Throws: if the user lacks the rights. It tries again after any other failure.
+    package func run(_ client: EtcdClient, unlimited: EtcdClient) async throws {
+        copy?.start()
+        async let _: Void = housekeeping.run()
+        try await followMembers(client, unlimited: unlimited)
+        await Task { await awaitCopy() }.value
+    }
+
+    private func awaitCopy() async {
+        let end: ContinuousClock.Instant = .now + Self.copyPatience
+        guard let wanted = await recorder.reach, copy != nil else { return }
+        while status.figures.remote?.reach?.includes(wanted) != true {
+            guard .now < end else { return status.log("warning: the copy lacks files; the next start sends them") }
+            try? await Task.sleep(for: .milliseconds(20))
+        }
+    }
+
+    private func followMembers(_ client: EtcdClient, unlimited: EtcdClient) async throws {
+        var pause: Duration = Self.retryPauses.lowerBound
+        // Members that have given no snapshot, since all were last tried.
+        var avoided: Set<String> = []
+        while !Task.isCancelled {
+            let start: ContinuousClock.Instant = .now
+            let endpoints: Set<String> = Set(client.eachEndpoint.map(\.endpoint))
+            let skipped: Set<String> = avoided.isSuperset(of: endpoints) ? [] : avoided
+            // They are asked again if no other answers.
+            avoided = []
+            do {
+                let source: BackupSource = try await .first(of: client, unlimited: unlimited, avoiding: skipped)
+                avoided = skipped
+                try await follow(source, hasOthers: endpoints.count > 1)
+            } catch let cause as HistoryBreak {
+                await recorder.endHistory(cause)
+            } catch let failure as SnapshotSchedule.MemberFailure {
+                avoided.insert(failure.endpoint)
+            } catch {
+                if Self.isFatal(error) { throw error }
+                if !Task.isCancelled { status.failed("\(error); trying again") }
+            }
+            if .now - start > Self.retryPauses.upperBound { pause = Self.retryPauses.lowerBound }
+            try? await Task.sleep(for: pause)
+            pause = min(pause * 2, Self.retryPauses.upperBound)
+        }
+    }
+
+    static func isFatal(_ error: any Error) -> Bool {
+        [.unauthenticated, .permissionDenied].contains((error as? ClientError)?.code)
+    }
+
+    private func follow(_ source: BackupSource, hasOthers: Bool) async throws {
+        var (compacted, mode): (Int64, WatchMode) = (0, .limited)
+        while true {
+            do {
+                return try await record(
+                    from: mode.hasLimit ? source : source.unlimited, compacted: compacted, mode, hasOthers: hasOthers)
+            } catch {
+                do { try await recorder.flushLast(asking: source) } catch let failure {
+                    status.failed("cannot write the last changes: \(failure)")
+                }
+                if let found = error as? Compacted, found.revision > compacted {
+                    compacted = found.revision
+                } else if error is Oversized {
+                    mode = await mode.widened(after: recorder.next - 1, durable: recorder.durable.revision, at: source)
+                } else if error is CaughtUp {
+                    mode = .limited
+                } else {
+                    throw error
+                }
+            }
+        }
+    }
+
+    /// A snapshot is published only while the watch lives, so the two come from the same process and history.
+    private func record(from source: BackupSource, compacted: Int64, _ mode: WatchMode, hasOthers: Bool) async throws {
+        let head: ClusterHead = try await source.head()
+        let first: Int64 = try await recorder.begin(at: head, compacted: compacted)
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await watch(source, from: first, mode) }
+            group.addTask { try await snapshots.run(with: source, from: head.revision, mayLeave: hasOthers) }
+            group.addTask { try await probe(source, since: head, mode) }
+            group.addTask {
+                while true {
+                    let next: ContinuousClock.Instant = .now + settings.flushInterval
+                    try await recorder.flush(asking: source)
+                    try await Task.sleep(until: next)
+                }
+            }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
+    }
+
+    private func watch(_ source: BackupSource, from revision: Int64, _ mode: WatchMode) async throws {
+        do {
+            try await source.watch(from: revision, inFragments: mode.hasFragments) { encoded in
+                let response: Etcdserverpb_WatchResponse = try encoded.withoutEvents()
+                if response.compactRevision != 0 { throw Compacted(revision: response.compactRevision) }
+                guard !response.canceled else {
+                    throw OperationError("\(source.endpoint) has ended the watch: \(response.cancelReason)")
+                }
+                if response.created {
+                    status.log("watching \(source.endpoint) from revision \(revision)\(mode.rawValue)")
+                }
+                try await recorder.take(encoded.events, isFragment: response.fragment, from: source)
+            }
+        } catch let error as ClientError where error.code == .refused && mode != .largeFragments {
+            throw Oversized()
+        }
+        throw OperationError("\(source.endpoint) has ended the watch")
+    }
+
+    /// A watch is silent both in a quiet cluster and at a member that is cut off.
+    private func probe(_ source: BackupSource, since first: ClusterHead, _ mode: WatchMode) async throws {
+        let start: ContinuousClock.Instant = .now
+        var progress: (next: Int64, instant: ContinuousClock.Instant) = (0, start)
+        while true {
+            let time: ContinuousClock.Instant = .now
+            let head: ClusterHead = try await source.head()
+            guard head.clusterID == first.clusterID else {
+                throw OperationError("\(source.endpoint) is another cluster now")
+            }
+            await recorder.observe(head, at: time)
+            let next: Int64 = await recorder.next
+            if next != progress.next || next > head.revision { progress = (next, time) }
+            guard time - progress.instant < Self.watchPatience else {
+                throw OperationError("the watch at \(source.endpoint) has stopped before revision \(next)")
+            }
+            try await Task.sleep(for: Self.probeInterval)
+            guard mode != .limited, .now - start > Self.wideModeTime, !status.figures.isTakingSnapshot else { continue }
+            // The next watch must not repeat what was too large.
+            if await recorder.isDurable(max(head.revision, first.revision + Int64(ChangeBatch.overlap))) {
+                throw CaughtUp()
+            }
+        }
+    }
+}

@@ -1,0 +1,67 @@
+internal import Base
+package import MartletBackupFormat
+internal import MartletBolt
+internal import MartletOperations
+internal import MartletPlatformLinux
+internal import Platform
+internal import Synchronization
+
+/// A snapshot on its way into a backup. It is compressed as it arrives, and also stored as it is, so that its pages can
+/// be checked.
+package final class ReceivedSnapshot: Sendable {
+    private struct Streams {
+        let compressed: BackupFile.Unfinished
+        var digest: SnapshotDigest = SnapshotDigest()
+        var tail: [UInt8] = []
+    }
+
+    private let writer: BackupWriter
+    private let file: any DiskFile
+    private let streams: Mutex<Streams>
+
+    package init(for writer: BackupWriter) throws {
+        self.writer = writer
+        file = try LinuxDisk().open(writer.prepare(.received), .truncate)
+        streams = Mutex(
+            Streams(
+                compressed: try BackupFile.Unfinished(
+                    writer.prepare(.snapshot), headerBytes: BackupHeader.snapshotBytes, threads: 2)))
+    }
+
+    package var byteCount: Int64 { streams.withLock { $0.digest.byteCount } }
+
+    /// Its last bytes.
+    package var tail: [UInt8] { streams.withLock { $0.tail } }
+
+    package func append(_ bytes: [UInt8]) throws {
+        try streams.withLock { streams in
+            try file.write(bytes.span.bytes, at: streams.digest.byteCount)
+            streams.digest.update(bytes)
+            streams.tail = Array((streams.tail + bytes.suffix(8)).suffix(8))
+            try streams.compressed.append(bytes)
+        }
+    }
+
+    /// Checks its checksum and every page.
+    /// - Returns: its revision.
+    package func inspect() throws -> Int64 {
+        try streams.withLock { try $0.digest.verify() }
+        let database: Database = try DatabaseFile(file.path, patience: .zero).open()
+        defer { try? database.close() }
+        if let problem = try database.check().first { throw OperationError("the snapshot is damaged: \(problem)") }
+        return try database.revision()
+    }
+
+    package func publish(as header: BackupHeader) throws {
+        try streams.withLock { try $0.compressed.finish(with: header) }
+        try writer.publish(.snapshot, as: header)
+    }
+
+    /// Frees the space of all that has not been published.
+    package func discard() {
+        try? file.close()
+        streams.withLock { $0.compressed.close() }
+        writer.discard(.received)
+        writer.discard(.snapshot)
+    }
+}

@@ -1,0 +1,92 @@
+package import MartletBackupFormat
+
+/// The end of a history: what is durable, and the files that are to follow, in the order of the chain.
+package struct Recording: Sendable {
+    struct Pending: Sendable {
+        var batch: ChangeBatch
+        /// The seconds of its leases, once these are known.
+        var timesToLive: [Int64: Int64]?
+        var isAsked: Bool = false
+    }
+
+    package let history: Int64
+    package private(set) var durable: BackupPosition
+    package private(set) var hasFiles: Bool
+    var sealed: [Pending] = []
+    private var open: ChangeBatch
+    private var detector: StepDetector
+
+    package init(continuing end: BackupWriter.End) {
+        (history, durable, hasFiles) = (end.history, end.position, true)
+        (open, detector) = (ChangeBatch(after: end.position), StepDetector(after: end.position.time))
+    }
+
+    /// - Parameter revision: the last one that it does not record.
+    package init(history: Int64, of head: ClusterHead, after revision: Int64, recipients: UInt32) {
+        var position: BackupPosition = BackupPosition()
+        (position.clusterID, position.raftIndex) = (head.clusterID, head.raftIndex)
+        (position.revision, position.recipients) = (revision, recipients)
+        position.chain = ChainLink.extend(0, by: UInt64(history), head.clusterID, UInt64(revision))
+        (self.history, durable, hasFiles) = (history, position, false)
+        (open, detector) = (ChangeBatch(after: position), StepDetector(after: 0))
+    }
+
+    /// The number of the clock's last step.
+    package var steps: Int { open.position.steps }
+    var openBytes: Int { open.byteCount }
+
+    /// The time for what arrives now. A step of the clock enters the chain before that.
+    package mutating func stamp(_ reading: BackupClock.Reading) -> (time: Int64, step: ClockStep?) {
+        let (time, before): (Int64, Int64?) = detector.observe(reading)
+        open.position.runTime = reading.runTime
+        guard let before else { return (time, nil) }
+        seal()
+        let step: ChangeBatch = ChangeBatch(stepFrom: before, to: time, after: open.position)
+        add(step)
+        return (time, step.header(history: history, contentBytes: 0).name?.step)
+    }
+
+    /// - Parameter time: that of the last `stamp`.
+    package mutating func append(_ changes: RevisionChanges, at time: Int64) { open.append(changes, at: time) }
+
+    package mutating func seal() { if !open.isEmpty { add(open) } }
+
+    /// Gives a snapshot its place in the chain, behind all that has arrived.
+    /// - Parameter time: that of the last `stamp`.
+    package mutating func mark(_ snapshot: (tail: [UInt8], time: Int64), at time: Int64) -> ChainLink {
+        seal()
+        let mark: ChangeBatch = ChangeBatch(marking: snapshot, after: open.position, at: time)
+        add(mark)
+        return ChainLink(before: mark.chainBefore, after: mark.position.chain)
+    }
+
+    private mutating func add(_ batch: ChangeBatch) {
+        sealed.append(Pending(batch: batch, timesToLive: batch.leases.isEmpty ? [:] : nil))
+        open = ChangeBatch(after: batch.position)
+    }
+
+    package mutating func observe(raftIndex: UInt64) {
+        open.position.raftIndex = max(open.position.raftIndex, raftIndex)
+        if open.isEmpty, sealed.isEmpty { durable.raftIndex = open.position.raftIndex }
+    }
+
+    /// Drops what is not durable, for a watch that delivers it again. The clock will not repeat its steps.
+    package mutating func rewind() {
+        let steps: [ChangeBatch] = sealed.map(\.batch).filter { $0.kind == .step }
+        (sealed, open) = ([], ChangeBatch(after: durable))
+        for step in steps {
+            open.position.runTime = step.position.runTime
+            add(ChangeBatch(stepFrom: step.steppedFrom, to: step.position.time, after: open.position))
+        }
+    }
+
+    /// Writes the next file, unless its leases are unknown.
+    /// - Returns: its path.
+    package mutating func writeNext(with writer: BackupWriter) throws -> String? {
+        guard let next = sealed.first, let timesToLive = next.timesToLive else { return nil }
+        let path: String = try writer.write(next.batch, timesToLive: timesToLive, history: history)
+        sealed.removeFirst()
+        (durable, hasFiles) = (next.batch.position, true)
+        return path
+    }
+}

@@ -1,0 +1,80 @@
+package import MartletBackupFormat
+internal import MartletPlatformLinux
+internal import Platform
+
+/// Removes what no restore to a horizon or later needs: all that precedes the newest sound snapshot up to then.
+package struct Retention: Sendable {
+    /// The oldest snapshot that is needed.
+    package struct Base: Equatable, Sendable {
+        package let history: Int64
+        package let snapshot: BackupName
+
+        /// Paths in the order in which they may go. None if the lines lack the snapshot.
+        package func expired(among lines: [BackupLine]) -> [String] {
+            let bearing: [BackupLine] = lines.filter { $0.start == history && $0.snapshots.contains(snapshot) }
+            guard !bearing.isEmpty else { return [] }
+            var kept: Set<BackupName> = Set(bearing.flatMap { $0.needed(from: snapshot) })
+            var paths: [String] = []
+            for line in lines where line.start <= history {
+                for file in line.files {
+                    let isBefore: Bool =
+                        file.kind == .snapshot ? file.precedes(snapshot) : file.revision <= snapshot.revision
+                    // Lines share files.
+                    guard line.start < history || (isBefore && kept.insert(file).inserted) else { continue }
+                    paths += line.storedPaths(of: file)
+                }
+            }
+            return paths
+        }
+    }
+
+    /// It has been read whole.
+    package private(set) var base: Base?
+    private var damaged: [Base] = []
+
+    package init() {}
+
+    /// A snapshot is old enough only by both clocks: that of the day can step, and files from elsewhere bring another
+    /// count of the run time.
+    /// - Parameter interrupt: called often; it throws to stop the work.
+    /// - Returns: the number of removed files, and the snapshots that were found damaged.
+    package mutating func removeExpired(
+        in writer: BackupWriter, time: Int64, runTime: Int64, interrupt: () throws -> Void = {}
+    ) throws -> (removed: Int, damaged: [BackupDamage]) {
+        let lines: [BackupLine] = try writer.location.lines()
+        var found: [BackupDamage] = []
+        base = try newestSound(in: lines, time: time, runTime: runTime, &found, interrupt)
+        guard let base else { return (0, found) }
+        let expired: [String] = base.expired(among: lines)
+        for path in expired {
+            try interrupt()
+            try writer.location.store.remove(path)
+        }
+        // One that has somebody else's files stays.
+        for old in lines where old.start < base.history { try? LinuxDisk().remove(old.path) }
+        return (expired.count, found)
+    }
+
+    private mutating func newestSound(
+        in lines: [BackupLine], time: Int64, runTime: Int64, _ found: inout [BackupDamage],
+        _ interrupt: () throws -> Void
+    ) throws -> Base? {
+        for line in lines.reversed() {
+            for snapshot in line.snapshots.reversed() where snapshot.time <= time {
+                let candidate: Base = Base(history: line.start, snapshot: snapshot)
+                if candidate == base { return base }
+                if damaged.contains(candidate) { continue }
+                do {
+                    let file: BackupFile = try line.open(snapshot)
+                    guard file.header.position.runTime <= runTime else { continue }
+                    try file.read { _ in try interrupt() }
+                    return candidate
+                } catch let damage as BackupDamage {
+                    damaged.append(candidate)
+                    found.append(damage)
+                }
+            }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,179 @@
+internal import Base
+internal import MartletBackupFormat
+internal import MartletBackupRestoring
+internal import MartletOperations
+internal import Platform
+internal import Synchronization
+
+/// Takes the snapshots of a backup while its changes are being recorded: when one is due, and when the newest state
+/// does not restore.
+struct SnapshotSchedule: Sendable {
+    /// The member gives no snapshot, and another may do better. It has been logged.
+    struct MemberFailure: Error {
+        let endpoint: String
+    }
+
+    /// The question goes through the cluster's log.
+    private static let usersInterval: Duration = .seconds(5)
+    private static let pollInterval: Duration = .milliseconds(50)
+    private static let silenceLimit: Duration = .seconds(60)
+    private static let retryPauses: ClosedRange<Duration> = .seconds(5)...(.seconds(60))
+
+    let settings: ContinuousBackup.Settings
+    let writer: BackupWriter
+    let recorder: ChangeRecorder
+    let status: BackupStatus
+
+    /// Ends only with its task, when the user lacks the rights, or to leave the member. Other failures must not stop
+    /// the changes.
+    /// - Parameters:
+    ///   - revision: the member's when the watch began.
+    ///   - mayLeave: whether there are other members to ask.
+    func run(with source: BackupSource, from revision: Int64, mayLeave: Bool) async throws {
+        try await waitUntilDurable(revision)
+        var pause: Duration = Self.retryPauses.lowerBound
+        var nextTrial: ContinuousClock.Instant = (status.figures.verifiedAt ?? .now - settings.verifyInterval)
+        nextTrial += settings.verifyInterval
+        while true {
+            var isAsking: Bool = false
+            do {
+                try await checkFiles()
+                // Asked before the snapshot: a change that comes between the two causes another one.
+                let users: UsersVersion? = try await source.users()
+                await recorder.observe(users)
+                if await untilDue(users) <= .zero {
+                    isAsking = true
+                    try await take(from: source, users: users)
+                    isAsking = false
+                    if status.figures.verifiedAt == nil { nextTrial = .now }
+                }
+                if nextTrial <= .now { nextTrial = .now + (try await verify()) }
+                pause = Self.retryPauses.lowerBound
+                try await Task.sleep(for: min(Self.usersInterval, await untilDue(users), nextTrial - .now))
+            } catch {
+                try Task.checkCancellation()
+                if ContinuousBackup.isFatal(error) { throw error }
+                status.failed("no snapshot from \(source.endpoint): \(error)")
+                // Also before it leaves, so that changes arrive while all members fail.
+                try await Task.sleep(for: pause)
+                if isAsking, mayLeave, !(error is DiskError) { throw MemberFailure(endpoint: source.endpoint) }
+                pause = min(pause * 2, Self.retryPauses.upperBound)
+            }
+        }
+    }
+
+    private func untilDue(_ users: UsersVersion?) async -> Duration {
+        guard let newest = await recorder.snapshot, users ?? newest.users == newest.users,
+            let taken = status.figures.snapshotAt
+        else { return .zero }
+        return settings.snapshotInterval - (.now - taken)
+    }
+
+    private func checkFiles() async throws {
+        guard let newest = await recorder.snapshot else { return }
+        let end: BackupPosition = await recorder.durable
+        do { try await blocking { _ in try writer.check(newest, upTo: end) } } catch let damage as BackupDamage {
+            await distrust(damage)
+        }
+    }
+
+    /// Restores the newest state.
+    /// - Returns: the time until it is to be done again.
+    private func verify() async throws -> Duration {
+        guard let newest = await recorder.snapshot else { return Self.usersInterval }
+        do {
+            let revision: Int64 = try await blocking { try writer.rehearse(from: newest, interrupt: $0) }
+            status.update { $0.verifiedAt = .now }
+            status.log("verified that revision \(revision) restores")
+            let listing: [String] = try await blocking { _ in
+                try BackupListing(of: writer.location, verifying: false).problems
+            }
+            for problem in listing { status.failed("older states are lost: \(problem)") }
+            return settings.verifyInterval
+        } catch let damage as BackupDamage {
+            await distrust(damage)
+        } catch {
+            try Task.checkCancellation()
+            status.failed("cannot verify the newest state: \(error)")
+        }
+        return min(settings.verifyInterval, Self.retryPauses.upperBound)
+    }
+
+    private func distrust(_ damage: BackupDamage) async {
+        status.failed("\(damage); taking another snapshot")
+        await recorder.distrust()
+    }
+
+    private func take(from source: BackupSource, users: UsersVersion?) async throws {
+        guard let history = await recorder.history else { return }
+        status.update { $0.isTakingSnapshot = true }
+        defer { status.update { $0.isTakingSnapshot = false } }
+        let start: ContinuousClock.Instant = .now
+        let file: ReceivedSnapshot = try ReceivedSnapshot(for: writer)
+        let header: BackupHeader
+        do { header = try await store(file, from: source, in: history, users: users ?? UsersVersion()) } catch {
+            file.discard()
+            throw error
+        }
+        await recorder.published(header)
+        let time: String = GoDuration.format(.milliseconds(Int64((.now - start) / .milliseconds(1))))
+        status.log(
+            "took a snapshot at revision \(header.position.revision), of \(header.contentBytes) bytes, in \(time)")
+        try await blocking { _ in file.discard() }
+    }
+
+    private func store(
+        _ file: ReceivedSnapshot, from source: BackupSource, in history: Int64, users: UsersVersion
+    ) async throws -> BackupHeader {
+        var position: BackupPosition = await recorder.durable
+        let arrival: (time: Int64, runTime: Int64, steps: Int) = try await receive(file, from: source)
+        let revision: Int64 = try await blocking { _ in try file.inspect() }
+        guard revision >= position.revision else {
+            throw OperationError("the member has sent revision \(revision), and had \(position.revision) before")
+        }
+        // A snapshot ahead of the changes could hold revisions that the cluster loses, and the history goes on without.
+        try await waitUntilDurable(revision)
+        (position.revision, position.checksums) = (revision, [])
+        (position.time, position.runTime, position.steps) = arrival
+        let link: ChainLink = try await recorder.mark((file.tail, arrival.time), asking: source)
+        position.chain = link.after
+        var header: BackupHeader = BackupHeader(
+            .snapshot, history: history, from: revision, to: position, contentBytes: file.byteCount)
+        (header.users, header.chainBefore) = (users, link.before)
+        try await blocking { [header] _ in try file.publish(as: header) }
+        return header
+    }
+
+    /// - Returns: when its first bytes came, which is after the state that they hold.
+    private func receive(_ file: ReceivedSnapshot, from source: BackupSource) async throws -> (Int64, Int64, Int) {
+        try await withThrowingTaskGroup(of: (Int64, Int64, Int)?.self) { group in
+            group.addTask {
+                let arrival: Mutex<(Int64, Int64, Int)?> = Mutex(nil)
+                try await source.snapshot { bytes in
+                    if arrival.withLock({ $0 == nil }) {
+                        let now: (Int64, Int64, Int) = await recorder.stamp()
+                        arrival.withLock { $0 = now }
+                    }
+                    try file.append(bytes)
+                }
+                return arrival.withLock { $0 }
+            }
+            group.addTask {
+                while true {
+                    let before: Int64 = file.byteCount
+                    try await Task.sleep(for: Self.silenceLimit)
+                    if file.byteCount == before {
+                        throw OperationError("it stalls")
+                    }
+                }
+            }
+            defer { group.cancelAll() }
+            guard case let arrival?? = try await group.next() else { throw OperationError("the snapshot is empty") }
+            return arrival
+        }
+    }
+
+    private func waitUntilDurable(_ revision: Int64) async throws {
+        while await !recorder.isDurable(revision) { try await Task.sleep(for: Self.pollInterval) }
+    }
+}

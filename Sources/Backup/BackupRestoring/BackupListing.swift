@@ -1,0 +1,92 @@
+internal import Base
+package import MartletBackupFormat
+internal import MartletOperations
+
+/// What can be restored from a backup's directory.
+package struct BackupListing {
+    /// Every revision from a snapshot on, up to the end of its line or a gap.
+    package struct Stretch {
+        /// The name of its line.
+        package let history: String
+        package let clusterID: UInt64
+        package let first: (revision: Int64, time: Int64)
+        package fileprivate(set) var last: (revision: Int64, time: Int64)
+        package fileprivate(set) var snapshots: Int = 1
+    }
+
+    /// By history, oldest first.
+    package private(set) var stretches: [Stretch] = []
+    /// Files that are damaged or missing, and why the newest state does not restore.
+    package private(set) var problems: [String] = []
+    /// Histories whose first snapshot is not there, or not yet.
+    package private(set) var withoutSnapshot: [String] = []
+    package private(set) var steps: [ClockStep] = []
+
+    /// - Parameter verifying: reads every file; otherwise only names and a few headers.
+    package init(of location: BackupLocation, verifying: Bool) throws {
+        let lines: [BackupLine] = try location.lines()
+        for (index, listed) in lines.enumerated() {
+            let others: [BackupLine] = lines[..<index].filter { $0.start == listed.start }
+            if others.isEmpty, lines.allSatisfy({ $0.start != listed.start || $0.snapshots.isEmpty }) {
+                withoutSnapshot.append(listed.history)
+            }
+            if let first = listed.chain.first, !others.contains(where: { $0.chain.first == first }),
+                let before = others.last(where: { $0.lastRevision <= first.firstRevision })
+            {
+                note("\(listed.gap(after: before.lastRevision))")
+            }
+            steps += listed.steps.filter { !steps.contains($0) }
+            var (line, found): (BackupLine, [Stretch]) = (listed, [])
+            for snapshot in listed.snapshots { try add(snapshot, of: &line, to: &found, verifying: verifying) }
+            stretches += found
+        }
+        guard verifying, !stretches.isEmpty else { return }
+        do {
+            if let later = try RestoreChoice(.newest, named: nil, among: lines, at: location, { _ in }).passedOver {
+                note("the newest state does not restore: the snapshot is missing in \(later.path), or not finished")
+            }
+        } catch let refusal as OperationError {
+            note("the newest state does not restore: \(refusal)")
+        }
+    }
+
+    /// Lines share files.
+    private mutating func note(_ problem: String) { if !problems.contains(problem) { problems.append(problem) } }
+
+    private mutating func add(
+        _ snapshot: BackupName, of line: inout BackupLine, to found: inout [Stretch], verifying: Bool
+    ) throws {
+        let header: BackupHeader
+        do {
+            let file: BackupFile = try line.open(snapshot)
+            if verifying { try file.read { _ in } }
+            header = file.header
+        } catch let damage as BackupDamage {
+            // A running backup may have let it expire.
+            if damage.isMissing, try !line.listedAgain().snapshots.contains(snapshot) { return }
+            return note("\(damage)")
+        }
+        if let open = found.last, snapshot.revision <= open.last.revision {
+            found[found.count - 1].snapshots += 1
+            if snapshot.revision == open.last.revision { found[found.count - 1].last.time = snapshot.time }
+            return
+        }
+        let first: (revision: Int64, time: Int64) = (snapshot.revision, snapshot.time)
+        var stretch: Stretch = Stretch(
+            history: line.name, clusterID: header.position.clusterID, first: first, last: first)
+        // The last two, so that there is a time if the last one is damaged.
+        if !verifying, let skipped = line.changes(after: snapshot.revision).dropLast(2).last {
+            stretch.last.revision = skipped.revision
+        }
+        do {
+            try line.forEachFile(after: stretch.last.revision) { file in
+                if verifying { try StoredChanges.read(file) { _ in } }
+                stretch.last = (file.header.position.revision, file.header.position.time)
+                return true
+            }
+        } catch let damage as BackupDamage {
+            note("\(damage)")
+        }
+        found.append(stretch)
+    }
+}

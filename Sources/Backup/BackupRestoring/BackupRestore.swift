@@ -1,0 +1,124 @@
+internal import Base
+internal import FoundationEssentials
+package import MartletBackupFormat
+internal import MartletBolt
+package import MartletEtcdProto
+internal import MartletMembership
+package import MartletOperations
+internal import MartletPlatformLinux
+internal import Platform
+
+/// Makes a data directory from a backup: a snapshot, and the changes behind it up to a revision or a time.
+package struct BackupRestore {
+    package typealias Target = RestoreChoice.Target
+    package typealias Point = RestoredPoint
+
+    package var target: Target = .newest
+    /// The name of the history or the line to restore from; nil for the one that has the target.
+    package var history: String?
+    /// For leases that had ended before the backup could ask for their time to live.
+    package var fallbackLeaseSeconds: Int64 = 60
+    /// Called often; it throws to stop the work.
+    package var interrupt: () throws -> Void = {}
+    private let location: BackupLocation
+
+    package init(_ location: BackupLocation) { self.location = location }
+
+    /// The backup is only read, and may be running. After an error there is no data directory.
+    /// - Parameter warn: gets what has been worked around.
+    package func run(
+        _ restore: Restore, warn: (String) -> Void, progress: Progress = { _, _ in }
+    ) throws -> (point: Point, founded: Restore.Founded) {
+        guard try restore.newCluster().members.count == 1 || target != .newest else {
+            throw OperationError("all members must restore the same state: give each the same --revision or --time")
+        }
+        let all: [BackupLine] = try location.lines()
+        let choice: RestoreChoice = try RestoreChoice(target, named: history, among: all, at: location, warn)
+        var reached: Point?
+        let founded: Restore.Founded = try restore.build(from: choice.line.path) { database in
+            let point: Point = try fill(database, choice, warn, progress)
+            // The cluster has compacted since the snapshot, or it would have passed its quota.
+            if restore.revisionBump > 0, point.changes > 0 {
+                try DatabaseFile(database, patience: .zero).removeReplacedRows(progress: progress)
+            }
+            try LinuxDisk().open(database, .readWrite).sync()
+            reached = point
+            // Members that were restored to different states get different cluster IDs, and so refuse each other.
+            let state: String = "\(point.revision)/\(point.leaseChecksum)/\(restore.revisionBump)"
+            let fork: String = choice.line.isLinked ? "/\(point.chain)" : ""
+            return try restore.newCluster(origin: "/\(choice.line.history)/\(point.snapshot)/\(state)\(fork)")
+        }
+        guard let reached else { preconditionFailure("a restore without a database") }
+        if let start = founded.revision, let known = all.map(\.lastRevision).max(), start <= known {
+            warn(
+                "the new cluster starts at revision \(start), but clients may have seen \(known), which the backup has: "
+                    + "their caches stay wrong. Restore again, and add far more than \(known - start) to --bump-revision"
+            )
+        }
+        return (reached, founded)
+    }
+
+    /// The target's keys in a range, as `DatabaseFile.entries` gives them. It restores into a temporary directory.
+    package func entries(from key: [UInt8], to end: [UInt8], warn: (String) -> Void, progress: Progress) throws -> (
+        Point, [Mvccpb_KeyValue]
+    ) {
+        let choice = try RestoreChoice(target, named: history, among: location.lines(), at: location, warn)
+        let directory: String = FileManager.default.temporaryDirectory.path + "/martlet-\(UUID())"
+        try LinuxDisk().createDirectory(directory)
+        defer { try? LinuxDisk().removeTree(directory) }
+        let point: Point = try fill(directory + "/db", choice, warn, progress)
+        return (point, try DatabaseFile(directory + "/db", patience: .zero).entries(from: key, to: end))
+    }
+
+    /// Restores the newest state from this snapshot and no other, and checks every page.
+    /// - Returns: its revision.
+    package func rehearse(_ snapshot: BackupName, of line: BackupLine, at path: String) throws -> Int64 {
+        try extract(line.open(snapshot), to: path) { _, _ in }
+        var point: Point = Point(snapshot, of: line)
+        try advance(&point, in: path, RestoreChoice(line)) { _, _ in }
+        let database: Database = try DatabaseFile(path, patience: .zero).open()
+        defer { try? database.close() }
+        if let problem = try database.check().first {
+            throw BackupDamage(path: line.path(of: snapshot), reason: "its restore is damaged: \(problem)")
+        }
+        return try database.revision()
+    }
+
+    private func fill(_ database: String, _ choice: RestoreChoice, _ warn: (String) -> Void, _ progress: Progress)
+        throws -> Point
+    {
+        var point: Point = try choice.loadSnapshot(warn) { try extract($0, to: database, progress) }
+        do { try advance(&point, in: database, choice, progress) } catch let damage as BackupDamage {
+            throw OperationError(
+                "\(damage); the last revision that can be had before it is \(point.revision), of "
+                    + "\(RFC3339.text(milliseconds: point.time)): use --revision \(point.revision)")
+        }
+        return point
+    }
+
+    private func extract(_ source: BackupFile, to path: String, _ progress: Progress) throws {
+        let file: any DiskFile = try LinuxDisk().open(path, .truncate)
+        var digest: SnapshotDigest = SnapshotDigest()
+        try source.read { piece in
+            try interrupt()
+            try file.write(piece.span.bytes, at: digest.byteCount)
+            digest.update(piece)
+            progress(digest.byteCount, source.header.contentBytes)
+        }
+        do { try digest.verify() } catch { throw source.damage("the SHA-256 of its content differs") }
+        try file.truncate(to: SnapshotReader(path).size)
+    }
+
+    /// After an error `point` is the end of the last sound file.
+    private func advance(_ point: inout Point, in database: String, _ choice: RestoreChoice, _ progress: Progress)
+        throws
+    {
+        var replay: ChangeReplay = try ChangeReplay(onto: database)
+        defer { replay.close() }
+        guard replay.revision == point.revision else {
+            throw OperationError("\(choice.line.path(of: point.snapshot)) has revision \(replay.revision)")
+        }
+        try choice.advance(&point, progress: progress, interrupt: interrupt) { try replay.add($0, of: $1) }
+        (point.unknownLeases, point.leaseChecksum) = try replay.finish(fallbackSeconds: fallbackLeaseSeconds)
+    }
+}

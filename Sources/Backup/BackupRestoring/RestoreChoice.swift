@@ -1,0 +1,199 @@
+internal import Base
+package import MartletBackupFormat
+internal import MartletOperations
+
+/// The line that has the target of a restore, and what of it belongs to the target.
+package struct RestoreChoice {
+    package enum Target: Equatable {
+        case newest
+        case revision(Int64)
+        /// Milliseconds since 1970: all that the backup had received by then.
+        case time(Int64)
+    }
+
+    package let line: BackupLine
+    /// No later one belongs to it.
+    let lastRevision: Int64
+    private let moment: BackupLine.Moment?
+    /// A later history, which has no snapshot.
+    private(set) var passedOver: BackupLine?
+
+    /// Those from which the target can be reached, newest first. There is at least one.
+    var snapshots: [BackupName] {
+        line.snapshots.reversed().filter { snapshot in
+            snapshot.revision <= lastRevision && moment.map { line.had(snapshot, at: $0) } ?? true
+        }
+    }
+
+    func includes(_ revision: Int64, of time: Int64) -> Bool {
+        revision <= lastRevision && moment.map { line.had(revision: revision, of: time, at: $0) } ?? true
+    }
+
+    init(_ line: BackupLine, upTo revision: Int64? = nil, at moment: BackupLine.Moment? = nil) {
+        (self.line, lastRevision, self.moment) = (line, revision ?? line.lastRevision, moment)
+    }
+
+    /// - Parameters:
+    ///   - name: of the history or the line, if the operator has chosen one.
+    ///   - warn: gets the reasons to doubt the choice.
+    package init(
+        _ target: Target, named name: String?, among lines: [BackupLine], at location: BackupLocation,
+        _ warn: (String) -> Void
+    ) throws {
+        let all: [BackupLine] = lines.filter { line in name.map(line.answers) ?? true }
+        guard !all.isEmpty else { throw OperationError("there is no \(name ?? "backup") in \(location.store.name)") }
+        guard all.contains(where: { !$0.snapshots.isEmpty }) else {
+            let paths: String = Set(all.map(\.path)).sorted().joined(separator: ", ")
+            throw OperationError("the snapshot is missing in \(paths): nothing can be restored")
+        }
+        let chosen: RestoreChoice? =
+            switch target {
+            case .newest: try Self.newest(among: all, warn)
+            case .revision(let revision): try Self.revision(revision, among: all)
+            case .time(let time): try Self.time(time, among: all, warn)
+            }
+        guard let chosen else {
+            throw OperationError("the backup does not have that state; it has:" + Self.offers(lines))
+        }
+        self = chosen
+    }
+
+    private static func offers(_ lines: [BackupLine]) -> String {
+        lines.compactMap { line in
+            line.snapshots.first.map { first in
+                "\n  \(line.name): revisions \(first.revision) to \(line.lastRevision), from "
+                    + "\(RFC3339.text(milliseconds: first.time)) to \(RFC3339.text(milliseconds: line.endTime))"
+            }
+        }.joined()
+    }
+
+    /// The one that the cluster went on with, among those that can be restored.
+    /// - Returns: also the later lines, which cannot.
+    private static func latest(among ends: [LineEnd]) throws -> (end: LineEnd, later: [BackupLine])? {
+        func isRestorable(_ end: LineEnd) -> Bool { !RestoreChoice(end.line, at: end.moment).snapshots.isEmpty }
+        var (rest, later): ([LineEnd], [BackupLine]) = (ends, [])
+        while rest.contains(where: isRestorable) {
+            let found: [LineEnd] = try LineEnd.latest(among: rest)
+            if found.count == 1, isRestorable(found[0]) { return (found[0], later) }
+            let unusable: [BackupLine] = found.filter { !isRestorable($0) }.map(\.line)
+            guard !unusable.isEmpty else {
+                throw OperationError(
+                    "the files do not show which line the cluster went on with; name one with --history:"
+                        + offers((found.isEmpty ? rest : found).map(\.line)))
+            }
+            later += unusable
+            rest.removeAll { end in unusable.contains { $0.start == end.line.start && $0.chain == end.line.chain } }
+        }
+        return nil
+    }
+
+    /// The refusal for a line that files are missing before.
+    private static func broken(_ line: BackupLine, behind chosen: BackupLine) -> OperationError {
+        let before: Int64 = line.chain.first.map { $0.kind == .changes ? $0.firstRevision - 1 : $0.revision } ?? 0
+        return OperationError(
+            "\(line.gap(after: min(before, chosen.lastRevision))); the last revision that can be had is "
+                + "\(chosen.lastRevision), of \(RFC3339.text(milliseconds: chosen.endTime)): use --revision "
+                + "\(chosen.lastRevision)")
+    }
+
+    private static func newest(among all: [BackupLine], _ warn: (String) -> Void) throws -> RestoreChoice? {
+        guard let (end, later) = try latest(among: all.map { LineEnd($0) }) else { return nil }
+        var choice: RestoreChoice = RestoreChoice(end.line)
+        for line in later {
+            if let part = all.last(where: { $0.start == line.start && !$0.snapshots.isEmpty }) {
+                throw broken(line, behind: line.start == end.line.start ? end.line : part)
+            }
+            warn("the snapshot is missing in \(line.path), or not finished; restoring from \(end.line.name)")
+            choice.passedOver = line
+        }
+        if let fuller = all.last(where: { !$0.snapshots.isEmpty && $0.lastRevision > end.revision }) {
+            warn(
+                "the cluster had reached revision \(fuller.lastRevision), and was restored or emptied, before "
+                    + "\(end.line.name) began; for the state before that, use --history \(fuller.name)")
+        }
+        return choice
+    }
+
+    private static func revision(_ revision: Int64, among all: [BackupLine]) throws -> RestoreChoice? {
+        let fitting: [LineEnd] = all.filter {
+            revision <= $0.lastRevision && !RestoreChoice($0, upTo: revision).snapshots.isEmpty
+        }.map { LineEnd($0) }
+        guard fitting.count > 1 else { return fitting.first.map { RestoreChoice($0.line, upTo: revision) } }
+        // Lines that were recorded side by side are one past of the cluster if one continues the other.
+        let distinct: [BackupLine] = try fitting.filter { end in
+            try !fitting.contains { try !end.follows($0) && $0.continues(end) }
+        }.map(\.line)
+        guard let last = distinct.last else { return nil }
+        if distinct.count > 1 {
+            // They agree before their fork.
+            let isOneHistory: Bool = distinct.allSatisfy { $0.start == last.start && $0.isLinked }
+            let chains: [UInt64?] = isOneHistory ? try distinct.map { try $0.position(at: revision)?.chain } : [nil]
+            let isShared: Bool = distinct.allSatisfy { line in
+                line.snapshots.contains { $0.revision == revision && last.snapshots.contains($0) }
+            }
+            guard (isOneHistory && isShared) || (chains[0] != nil && Set(chains).count == 1) else {
+                throw OperationError(
+                    "revision \(revision) is in several histories; name one with --history:" + offers(distinct))
+            }
+        }
+        return RestoreChoice(last, upTo: revision)
+    }
+
+    private static func time(_ time: Int64, among all: [BackupLine], _ warn: (String) -> Void) throws -> RestoreChoice?
+    {
+        var doubts: [String] = []
+        for step in all.flatMap(\.steps) where !doubts.contains("\(step)") { doubts.append("\(step)") }
+        func unclear(_ how: String) -> OperationError {
+            OperationError(
+                "the backup's clock has shown that time \(how); use --revision:" + doubts.map { "\n  \($0)" }.joined())
+        }
+        var (moments, skipping): ([(line: BackupLine, moment: BackupLine.Moment)], [[BackupName]]) = ([], [])
+        for line in all {
+            let found: [BackupLine.Moment] = line.moments(at: time)
+            // It was named after a history that had ended later than the clock showed.
+            if !found.isEmpty, line.isLinked, line.start > time,
+                moments.contains(where: { $0.line.start < line.start && time <= $0.line.endTime })
+            {
+                doubts.append("the backup's clock went back before \(line.name)")
+                throw unclear("more than once")
+            }
+            guard found.count <= 1 else { throw unclear("more than once") }
+            if let moment = found.first {
+                moments.append((line, moment))
+            } else if let period = line.steps.lastIndex(where: { $0.from < time && time < $0.to }) {
+                moments.append((line, BackupLine.Moment(time: time, period: period)))
+                skipping.append(line.chain)
+            }
+        }
+        let chosen: RestoreChoice
+        var later: [BackupLine] = []
+        if moments.count == 1 {
+            chosen = RestoreChoice(moments[0].line, at: moments[0].moment)
+            if chosen.snapshots.isEmpty, skipping.isEmpty { return nil }
+        } else {
+            guard let found = try latest(among: moments.map { try LineEnd($0.line, at: $0.moment) }) else { return nil }
+            (chosen, later) = (RestoreChoice(found.end.line, at: found.end.moment), found.later)
+        }
+        let line: BackupLine = chosen.line
+        guard !skipping.contains(line.chain) else { throw unclear("never") }
+        if chosen.moment?.period == line.steps.count, line.endTime < time {
+            later += all.filter { other in
+                other.start == line.start && !moments.contains { $0.line.chain == other.chain }
+            }
+            if let next = later.first {
+                guard next.start != line.start else { throw broken(next, behind: line) }
+                throw OperationError(
+                    "\(next.path) has no snapshot for that time; for the state before it, use --history \(line.name)")
+            }
+            if let next = all.first(where: { $0.start != line.start && $0.endTime > time }) {
+                warn("\(line.name) ends before that time, and \(next.name) goes on later: changes may be missing")
+            }
+        }
+        for (earlier, next) in zip(all, all.dropFirst()) where earlier.start < next.start {
+            guard next.firstTime < next.start || !next.isLinked, next.firstTime < earlier.endTime else { continue }
+            doubts.append("the backup's clock went back between \(earlier.name) and \(next.name)")
+        }
+        for doubt in doubts { warn("\(doubt), so the times on one side of that are wrong; check the result") }
+        return chosen
+    }
+}

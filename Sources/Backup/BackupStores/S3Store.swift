@@ -1,0 +1,130 @@
+internal import MartletBackupFormat
+internal import MartletOperations
+package import MartletStreams
+internal import NIOHTTP1
+
+/// The files of a backup in a bucket of S3, or of a store with its API.
+package final class S3Store: FileStore {
+    /// S3 takes 10,000 parts of at least 5 MiB. Some stores want all but the last to be equal.
+    private static let partBytes: Int = 8 << 20
+    private static let plannedParts: Int64 = 9000
+    /// All paths of a backup begin so.
+    private static let stem: String = "history-"
+
+    private let requests: S3Requests
+
+    package var name: String { requests.settings.url }
+    private var prefix: String { requests.settings.prefix }
+
+    package init(_ settings: S3Settings) throws { requests = try S3Requests(settings) }
+
+    package func list() throws -> [String] { try sizes().keys.sorted() }
+
+    package func sizes() throws -> [String: Int64] {
+        var query: [String: String] = ["list-type": "2", "prefix": prefix + Self.stem]
+        var (sizes, tokens): ([String: Int64], Set<String>) = ([:], [])
+        while true {
+            let page: XMLText = XMLText(try requests.send(.GET, query: query, expecting: 400_000).body)
+            guard page.closes("ListBucketResult") else { throw OperationError("\(name): the answer is no listing") }
+            for object in page.elements("Contents") {
+                guard let key = object["Key"]?.utf8, key.starts(with: prefix.utf8) else { continue }
+                guard let size = object["Size"].flatMap({ Int64($0) }) else {
+                    throw OperationError("\(name): the store's listing lacks sizes")
+                }
+                // No file of a backup is empty, so such an object is as good as missing.
+                if size > 0 { sizes[String(decoding: key.dropFirst(prefix.utf8.count), as: UTF8.self)] = size }
+            }
+            guard page["IsTruncated"] == "true" else { return sizes }
+            guard let token = page["NextContinuationToken"], tokens.insert(token).inserted else {
+                throw OperationError("\(name): the store's listing does not go on")
+            }
+            query["continuation-token"] = token
+        }
+    }
+
+    package func open(_ path: String) throws -> any ByteSource {
+        S3Object(key: prefix + path, shown: "\(name)/\(path)", requests)
+    }
+
+    package func remove(_ path: String) throws {
+        do { _ = try requests.send(.DELETE, prefix + path) } catch let refusal as S3Refusal
+            where refusal.code == "NoSuchKey"
+        {}
+    }
+
+    package func write(_ source: any ByteSource, size: Int64, to path: String) throws {
+        let (input, key): (BufferedSource, String) = (BufferedSource(source), prefix + path)
+        let partBytes: Int = max(Self.partBytes, Int(size / Self.plannedParts))
+        guard try input.peek(partBytes + 1).count > partBytes else {
+            _ = try requests.send(.PUT, key, body: input.take(partBytes))
+            return
+        }
+        guard let upload = XMLText(try requests.send(.POST, key, query: ["uploads": ""]).body)["UploadId"] else {
+            throw OperationError("\(name): the store does not begin an upload in parts")
+        }
+        do { try send(input, inPartsOf: partBytes, to: key, upload: upload) } catch {
+            _ = try? requests.send(.DELETE, key, query: ["uploadId": upload])
+            throw error
+        }
+    }
+
+    private func send(_ input: BufferedSource, inPartsOf count: Int, to key: String, upload: String) throws {
+        var parts: [String] = []
+        while case let part = try input.take(count), !part.isEmpty {
+            let number: Int = parts.count + 1
+            let answer = try requests.send(
+                .PUT, key, query: ["partNumber": "\(number)", "uploadId": upload], body: part)
+            guard let tag = answer.headers.first(name: "etag") else {
+                throw OperationError("\(name): a part has no ETag")
+            }
+            parts.append("<Part><PartNumber>\(number)</PartNumber><ETag>\(XMLText.escape(tag))</ETag></Part>")
+        }
+        // The store may need minutes to join the parts.
+        let answer: S3Requests.Answer = try requests.send(
+            .POST, key, query: ["uploadId": upload], headers: ["content-type": "application/xml"],
+            body: Array("<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>".utf8), expecting: count)
+        guard XMLText(answer.body).closes("CompleteMultipartUploadResult") else {
+            throw OperationError("\(name): the store has not confirmed the end of an upload")
+        }
+    }
+}
+
+/// Reads an object in ranges, so that memory and each wait are bounded, and a failure repeats little.
+private final class S3Object: ByteSource {
+    private let key: String
+    private let shown: String
+    private let requests: S3Requests
+    private var offset: Int = 0
+    private var size: Int = .max
+
+    init(key: String, shown: String, _ requests: S3Requests) {
+        (self.key, self.shown, self.requests) = (key, shown, requests)
+    }
+
+    func next() throws -> [UInt8] {
+        guard offset < size else { return [] }
+        // Many readers want only a header.
+        let count: Int = offset == 0 ? 128 << 10 : 8 << 20
+        let answer: S3Requests.Answer
+        do {
+            answer = try requests.send(
+                .GET, key, headers: ["range": "bytes=\(offset)-\(offset + count - 1)"], expecting: count)
+        } catch let refusal as S3Refusal where refusal.code == "NoSuchKey" {
+            throw BackupDamage(path: shown, reason: "there is no such object", isMissing: true)
+        } catch let refusal as S3Refusal where refusal.code == "InvalidObjectState" {
+            throw BackupDamage(path: shown, reason: "the store has archived it")
+        } catch let refusal as S3Refusal where refusal.status == 416 {
+            return []
+        }
+        if answer.status == 200, offset == 0 {
+            size = answer.body.count
+        } else {
+            guard let range = answer.headers.first(name: "content-range"), range.hasPrefix("bytes \(offset)-"),
+                let total = range.split(separator: "/").last.flatMap({ Int($0) }), !answer.body.isEmpty
+            else { throw OperationError("\(shown): the store has sent another range than was asked for") }
+            size = total
+        }
+        offset += answer.body.count
+        return answer.body
+    }
+}

@@ -1,0 +1,21 @@
+internal import Base
+internal import MartletBackend
+package import MartletBolt
+
+extension Database {
+    /// The revision that a server has after it has opened this file.
+    package func revision() throws -> Int64 {
+        let version: ReadTransaction = try beginRead()
+        defer { version.close() }
+        var cursor: Cursor? = try version.bucket(BackendBucket.key.nameBytes)?.cursor()
+        let meta: Bucket? = try version.bucket(BackendBucket.meta.nameBytes)
+        let marks: [[UInt8]?] = [
+            try cursor?.last() == true ? cursor?.key : nil, try meta?.get(MetaKey.scheduledCompactRevision),
+            try meta?.get(MetaKey.finishedCompactRevision),
+        ]
+        return try marks.compactMap(\.self).reduce(1) { newest, mark in
+            guard let row = RowKey(mark.span.bytes) else { throw OperationError("a revision in \(path) is damaged") }
+            return max(newest, row.revision.main)
+        }
+    }
+}

@@ -160,7 +160,8 @@ import Testing
     @Test func aRestoreGivesAStateThatExistedOrRefuses() throws {
         let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
         var total: (restored: Int, refused: Int, claims: Int) = (0, 0, 0)
-        for seed in first..<first + (isSoak ? 400 : 24) {
+        // In these a shorter line ends later than a longer one with the same revisions.
+        for seed in Array(first..<first + (isSoak ? 400 : 10)) + [2_053_894_877, 2_053_894_893] {
             let run: Run = try Run(seed: seed)
             try run.play(rounds: 60)
             #expect(run.faults.isEmpty, "seed \(seed): \(run.faults.joined(separator: "\n"))")
@@ -226,6 +227,18 @@ import Testing
             try write(3, to: world, host, each: BackupWorld.keep / 2)
         }
         #expect(try BackupLocation(world.store).lines().count == 1 && world.restore(.newest).puts == world.cluster.puts)
+    }
+
+    @Test func aLostLineThatHasMergedTheSharedFilesIsPassedOver() throws {
+        let world: BackupWorld = try BackupWorld()
+        let host: BackupWorld.Host = try world.boot()
+        try write(5, to: world, host)
+        let image: BackupWorld.Image = try world.image(of: host, withMemory: true)
+        try write(8, to: world, host, each: 20_000)
+        world.stop(host)
+        world.become(image.cluster)
+        try write(2, to: world, world.boot(image))
+        #expect(try world.restore(.newest).puts == world.cluster.puts)
     }
 
     @Test func linesOfTheSameTimeAreRefusedWithTheirNames() throws {

@@ -41,7 +41,7 @@ package struct CopyState: Sendable {
         }
     }
 
-    /// Beside what the newest state needs, a round reads back so many older objects, or until it has so many bytes.
+    /// Beside what the newest state needs, a round reads back so many other objects, and on average so many bytes.
     private static let turn: (objects: Int, bytes: Int64) = (64, 64 << 20)
 
     package private(set) var receipts: [String: Receipt]
@@ -52,6 +52,8 @@ package struct CopyState: Sendable {
     /// Those that were sent since a listing began.
     private var fresh: [String: Int64] = [:]
     private var round: Int = 0
+    /// The bytes that rounds may still read in turn. A large snapshot makes it negative for many rounds.
+    private var credit: Int64 = 0
     private let location: BackupLocation
     /// What an object's path has behind that of its file.
     package let suffix: String
@@ -243,10 +245,10 @@ package struct CopyState: Sendable {
         let chosen: Set<String> = Set(paths)
         let rest: [(round: Int, path: String)] = receipts.filter { has($0.key) && !chosen.contains($0.key) }
             .map { ($0.value.round, $0.key) }
-        var bytes: Int64 = 0
-        for (_, path) in rest.sorted(by: <).prefix(Self.turn.objects) where bytes < Self.turn.bytes {
+        credit = min(credit, 0) + Self.turn.bytes
+        for (_, path) in rest.sorted(by: <).prefix(Self.turn.objects) where credit > 0 {
             paths.append(path)
-            bytes += objects?[path] ?? 0
+            credit -= objects?[path] ?? 0
         }
         return paths
     }

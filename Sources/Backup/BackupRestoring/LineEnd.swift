@@ -2,6 +2,9 @@ internal import MartletBackupFormat
 
 /// A line up to its end or a moment, as a candidate for the state that the cluster went on with.
 struct LineEnd {
+    /// Milliseconds by which the clocks of two hosts may differ, and a writer may lag.
+    private static let skew: Int64 = 500
+
     let line: BackupLine
     /// Nil for its end.
     let moment: BackupLine.Moment?
@@ -34,14 +37,14 @@ struct LineEnd {
     /// Those that no other replaces. The files show what the cluster went on with if that is exactly one.
     static func latest(among ends: [LineEnd]) throws -> [LineEnd] {
         // Names alone drop most, so that old files need neither to be readable nor their keys.
-        let late: [LineEnd] = ends.filter { end in !ends.contains { $0.follows(end) } }
+        let late: [LineEnd] = try ends.filter { end in try !ends.contains { try $0.follows(end) } }
         let left: [LineEnd] = try late.filter { end in try !late.contains { try $0.continues(end) } }
         // Versions 1 and 2 have only the order of their histories' names.
         return left.contains(where: \.line.isLinked) ? left : Array(left.suffix(1))
     }
 
     /// Whether all that it has of its own has arrived after the other's end.
-    func follows(_ other: LineEnd) -> Bool {
+    func follows(_ other: LineEnd) throws -> Bool {
         guard line.start == other.line.start else {
             guard line.isLinked || other.line.isLinked || line.start > other.line.start else { return false }
             // A history's start lies behind the ends of those before it in its directory, whatever the clock shows.
@@ -49,11 +52,15 @@ struct LineEnd {
         }
         guard files.last != other.files.last else { return false }
         let shared: Set<BackupName> = Set(other.files)
-        guard let own = files.first(where: { !shared.contains($0) }) else { return false }
-        return (own.time, own.revision) > (other.time, other.revision)
+        let own: [BackupName] = files.filter { !shared.contains($0) }
+        let early: ArraySlice<BackupName> = own.prefix { ($0.time, $0.revision) <= (other.time, other.revision) }
+        guard early.count < own.count else { return false }
+        // The other may have merged files that both had.
+        guard let last = early.last else { return true }
+        return try last.kind == .changes && other.line.position(at: last.revision)?.chain == last.link?.after
     }
 
-    /// Whether it has the other's last revisions with the same checksums, and is the later of the two.
+    /// Whether it has the other's last revisions with the same checksums, and is neither shorter nor older.
     func continues(_ other: LineEnd) throws -> Bool {
         let (own, others): (UInt64, UInt64) = (
             line.chain.last?.link?.after ?? 0, other.line.chain.last?.link?.after ?? 0
@@ -62,6 +69,8 @@ struct LineEnd {
             return false
         }
         if line.start == other.line.start, let last = other.files.last, files.contains(last) { return true }
+        // A shorter line that ends later may be that of a cluster that went back.
+        guard time + Self.skew >= other.time else { return false }
         guard let theirs = try other.line.position(at: other.revision), let ours = try line.position(at: other.revision)
         else { return false }
         // All histories begin with the same empty store.

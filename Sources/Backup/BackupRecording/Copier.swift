@@ -93,8 +93,8 @@ package final class Copier: Sendable {
         }
     }
 
-    /// Does nothing for a file that the store has, that another thread is sending, or that has been merged or has expired
-    /// meanwhile.
+    /// Does nothing for a file that the store has, that another thread is sending, or that has been merged or has
+    /// expired meanwhile.
     package func send(_ path: String) throws {
         guard sending.withLock({ $0.insert(path).inserted }) else { return }
         defer { sending.withLock { _ = $0.remove(path) } }

@@ -1,8 +1,8 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Keeps the receipts of a `CopyState` across restarts: a line for each, of which later ones replace earlier ones. It is
-/// not synced: a receipt that is lost is made again from the listing and the directory, without its checksum.
+/// Keeps the receipts of a `CopyState` across restarts: a line for each, of which later ones replace earlier ones. It
+/// is not synced: a receipt that is lost is made again from the listing and the directory, without its checksum.
 struct ReceiptFile: Sendable {
     private let path: String
     private let disk: LinuxDisk = LinuxDisk()

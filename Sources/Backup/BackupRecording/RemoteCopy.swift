@@ -4,8 +4,8 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// Runs a `Copier` on three threads: one sends each new file of the chain at once; one compares both sides, sends what is
-/// missing and removes what has expired; one reads objects back.
+/// Runs a `Copier` on three threads: one sends each new file of the chain at once; one compares both sides, sends what
+/// is missing and removes what has expired; one reads objects back.
 final class RemoteCopy: Sendable {
     private struct State {
         /// Nil if a listing is due.

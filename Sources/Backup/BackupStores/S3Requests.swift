@@ -30,7 +30,7 @@ final class S3Requests: Sendable {
     /// The most that an answer may have.
     static let answerBytes: Int = 16 << 20
     private static let attempts: Int = 3
-    /// A store that is busy, or stops answering, gets this much: a failure would waste a restore, or the parts sent so far.
+    /// A store that is busy, or stops answering, gets this much: a failure would waste a restore or an upload.
     private static let busyTime: TimeAmount = .seconds(30)
     private static let patience: TimeAmount = .seconds(15)
     /// A request may take as much longer as its bytes need at this rate.

@@ -240,11 +240,18 @@ final class BackupWorld {
         return State(users: numbers[0], puts: Array(numbers.dropFirst()))
     }
 
-    /// Whether the cluster had a state at some time between two others. Users are those of the last snapshot.
+    /// Whether the cluster had a state at some time between two others. The users are those of a snapshot, so the
+    /// cluster must have had them with the same puts or their beginning: a writer misses a restore that loses nothing
+    /// but a change of users.
     func had(_ state: State, from first: Int64 = 0, to last: Int64 = .max) -> Bool {
-        timeline.indices.contains { index in
+        guard
+            timeline.contains(where: {
+                $0.cluster.users.last == state.users && state.puts.starts(with: $0.cluster.puts)
+            })
+        else { return false }
+        return timeline.indices.contains { index in
             let (since, cluster): (Int64, Cluster) = timeline[index]
-            return cluster.puts == state.puts && cluster.users.contains(state.users) && since <= last
+            return cluster.puts == state.puts && since <= last
                 && (index + 1 == timeline.count || timeline[index + 1].time >= first)
         }
     }

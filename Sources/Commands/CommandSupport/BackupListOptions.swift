@@ -1,6 +1,7 @@
 internal import ArgumentParser
 internal import Base
-internal import MartletOperations
+internal import MartletBackupFormat
+internal import MartletBackupRestoring
 
 /// `backup list`, which both tools have.
 package struct BackupListOptions: ParsableArguments {
@@ -10,7 +11,7 @@ package struct BackupListOptions: ParsableArguments {
         the number of snapshots. The exit code is 1 if a file is damaged or missing, or nothing can be restored.
         """
 
-    @Flag(help: "Reads every file, and checks its checksums.") var verify: Bool = false
+    @Flag(help: "Reads every file, and checks that the newest state restores.") var verify: Bool = false
     @OptionGroup var keys: IdentityOptions
     @Argument(help: "The directory of `martletctl backup run`, a copy, or s3://BUCKET/PREFIX.", completion: .directory)
     var directory: [String] = []

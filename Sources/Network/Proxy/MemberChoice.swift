@@ -185,12 +185,14 @@ final class MemberChoice {
                 guard let fault, hasFailed else { return watch(link, hasFailed: fault != nil) }
                 search(among: others(than: link), requiresLeader: true) { [self] result in
                     guard case .success(let other) = result else { return watch(link) }
-                    // It may have found the leader at the same time as the other one.
-                    probe(link.connectionForProbe, requiresLeader: true, within: Self.shortWait) { [self] lasting in
-                        defer { watch(link) }
-                        guard lasting != nil, link.isOpen else { return _ = other.connection.close() }
-                        adopt(other)
-                        leave(link, because: fault.message)
+                    // The other one may have stood still and name a former leader, or have heard of a new one first.
+                    loop.assumeIsolated().scheduleTask(in: Self.patience) { [self] in
+                        probe(link.connectionForProbe, requiresLeader: true, within: Self.shortWait) { [self] lasting in
+                            defer { watch(link) }
+                            guard lasting != nil, link.isOpen else { return _ = other.connection.close() }
+                            adopt(other)
+                            leave(link, because: fault.message)
+                        }
                     }
                 }
             }

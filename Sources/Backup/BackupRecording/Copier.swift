@@ -31,6 +31,8 @@ package final class Copier: Sendable {
     private let receipts: ReceiptFile
     private let guarded: Mutex<CopyState>
     private let sending: Mutex<Set<String>> = Mutex([])
+    /// Files that ``maySend(_:as:)`` has refused.
+    private let withheld: Mutex<Set<String>> = Mutex([])
     private let onReach: @Sendable (CopyState.Reach?) -> Void
 
     package var state: CopyState { guarded.withLock { $0 } }
@@ -99,7 +101,8 @@ package final class Copier: Sendable {
         guard sending.withLock({ $0.insert(path).inserted }) else { return }
         defer { sending.withLock { _ = $0.remove(path) } }
         let object: String = path + (destination.recipients.isEmpty ? "" : BackupName.encrypted)
-        if guarded.withLock({ $0.has(object) }) { return }
+        if guarded.withLock({ $0.has(object) }) || withheld.withLock({ $0.contains(path) }) { return }
+        guard try maySend(path, as: object) else { return withheld.withLock { _ = $0.insert(path) } }
         let file: FileSource
         do { file = try FileSource("\(directory)/\(path)") } catch let error as DiskError
             where error.reason == .notFound
@@ -114,6 +117,29 @@ package final class Copier: Sendable {
         change(object) { $0.didSend(object, size: source.size, checksum: source.checksum.value) }
     }
 
+    /// An object that differs from its file may be the sound one of the two. Without a link in its name it may also be
+    /// another line's, and so may the files beside it if an earlier release has marked the history.
+    private func maySend(_ path: String, as object: String) throws -> Bool {
+        let isStored: Bool = guarded.withLock { $0.objects?[object] != nil }
+        guard BackupName.file(of: path)?.link != nil else {
+            let mark: String = "\(directory)/sent/\(path.prefix { $0 != "/" })"
+            return try !isStored && !(LinuxDisk().exists(mark) && FileSource(mark).next() == Array("forked".utf8))
+        }
+        guard isStored else { return true }
+        do { try BackupFile("\(directory)/\(path)").read { _ in } } catch is BackupDamage { return false }
+        return true
+    }
+
+    /// Whether an object in clear that was sent without a receipt has other bytes than its file.
+    private func differsFromFile(_ object: String, checksum: UInt32) throws -> Bool {
+        guard guarded.withLock({ $0.suffix.isEmpty && $0.receipts[object]?.sent == nil }),
+            let file = try? FileSource("\(directory)/\(object)")
+        else { return false }
+        let own: SummedSource = SummedSource(file)
+        while try !own.next().isEmpty {}
+        return own.checksum.value != checksum
+    }
+
     /// Reads a round of objects, and compares them with what was sent.
     /// - Returns: those that differ; nil while the store cannot restore the directory's newest history.
     package func readBack() throws -> [String]? {
@@ -125,7 +151,8 @@ package final class Copier: Sendable {
             do {
                 let source: SummedSource = SummedSource(try destination.store.open(object))
                 while try !source.next().isEmpty {}
-                found = (source.size, source.checksum.value)
+                let checksum: UInt32 = source.checksum.value
+                found = try differsFromFile(object, checksum: checksum) ? nil : (source.size, checksum)
             } catch is BackupDamage {
                 // Its removal may be under way.
                 guard try LinuxDisk().exists("\(directory)/\(object.dropLast(state.suffix.count))") else { continue }

@@ -120,6 +120,12 @@ final class RemoteCopy: Sendable {
             if isFirst, other.start != newest?.start {
                 status.log("\(other.path) is from another directory, and never expires")
             }
+            // After a revert this line is only the beginning of the lost one. A snapshot shows where they part.
+            if let newest, other.start == newest.start, other.lastRevision > newest.lastRevision,
+                other.endTime > newest.endTime
+            {
+                status.update { $0.snapshotAt = nil }
+            }
             guard let newest, max(other.start, other.firstTime) > max(newest.start, newest.endTime) else { continue }
             status.failed("a restore from \(store) would choose \(other.name), not \(newest.name)")
         }

@@ -29,11 +29,13 @@ package struct BackupRestore {
     package func run(
         _ restore: Restore, warn: (String) -> Void, progress: Progress = { _, _ in }
     ) throws -> (point: Point, founded: Restore.Founded) {
-        guard try restore.newCluster().members.count == 1 || target != .newest else {
-            throw OperationError("all members must restore the same state: give each the same --revision or --time")
-        }
         let all: [BackupLine] = try location.lines()
         let choice: RestoreChoice = try RestoreChoice(target, named: history, among: all, at: location, warn)
+        guard try restore.newCluster().members.count == 1 || target != .newest else {
+            throw OperationError(
+                "all members must restore the same state: give each the same --revision or --time; the newest is "
+                    + "--history \(choice.line.name) --revision \(choice.lastRevision)")
+        }
         var reached: Point?
         let founded: Restore.Founded = try restore.build(from: choice.line.path) { database in
             let point: Point = try fill(database, choice, warn, progress)

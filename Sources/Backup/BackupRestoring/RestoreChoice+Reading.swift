@@ -29,6 +29,15 @@ extension RestoreChoice {
         for snapshot in candidates {
             do {
                 try load(line.open(snapshot))
+                let lacking: BackupName? = line.needed(from: snapshot).last { mark in
+                    mark.kind == .mark && includes(mark.revision, of: mark.time)
+                        && !line.snapshots.contains { $0.link == mark.link }
+                }
+                if let lacking {
+                    warn(
+                        "the snapshot of revision \(lacking.revision) is missing: users and roles may be older than the keys"
+                    )
+                }
                 return RestoredPoint(snapshot, of: line)
             } catch let damage as BackupDamage {
                 guard snapshot != candidates.last else {

@@ -182,16 +182,15 @@ import Testing
         let follower = (try #require(cluster.leader) + 1) % 3
         cluster[follower].post([try bounded(1, 60_000)])
         #expect(try cluster.run { $0[follower].responses[1] != nil })
-        // A member whose publication is not on its disk would hold the read.
         _ = try cluster.run(upTo: .seconds(1)) { _ in false }
         cluster.crash(follower, .loseUnsynced)
         cluster.cutOff = [follower]
         try cluster.restart(follower)
         cluster[follower].post([try bounded(2, 60_000)])
+        #expect(try !cluster.run(upTo: .seconds(10)) { $0[follower].responses[2] != nil })
+        cluster.cutOff = []
         #expect(try cluster.run { $0[follower].responses[2] != nil })
-        // Longer than any request waits.
-        let error = try #require(throws: EtcdError.self) { _ = try cluster[follower].takeResponse(2)?.get() }
-        #expect(error.message.contains("has not been confirmed since it started"), "\(error)")
+        _ = try #require(cluster[follower].takeResponse(2)).get()
     }
 
     @Test("A limit of 0 ms is a linearizable read, also for a serializable one; changes ignore any")

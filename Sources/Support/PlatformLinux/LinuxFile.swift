@@ -162,7 +162,10 @@ final class LinuxFile: DiskFile {
             guard fstat(descriptor, &status) == 0 else { throw lastError("fstat", path) }
             // XFS demands free space for the whole range, also for the blocks that the file has.
             let start: off_t = off_t(status.st_blocks) * 512 >= status.st_size ? status.st_size : 0
-            guard start < length else { return }
+            guard start < length else {
+                guard fcntl(descriptor, F_GETFL) & O_ACCMODE == O_RDONLY else { return }
+                throw systemError(EBADF, "fallocate", path)
+            }
             // Returns its error instead of setting errno. Writes zeros if the file system has no fallocate.
             while true {
                 let result = posix_fallocate(descriptor, start, off_t(length) - start)

@@ -114,8 +114,8 @@ final class SharedDelays: Workload {
             if !killsLeader, term != formerTerm {
                 throw Violation("slow disks depose no leader", "\(summary): term \(formerTerm), then \(term)")
             }
-            // As in etcd, a quick candidate gives up on a much slower voter, and without pre-votes both followers become
-            // candidates within one sync, again and again.
+            // As in etcd, a quick candidate gives up on a much slower voter, and without pre-votes both followers
+            // become candidates within one sync, again and again.
             let canElect: Bool = configuration.preVote && (slow.count == world.memberCount || delay <= timeout * 1.3)
             if !killsLeader || canElect, lastPut ?? since < since + timeout * Self.settling {
                 throw Violation("a cluster with slow disks goes on", summary)

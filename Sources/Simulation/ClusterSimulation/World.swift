@@ -59,6 +59,8 @@ package final class World {
     var random: SeededGenerator
     var calls = AwaitedCalls()
     var peerURLsMade = 0
+    /// Whether a log's latency passes before its write, as with a thread that starts late, and not in its sync.
+    var logsStartLate: Bool = false
     private var leaders: [Term: (member: Int, process: Int)] = [:]
     /// The entries that leaders have sent, to see whether one index and term has two contents.
     private var entries = SentEntries()
@@ -173,8 +175,9 @@ package final class World {
         if member.waitingLogWork > 0, !machines[i].logIsBusy {
             machines[i].logIsBusy = true
             // What arrives during a sync waits for the next one.
-            let (start, count) = (now, member.waitingLogWork)
-            finishLater(i, .log, member.logWorkSyncs ? machines[i].logLatency : Self.usualLogLatency) {
+            let (start, count) = (now, logsStartLate ? .max : member.waitingLogWork)
+            let isSlow: Bool = logsStartLate || member.logWorkSyncs
+            finishLater(i, .log, isSlow ? machines[i].logLatency : Self.usualLogLatency) {
                 [unowned self] in
                 machines[i].logIsBusy = false
                 let cuts = member.cuts

@@ -86,8 +86,6 @@ package final class SimulationRun {
             options.bug?.inject(into: &$0)
             $0.followsHealthPolicy = options.followsHealthPolicy
         }
-        // A short reign is over before a second sync, and would leave no commit index on the leader's disk.
-        world.logsStartLate = scenario.faults[.shortReign] != nil
         workloads = scenario.makeWorkloads(world, seed: seed)
         faults = Faults(world)
     }

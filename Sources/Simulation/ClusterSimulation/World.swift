@@ -59,8 +59,6 @@ package final class World {
     var random: SeededGenerator
     var calls = AwaitedCalls()
     var peerURLsMade = 0
-    /// Whether a log's latency passes before its write, as with a thread that starts late, and not in its sync.
-    var logsStartLate: Bool = false
     private var leaders: [Term: (member: Int, process: Int)] = [:]
     /// The entries that leaders have sent, to see whether one index and term has two contents.
     private var entries = SentEntries()
@@ -175,9 +173,8 @@ package final class World {
         if member.waitingLogWork > 0, !machines[i].logIsBusy {
             machines[i].logIsBusy = true
             // What arrives during a sync waits for the next one.
-            let (start, count) = (now, logsStartLate ? .max : member.waitingLogWork)
-            let isSlow: Bool = logsStartLate || member.logWorkSyncs
-            finishLater(i, .log, isSlow ? machines[i].logLatency : Self.usualLogLatency) {
+            let (start, count) = (now, member.waitingLogWork)
+            finishLater(i, .log, member.logWorkSyncs ? machines[i].logLatency : Self.usualLogLatency) {
                 [unowned self] in
                 machines[i].logIsBusy = false
                 let cuts = member.cuts
@@ -235,6 +232,9 @@ package final class World {
             if message.type == .propose { delays = Array(delays.prefix(1)) }
             if message.type == .append, let conflict = entries.add(message) {
                 throw Violation("an index and term have one entry", "member \(from) sent \(conflict)")
+            }
+            if message.type == .append, let conflict = entries.addCommitted(of: message) {
+                throw Violation("a committed entry stays", "member \(from) sent \(conflict)")
             }
             log.record(
                 UInt64(from), UInt64(to), UInt64(message.type.rawValue), message.index.rawValue,
@@ -451,6 +451,21 @@ struct SentEntries {
 
     private var hashes: [Key: RunHash] = [:]
     private var order: [Key] = []
+    /// The terms of the entries that leaders have sent as committed.
+    private var committed: [LogIndex: Term] = [:]
+
+    /// - Returns: a description of an entry that was sent as committed with another term before.
+    mutating func addCommitted(of message: Message) -> String? {
+        let keys: [Key] =
+            [Key(index: message.index, term: message.logTerm)]
+            + message.entries.map { Key(index: $0.index, term: $0.term) }
+        for key in keys where key.index <= message.commit {
+            if let former = committed.updateValue(key.term, forKey: key.index), former != key.term {
+                return "entry \(key.index) as committed with term \(key.term), after term \(former)"
+            }
+        }
+        return nil
+    }
 
     /// - Returns: a description of an entry that was sent with another content before.
     mutating func add(_ message: Message) -> String? {

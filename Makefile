@@ -42,7 +42,7 @@ peers: ## Fetch the released etcd programs that end-to-end tests compare with
 
 .PHONY: fixtures
 fixtures: peers ## Make the data directories of etcd that tests read, unless ../shared/fixtures has them
-	@[ -d ../shared/fixtures ] || ! command -v python3 >/dev/null || Tests/Fixtures/make
+	@[ -d ../shared/fixtures ] || ! command -v python3 >/dev/null || Tests/Helpers/Fixtures/make
 
 .PHONY: server
 server: deps ## The server alone, .build/release/martlet
@@ -119,11 +119,11 @@ test: deps ## All tests, end-to-end tests against real etcd included; ONLY=PATTE
 	@[ -x /usr/bin/chromium ] || .ci/deps chromium fonts-dejavu-core || echo "The console's tests will be skipped."
 	@for tool in age zstd; do [ -x /usr/bin/$$tool ] || .ci/deps $$tool || echo "Some tests of backups will be skipped."; done
 	$(MAKE) --no-print-directory -j2 fixtures seaweedfs testbuild
-	Tests/run '$(ONLY)'
+	Tests/Runner/run '$(ONLY)'
 
 .PHONY: scripts
 scripts: ## Test the scripts of the build, of CI and of a release
-	Tests/scripts
+	Tests/Project/scripts
 
 .PHONY: seaweedfs
 seaweedfs: ## Fetch the object store that tests of backups write to (needs micromamba)
@@ -149,10 +149,10 @@ $(KUBECTL):
 
 .PHONY: kubernetes
 kubernetes: build peers seaweedfs $(KUBE_APISERVER) $(KUBECTL) ## kube-apiserver through leader kills, a swap with etcd, a hanging disk and a restore (needs micromamba)
-	Tests/kubernetes .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" $(KUBE_APISERVER)
-	Tests/kubernetes --hang .build/release/martlet - $(KUBE_APISERVER)
+	Tests/Systems/kubernetes .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" $(KUBE_APISERVER)
+	Tests/Systems/kubernetes --hang .build/release/martlet - $(KUBE_APISERVER)
 	@command -v age-keygen >/dev/null || .ci/deps age
-	Tests/kubernetes-backup .build/release $(KUBE_APISERVER) $(KUBECTL) .build/peers/seaweedfs/bin/weed
+	Tests/Systems/kubernetes-backup .build/release $(KUBE_APISERVER) $(KUBECTL) .build/peers/seaweedfs/bin/weed
 
 HELM := .build/peers/helm/bin/helm
 $(HELM):
@@ -166,11 +166,11 @@ containers: image peers ## Run the image as kubeadm and a compose file do, and t
 
 .PHONY: tutorial
 tutorial: programs ## Run the commands of docs/tutorial.md, and compare their output with the page (needs root)
-	Tests/tutorial $(PROGRAMS)
+	Tests/Systems/tutorial $(PROGRAMS)
 
 .PHONY: chart
 chart: image $(HELM) $(KUBE_APISERVER) ## Install the Helm chart at kube-apiserver, and run its pods (needs root and micromamba)
-	Tests/chart $(IMAGE) $(HELM) $(KUBE_APISERVER)
+	Tests/Systems/chart $(IMAGE) $(HELM) $(KUBE_APISERVER)
 
 # The first check spares the build when the release would be refused.
 .PHONY: release
@@ -187,7 +187,7 @@ $(NEW_NGHTTP2):
 .PHONY: nghttp2
 nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 than the system's (needs micromamba)
 	mkdir -p .build/peers/nghttp2/only && cp -L $(NEW_NGHTTP2) .build/peers/nghttp2/only/
-	LD_LIBRARY_PATH=$(CURDIR)/.build/peers/nghttp2/only Tests/run '^HTTP2Tests'
+	LD_LIBRARY_PATH=$(CURDIR)/.build/peers/nghttp2/only Tests/Runner/run '^HTTP2Tests'
 
 # Rows are begun as long as they fit into so many seconds.
 DRILL_SECONDS ?= 1380
@@ -200,13 +200,13 @@ drill: programs peers testbuild ## Release programs through faults that last (un
 .PHONY: powercuts
 powercuts: server peers ## Cut the power of three members on loop devices with ext4 and XFS (needs root)
 	@command -v mkfs.xfs >/dev/null || .ci/deps xfsprogs
-	Tests/power-cuts .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd"
+	Tests/Systems/power-cuts .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd"
 
 .PHONY: longtests
 longtests: build fixtures seaweedfs ## All tests in their long form, optimised; ONLY=PATTERN for some suites
 	.ci/build -c release $(CHECKED) --build-tests
 	MARTLET_SOAK=1 MARTLET_BINARY=$(CURDIR)/.build/release/martlet MARTLET_TESTS=.build/checked/release \
-	    RAFT_SOAK_SECONDS=$${RAFT_SOAK_SECONDS:-300} Tests/run '$(ONLY)'
+	    RAFT_SOAK_SECONDS=$${RAFT_SOAK_SECONDS:-300} Tests/Runner/run '$(ONLY)'
 
 .PHONY: longsim
 longsim: sim ## The simulator on new seeds, and on the bugs that it must find
@@ -269,7 +269,7 @@ SERVICES := $(addprefix proto/,etcdserverpb/rpc.proto v3lockpb/v3lock.proto v3el
     grpc/health/v1/health.proto grpc/reflection/v1/reflection.proto grpc/reflection/v1alpha/reflection.proto)
 DESCRIPTORS := Sources/Protocol/EtcdProto/Generated/descriptors.swift
 # Messages that the server encodes by hand: only tests compile them.
-FOR_TESTS := Tests/Support/EtcdProtoTestSupport/Generated
+FOR_TESTS := Tests/Helpers/EtcdProtoTestSupport/Generated
 .PHONY: proto
 proto: ## Generate the Swift messages and the services' descriptors from proto/ (needs protoc)
 	@command -v protoc >/dev/null || { echo "protoc is missing: apt-get install protobuf-compiler"; exit 1; }

@@ -45,8 +45,8 @@ func layer(
     .target(name: name, dependencies: dependencies, path: path, resources: resources, swiftSettings: settings)
 }
 
-func tests(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .testTarget(name: name, dependencies: dependencies, swiftSettings: strict)
+func tests(_ name: String, in group: String, _ dependencies: [Target.Dependency]) -> Target {
+    .testTarget(name: name, dependencies: dependencies, path: "Tests/\(group)/\(name)", swiftSettings: strict)
 }
 
 // Target names are global in a user's package graph, so whatever a product depends on has the prefix `Martlet`; its
@@ -272,21 +272,21 @@ var targets: [Target] = [
         path: "Examples/LeaderElection", swiftSettings: strict),
     layer("Checkers", at: "Sources/Simulation/Checkers", ["MartletEtcdProto", protobuf]),
     // Without dependencies, so that the tests of a low layer compile little.
-    layer("TestSupport", at: "Tests/Support/TestSupport"),
+    layer("TestSupport", at: "Tests/Helpers/TestSupport"),
     // Generated forms of the messages that the server encodes by hand.
     layer(
-        "EtcdProtoTestSupport", at: "Tests/Support/EtcdProtoTestSupport", ["MartletEtcdProto", protobuf],
+        "EtcdProtoTestSupport", at: "Tests/Helpers/EtcdProtoTestSupport", ["MartletEtcdProto", protobuf],
         settings: generated),
-    layer("RaftTestSupport", at: "Tests/Support/RaftTestSupport", ["Base", "RaftCore"]),
-    layer("LoggingTestSupport", at: "Tests/Support/LoggingTestSupport", [logging]),
+    layer("RaftTestSupport", at: "Tests/Helpers/RaftTestSupport", ["Base", "RaftCore"]),
+    layer("LoggingTestSupport", at: "Tests/Helpers/LoggingTestSupport", [logging]),
     layer(
-        "StoreTestSupport", at: "Tests/Support/StoreTestSupport",
+        "StoreTestSupport", at: "Tests/Helpers/StoreTestSupport",
         [
             "Base", "Platform", "PlatformSim", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletEtcdProto",
             protobuf,
         ]),
-    layer("HTTP2TestSupport", at: "Tests/Support/HTTP2TestSupport", ["CMartletNGHTTP2"]),
-    layer("HTTPTestSupport", at: "Tests/Support/HTTPTestSupport", [nioCore, nioPosix]),
+    layer("HTTP2TestSupport", at: "Tests/Helpers/HTTP2TestSupport", ["CMartletNGHTTP2"]),
+    layer("HTTPTestSupport", at: "Tests/Helpers/HTTPTestSupport", [nioCore, nioPosix]),
     layer("Simulation", at: "Sources/Simulation/Simulation", ["Base", "Platform"]),
     layer(
         "ClusterSimulation", at: "Sources/Simulation/ClusterSimulation",
@@ -316,7 +316,7 @@ var targets: [Target] = [
         path: "Benchmarks/HandshakeBenchmark", exclude: ["run"], swiftSettings: strict),
     .executableTarget(
         name: "martlet-transcripts", dependencies: ["TestSupport", "RaftTestSupport"],
-        path: "Tests/Support/martlet-transcripts", swiftSettings: strict),
+        path: "Tests/Helpers/martlet-transcripts", swiftSettings: strict),
     .executableTarget(
         name: "replicated-counter", dependencies: ["RaftCore"], path: "Examples/ReplicatedCounter",
         swiftSettings: strict),
@@ -324,58 +324,63 @@ var targets: [Target] = [
         name: "simulated-counter", dependencies: ["Base", "Platform", "RaftCore", "Simulation"],
         path: "Examples/SimulatedCounter", swiftSettings: strict),
 
-    tests("BaseTests", ["Base"]),
-    tests("TestSupportTests", ["TestSupport"]),
-    tests("CheckersTests", ["Base", "Checkers"]),
-    tests("PlatformTests", ["Base", "Platform", "MartletPlatformLinux", "PlatformSim"]),
-    tests("EtcdProtoTests", ["Base", "MartletEtcdProto", "EtcdProtoTestSupport", "TestSupport", protobuf]),
-    tests("ProtoJSONTests", ["Base", "MartletEtcdProto", "MartletProtoJSON", protobuf]),
-    tests("RaftCoreTests", ["Base", "RaftCore", "RaftTestSupport", "TestSupport", "replicated-counter"]),
+    tests("BaseTests", in: "Support", ["Base"]),
+    tests("TestSupportTests", in: "Helpers", ["TestSupport"]),
+    tests("CheckersTests", in: "Simulation", ["Base", "Checkers"]),
+    tests("PlatformTests", in: "Support", ["Base", "Platform", "MartletPlatformLinux", "PlatformSim"]),
     tests(
-        "WALTests",
+        "EtcdProtoTests", in: "Protocol",
+        ["Base", "MartletEtcdProto", "EtcdProtoTestSupport", "TestSupport", protobuf]),
+    tests("ProtoJSONTests", in: "Protocol", ["Base", "MartletEtcdProto", "MartletProtoJSON", protobuf]),
+    tests("RaftCoreTests", in: "Raft", ["Base", "RaftCore", "RaftTestSupport", "TestSupport", "replicated-counter"]),
+    tests(
+        "WALTests", in: "Storage",
         [
             "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletRaftProto", "MartletWAL",
             "MartletEtcdProto",
             "TestSupport",
         ]),
     tests(
-        "SnapshotStoreTests",
+        "SnapshotStoreTests", in: "Storage",
         ["Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletSnapshotStore", "TestSupport"]),
-    tests("BoltTests", ["Base", "Platform", "MartletPlatformLinux", "PlatformSim", "MartletBolt", "TestSupport"]),
     tests(
-        "BackendTests", ["Base", "PlatformSim", "MartletBolt", "MartletBackend", "MartletMVCC", "StoreTestSupport"]),
+        "BoltTests", in: "Storage",
+        ["Base", "Platform", "MartletPlatformLinux", "PlatformSim", "MartletBolt", "TestSupport"]),
     tests(
-        "MVCCTests",
+        "BackendTests", in: "Storage",
+        ["Base", "PlatformSim", "MartletBolt", "MartletBackend", "MartletMVCC", "StoreTestSupport"]),
+    tests(
+        "MVCCTests", in: "Storage",
         [
             "Base", "Platform", "PlatformSim", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletEtcdProto",
             "StoreTestSupport",
             "TestSupport", protobuf,
         ]),
     tests(
-        "WatchTests",
+        "WatchTests", in: "Member",
         [
             "Base", "MartletMVCC", "MartletWatch", "MartletEtcdProto", "StoreTestSupport", "Checkers", "TestSupport",
             protobuf,
         ]),
-    tests("OTLPTests", ["MartletOTLP"]),
-    tests("LeasingTests", ["Base", "Platform", "MartletMVCC", "MartletLeasing"]),
-    tests("IntegrityTests", ["Base", "Platform", "MartletMVCC", "MartletIntegrity"]),
-    tests("MembershipTests", ["Base", "MartletMembership"]),
+    tests("OTLPTests", in: "Network", ["MartletOTLP"]),
+    tests("LeasingTests", in: "Member", ["Base", "Platform", "MartletMVCC", "MartletLeasing"]),
+    tests("IntegrityTests", in: "Member", ["Base", "Platform", "MartletMVCC", "MartletIntegrity"]),
+    tests("MembershipTests", in: "Member", ["Base", "MartletMembership"]),
     tests(
-        "AuthTests",
+        "AuthTests", in: "Member",
         [
             "Platform", "MartletPlatformLinux", "PlatformSim", "MartletBackend", "MartletMVCC", "MartletAuth",
             "MartletEtcdProto",
         ]),
     tests(
-        "ApplyTests",
+        "ApplyTests", in: "Member",
         [
             "Base", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletBackend", "MartletMVCC", "MartletAuth",
             "MartletMembership", "MartletApply",
             "MartletEtcdProto", "TestSupport", protobuf,
         ]),
     tests(
-        "MemberTests",
+        "MemberTests", in: "Member",
         [
             "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletWAL", "MartletBackend",
             "MartletMVCC", "MartletWatch",
@@ -384,7 +389,7 @@ var targets: [Target] = [
             "Checkers", "Simulation", "ClusterSimulation", "TestSupport", logging, protobuf,
         ]),
     tests(
-        "PeerTransportTests",
+        "PeerTransportTests", in: "Network",
         [
             "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletRaftProto", "MartletBackend",
             "MartletIntegrity",
@@ -393,22 +398,22 @@ var targets: [Target] = [
             "TestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging,
         ]),
     tests(
-        "ConnectionsTests",
+        "ConnectionsTests", in: "Network",
         ["MartletConnections", "LoggingTestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging]),
     tests(
-        "TLSTests",
+        "TLSTests", in: "Network",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletProxy", "MartletTLS", "TestSupport", nioCore, nioPosix,
             logging,
         ]),
     tests(
-        "HTTP2Tests",
+        "HTTP2Tests", in: "Network",
         [
             "Base", "MartletConnections", "MartletHTTP2", "HTTP2TestSupport", "TestSupport", nioCore, nioPosix,
             nioEmbedded, nioHTTP1,
         ]),
     tests(
-        "ClientAPITests",
+        "ClientAPITests", in: "Network",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletBackend", "MartletMVCC", "MartletWatch",
             "MartletIntegrity", "MartletAuth", "MartletMemberCore",
@@ -418,13 +423,13 @@ var targets: [Target] = [
             logging,
         ]),
     tests(
-        "MartletTests",
+        "MartletTests", in: "Commands",
         [
             "Base", "MartletMemberCore", "MartletMemberRuntime", "MartletPlatformLinux", "MartletTLS", "MartletHTTP2",
             "MartletServerCore", "martlet", "TestSupport", logging,
         ]),
     tests(
-        "Conformance",
+        "Conformance", in: "Systems",
         [
             "Base", "Platform", "MartletPlatformLinux", "RaftCore", "MartletRaftProto", "MartletAuth",
             "MartletMembership", "MartletMemberCore", "MartletTLS",
@@ -433,31 +438,31 @@ var targets: [Target] = [
             "HTTPTestSupport", "TestSupport", protobuf, nioCore, nioPosix, logging,
         ]),
     tests(
-        "EmbeddingTests",
+        "EmbeddingTests", in: "Server",
         [
             "MartletServer", "MartletClientAPI", "HTTPTestSupport", "TestSupport", "embedded-members", logging,
             lifecycle,
         ]),
     tests(
-        "ToolTests",
+        "ToolTests", in: "Commands",
         [
             "Base", "MartletCommandSupport", "TestSupport", "HTTPTestSupport", arguments,
             "MartletEtcdProto", "MartletUsage", "MartletClient", "MartletAdministration", protobuf,
         ]),
     tests(
-        "InspectionTests",
+        "InspectionTests", in: "Operations",
         [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletClientAPI", "MartletAuth", "MartletAdministration",
             "MartletCommandSupport", "MartletClient", "martlet", "TestSupport", protobuf, nioCore, logging,
         ]),
     tests(
-        "BackupTests",
+        "BackupTests", in: "Backup",
         [
             "Base", "MartletStreams", "MartletOperations", "MartletBackupFormat", "MartletBackupStores",
             "MartletBackupRestoring", "MartletBackupRecording", "MartletClient", "HTTPTestSupport", "TestSupport",
         ]),
     tests(
-        "ClientTests",
+        "ClientTests", in: "Client",
         [
             "Base", "MartletClient", "MartletClientConfiguration", "MartletTesting", "MartletEtcdProto", "Checkers",
             "MartletHTTP2", "TestSupport", "LoggingTestSupport", protobuf, nioCore, nioPosix, logging, lifecycle,
@@ -466,10 +471,11 @@ var targets: [Target] = [
             .product(name: "InMemoryTracing", package: "swift-distributed-tracing"),
             .product(name: "MetricsTestKit", package: "swift-metrics"),
         ]),
-    tests("SimulationTests", ["Base", "Platform", "Simulation"]),
+    tests("SimulationTests", in: "Simulation", ["Base", "Platform", "Simulation"]),
     tests(
-        "ClusterSimulationTests", ["Checkers", "Simulation", "ClusterSimulation", "martlet-sim", "TestSupport"]),
-    tests("Tidy", ["TestSupport"]),
+        "ClusterSimulationTests", in: "Simulation",
+        ["Checkers", "Simulation", "ClusterSimulation", "martlet-sim", "TestSupport"]),
+    tests("Tidy", in: "Project", ["TestSupport"]),
 ]
 
 let package = Package(

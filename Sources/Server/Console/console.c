@@ -4,7 +4,7 @@
 
 typedef const unsigned char Text[];
 
-// Every file in Web: Tests/Console compares the two.
+// Every file in Web: Tests/Server/Console compares the two.
 static const struct {
     const char *name;
     const unsigned char *text;

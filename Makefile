@@ -158,10 +158,26 @@ HELM := .build/peers/helm/bin/helm
 $(HELM):
 	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/helm --channel conda-forge kubernetes-helm
 
+COREDNS := .build/peers/coredns/bin/coredns
+$(COREDNS):
+	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/coredns --channel conda-forge coredns
+
+# Unpacked, because the package would start a service.
+CONTAINERD := .build/peers/containerd/usr/bin/containerd
+$(CONTAINERD):
+	rm -rf .build/peers/containerd && mkdir -p .build/peers/containerd
+	cd .build/peers/containerd && apt-get download containerd && dpkg-deb --extract *.deb . && rm *.deb
+
+.PHONY: nodes
+nodes: $(KUBE_APISERVER) $(KUBECTL) $(HELM) $(COREDNS) $(CONTAINERD) ## Fetch what the Kubernetes nodes of tests run (needs root and micromamba)
+	@for tool in runc ip:iproute2 iptables conntrack pgrep:procps /usr/lib/cni/bridge:containernetworking-plugins; do \
+	    command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; \
+	done
+
 .PHONY: containers
 containers: image peers ## Run the image as kubeadm and a compose file do, and the guide to a migration (needs root)
 	for test in containers migration; do \
-	    Tests/$$test $(IMAGE) "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}"; \
+	    Tests/Systems/$$test $(IMAGE) "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}"; \
 	done
 
 .PHONY: tutorial
@@ -169,7 +185,7 @@ tutorial: programs ## Run the commands of docs/tutorial.md, and compare their ou
 	Tests/Systems/tutorial $(PROGRAMS)
 
 .PHONY: chart
-chart: image $(HELM) $(KUBE_APISERVER) ## Install the Helm chart at kube-apiserver, and run its pods (needs root and micromamba)
+chart: image nodes ## Install the Helm chart at kube-apiserver, and run its pods (needs root and micromamba)
 	Tests/Systems/chart $(IMAGE) $(HELM) $(KUBE_APISERVER)
 
 # The first check spares the build when the release would be refused.

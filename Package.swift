@@ -460,6 +460,7 @@ var targets: [Target] = [
         [
             "Base", "MartletStreams", "MartletOperations", "MartletBackupFormat", "MartletBackupStores",
             "MartletBackupRestoring", "MartletBackupRecording", "MartletClient", "HTTPTestSupport", "TestSupport",
+            nioCore, nioPosix, nioHTTP1,
         ]),
     tests(
         "ClientTests", in: "Client",

@@ -58,6 +58,8 @@ public final class ClientServer: Sendable {
         public var hasGateway = true
         /// Needs the gateway. With it, pages of other origins are refused unless ``corsOrigins`` names them or `*`.
         package var console: Console?
+        /// For the check `peer_connections`; nil: no other member answers.
+        package var survey: Console.Survey?
         package var tlsFiles: TLSFileReports = TLSFileReports()
         /// Whether other processes may listen on the same ports.
         public var reusesPorts = false
@@ -100,7 +102,8 @@ public final class ClientServer: Sendable {
             HTTPEndpoints(
                 scope: scope, hasGateway: configuration.hasGateway, console: configuration.console,
                 serverVersion: configuration.serverVersion, record: record, processStatistics: processStatistics,
-                threads: configuration.threads, tlsFiles: configuration.tlsFiles, logger: logger)
+                threads: configuration.threads, tlsFiles: configuration.tlsFiles, survey: configuration.survey,
+                logger: logger)
         }
         let memory = MemoryBudget(limit: configuration.memoryLimit)
         let clientEndpoints = endpoints(.client(access))

@@ -80,16 +80,23 @@ final class PeerEndpoints {
             if let id = PeerIntroduction({ head.headers.first(name: $0) }).from { core.probeRequested(by: id) }
         case .version: version(respond)
         case .members: members(respond)
-        case .report:
-            memberClient.statistics { statistics in
-                respond(statistics.map { .json(200, $0.report.text) } ?? .text(500, "the member does not respond"))
-            }
+        case .report: report(respond)
         case .promote(let id): promote(id, respond)
         case .hashKV: hashKV(head, body, respond)
         case .divergence: divergence(head, respond)
         case .downgradeEnabled: downgradeEnabled(respond)
         case .leases, .leasesInternal: lease(route, head, body, respond)
         case .pipeline, .stream, .snapshot, .database: preconditionFailure("\(route) has its own handler")
+        }
+    }
+
+    private func report(_ respond: @escaping (PeerResponse) -> Void) {
+        let received: [JSON.Member] = core.peers.map { .init("\($0.id)", .string("\($0.metrics.receivedBytes)")) }
+        memberClient.statistics { statistics in
+            guard let fields = statistics?.report.members else {
+                return respond(.text(500, "the member does not respond"))
+            }
+            respond(.json(200, JSON.object(fields + [.init("received_bytes", .object(received))]).text))
         }
     }
 

@@ -174,6 +174,7 @@ package struct MemberServer: Sendable {
         clientServer.tracer = parts.tracer
         clientServer.audit = audit
         clientServer.tlsFiles = tls.reports
+        clientServer.survey = { member.transport.survey($0) }
         if configuration.enablesConsole {
             clientServer.console = Console(files: ConsoleFiles.all) { member.transport.survey($0) }
         }

@@ -22,12 +22,13 @@ import Testing
     private func ask(
         _ target: String, method: String = "GET", host: String? = "localhost:2379", origin: String? = nil,
         scope: HTTPEndpoints.Scope? = nil, threads: (@Sendable () -> [ThreadUsage])? = nil,
-        tlsFiles: TLSFileReports = TLSFileReports()
+        tlsFiles: TLSFileReports = TLSFileReports(), survey: Console.Survey? = nil
     ) throws -> HTTPResponse {
         let service = makeService(loop, member)
         let endpoints = HTTPEndpoints(
             scope: scope ?? .client(AccessControl(hosts: [], origins: [])), serverVersion: "3.7.1", record: record,
-            processStatistics: { ProcessStatistics() }, threads: threads, tlsFiles: tlsFiles, logger: silent)
+            processStatistics: { ProcessStatistics() }, threads: threads, tlsFiles: tlsFiles, survey: survey,
+            logger: silent)
         var headers = HTTPHeaders()
         for (name, value) in [("Host", host), ("Origin", origin)] {
             if let value { headers.add(name: name, value: value) }
@@ -37,6 +38,7 @@ import Testing
         var response: HTTPResponse?
         answer.assumeIsolated().whenSuccess { response = $0 }
         loop.run()
+        if survey != nil { loop.advanceTime(by: .seconds(1)) }
         return try #require(response)
     }
 
@@ -89,6 +91,40 @@ import Testing
         }
         for target in ["http://127.0.0.1:2379", "http:/version", "ftp://127.0.0.1/version"] {
             #expect(try ask(target).status == 404)
+        }
+    }
+
+    /// This is member 1, member 2 leads, and member 4 is a learner that never answers.
+    @Test func peerConnections() throws {
+        become { statistics in
+            (statistics.memberID, statistics.leader) = (MemberID(1), MemberID(2))
+            statistics.members = (1...4).map {
+                .init(id: MemberID($0), name: "", peerURLs: [], clientURLs: [], isLearner: $0 == 4)
+            }
+        }
+        func answer(_ target: String, _ rounds: [UInt64: String]...) throws -> String {
+            let reports: [[MemberID: JSON]] = try rounds.map { round in
+                Dictionary(uniqueKeysWithValues: try round.map { (MemberID($0), try JSON.parse(Array($1.utf8))) })
+            }
+            let count: Mutex<Int> = Mutex(0)
+            let survey: Console.Survey = { $0(reports[count.withLock { exchange(&$0, with: $0 + 1) }]) }
+            return try ask(target, survey: survey).body
+        }
+        func leader(hearing bytes: Int) -> [UInt64: String] {
+            [2: #"{"leader":"2","received_bytes":{"3":"\#(bytes)","4":"\#(bytes)"}}"#]
+        }
+        let path: String = "/readyz?include=peer_connections"
+        #expect(try answer(path, [2: "{}", 3: "{}"]) == "ok\n")
+        #expect(try answer(path, leader(hearing: 5), leader(hearing: 5)) == "ok\n", "member 3 is dead")
+        for target in [path, "/readyz/peer_connections"] {
+            #expect(try answer(target, leader(hearing: 5), leader(hearing: 6)).contains("reaches member 3"))
+        }
+        #expect(try answer("/readyz", [:], [:]) == "ok\n")
+        #expect(try answer(path, [3: "{}"], [3: "{}"]).contains("no report from the leader"))
+        #expect(try answer(path, leader(hearing: 5), [2: #"{"leader":null}"#]).contains("no report from the leader"))
+        for (match, isReady) in [(8, true), (9, false)] {
+            let old: [UInt64: String] = [2: #"{"leader":"2","committed":"9","matches":{"3":"\#(match)"}}"#]
+            #expect(try (answer(path, old, old) == "ok\n") == isReady)
         }
     }
 

@@ -26,6 +26,7 @@ package struct HTTPEndpoints: Sendable {
     private let processStatistics: @Sendable () -> ProcessStatistics
     private let threads: (@Sendable () -> [ThreadUsage])?
     private let tlsFiles: TLSFileReports
+    private let survey: Console.Survey
     private let logger: Logger
 
     /// - Parameters:
@@ -34,8 +35,10 @@ package struct HTTPEndpoints: Sendable {
     package init(
         scope: Scope, hasGateway: Bool = false, console: Console? = nil, serverVersion: String, record: HealthRecord,
         processStatistics: @escaping @Sendable () -> ProcessStatistics,
-        threads: (@Sendable () -> [ThreadUsage])? = nil, tlsFiles: TLSFileReports = TLSFileReports(), logger: Logger
+        threads: (@Sendable () -> [ThreadUsage])? = nil, tlsFiles: TLSFileReports = TLSFileReports(),
+        survey: Console.Survey? = nil, logger: Logger
     ) {
+        self.survey = survey ?? { $0([:]) }
         self.tlsFiles = tlsFiles
         self.threads = threads
         self.scope = scope
@@ -104,7 +107,8 @@ package struct HTTPEndpoints: Sendable {
         guard request.method == "GET" else { return immediately(.methodNotAllowed) }
         if isVersion { return version(probe) }
         if let checks {
-            return HealthChecks(probe: probe, tlsFiles: tlsFiles).run(checks.checks, kind: checks.kind, request, record)
+            return HealthChecks(probe: probe, tlsFiles: tlsFiles, survey: survey)
+                .run(checks.checks, kind: checks.kind, request, record)
         }
         return health(request, probe)
     }

@@ -12,6 +12,8 @@ struct HealthChecks {
         case diskSpace = "disk_space"
         case commitProgress = "commit_progress"
         case revocationList = "revocation_list"
+        /// Only alone or with `include`: a member that fails it can serve.
+        case peerConnections = "peer_connections"
 
         /// The others are listed only when they fail.
         var isOfEtcd: Bool { [.serializableRead, .linearizableRead, .dataCorruption, .nonLearner].contains(self) }
@@ -19,6 +21,7 @@ struct HealthChecks {
 
     let probe: any MemberProbe
     let tlsFiles: TLSFileReports
+    let survey: Console.Survey
 
     /// By path.
     static let kinds: [(path: String, checks: [Check])] = [
@@ -27,7 +30,7 @@ struct HealthChecks {
             "/readyz",
             [
                 .dataCorruption, .serializableRead, .linearizableRead, .nonLearner, .diskSpace, .commitProgress,
-                .revocationList,
+                .revocationList, .peerConnections,
             ]
         ),
     ]
@@ -47,7 +50,10 @@ struct HealthChecks {
     func run(
         _ checks: [Check], kind: String, _ request: HTTPRequest, _ record: HealthRecord
     ) -> EventLoopFuture<HTTPResponse> {
-        let excluded = Set(request.values(of: "exclude"))
+        var excluded = Set(request.values(of: "exclude"))
+        if !request.values(of: "include").contains(Check.peerConnections.rawValue) {
+            excluded.insert(Check.peerConnections.rawValue)
+        }
         let isVerbose = request.query.contains { $0.key == "verbose" }
         let wanted = checks.filter { checks.count == 1 || !excluded.contains($0.rawValue) }
         return EventLoopFuture.whenAllSucceed(wanted.map { run($0) }, on: probe.eventLoop).map { failures in
@@ -83,6 +89,7 @@ struct HealthChecks {
             probe.statistics().map { $0?.isCommitStalled == true ? "no quorum stores the leader's entries" : nil }
         case .revocationList:
             probe.eventLoop.makeSucceededFuture(tlsFiles.refusesClients ? "--client-crl-file cannot be read" : nil)
+        case .peerConnections: PeerConnectionCheck(loop: probe.eventLoop, survey: survey).run(probe.statistics())
         case .nonLearner:
             probe.statistics().map { statistics in
                 guard let statistics else { return EtcdError.timeout.message }

@@ -1,0 +1,58 @@
+internal import Base
+internal import MartletEtcdProto
+internal import MartletMemberCore
+internal import NIOCore
+
+/// Whether a member reaches every voter that is alive, so that it is part of a quorum whichever of them stops next.
+///
+/// Two members that have each other's former address both work through the leader, and cannot elect one without it. The
+/// leader knows who is alive, because it gets a response to each heartbeat.
+struct PeerConnectionCheck: Sendable {
+    /// Between two reports of the leader: many heartbeats, and longer than a survey's result is reused.
+    private static let interval: TimeAmount = .seconds(1)
+
+    let loop: any EventLoop
+    let survey: Console.Survey
+
+    /// Why the check fails, or nil.
+    func run(_ statistics: EventLoopFuture<MemberStatistics?>) -> EventLoopFuture<String?> {
+        statistics.flatMap { member -> EventLoopFuture<String?> in
+            guard let member else { return loop.makeSucceededFuture(EtcdError.timeout.message) }
+            guard member.hasLeader else { return loop.makeSucceededFuture("no leader") }
+            if member.isLeader { return loop.makeSucceededFuture(nil) }
+            return reports().flatMap { first -> EventLoopFuture<String?> in
+                if Self.silentVoters(of: member, in: first).isEmpty { return loop.makeSucceededFuture(nil) }
+                return loop.flatScheduleTask(in: Self.interval) { reports() }.futureResult
+                    .map { Self.failure(of: member, first: first, second: $0) }
+                    .recover { _ in EtcdError.timeout.message }
+            }
+        }
+    }
+
+    private func reports() -> EventLoopFuture<[MemberID: JSON]> {
+        let promise: EventLoopPromise<[MemberID: JSON]> = loop.makePromise()
+        survey { promise.succeed($0) }
+        return promise.futureResult
+    }
+
+    private static func silentVoters(of member: MemberStatistics, in reports: [MemberID: JSON]) -> [MemberID] {
+        member.members.filter { !$0.isLearner && $0.id != member.memberID && reports[$0.id] == nil }.map(\.id)
+    }
+
+    private static func failure(of member: MemberStatistics, first: [MemberID: JSON], second: [MemberID: JSON])
+        -> String?
+    {
+        let silent: [MemberID] = silentVoters(of: member, in: second)
+        if silent.isEmpty { return nil }
+        guard let before = first[member.leader], let after = second[member.leader],
+            [before, after].allSatisfy({ $0["leader"]?.string == "\(member.leader)" })
+        else { return "no report from the leader \(member.leader)" }
+        let alive: MemberID? = silent.first { id in
+            if let bytes = after["received_bytes"] { return bytes["\(id)"] != before["received_bytes"]?["\(id)"] }
+            // Martlet 0.1.0 tells only who keeps up with the log.
+            let match: UInt64? = after["matches"]?["\(id)"]?.string.flatMap { UInt64($0) }
+            return match ?? 0 >= before["committed"]?.string.flatMap { UInt64($0) } ?? 0
+        }
+        return alive.map { "the leader reaches member \($0), and this member does not" }
+    }
+}

@@ -18,6 +18,13 @@ package struct MetricSamples: Sendable {
     /// Those of a name with any labels.
     func all(_ name: String) -> [Double] { values.filter { $0.key.hasPrefix(name + "{") }.map(\.value).sorted() }
 
+    /// Whether the page is that of a member with a leader, whose cluster lacks this member.
+    package func hasLeader(without member: UInt64) -> Bool {
+        let label: String = #"Remote="\#(String(member, radix: 16))""#
+        return values["etcd_server_has_leader"] == 1
+            && !values.keys.contains { $0.hasPrefix("etcd_network_known_peers{") && $0.contains(label) }
+    }
+
     /// How many observations of a histogram there are, and how many of them exceed the bound of one of its buckets.
     package func observations(of name: String, above bound: String) -> (all: Double, above: Double)? {
         guard let all = values[name + "_count"], let within = values[name + #"_bucket{le="\#(bound)"}"#] else {

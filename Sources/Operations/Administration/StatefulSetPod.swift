@@ -41,6 +41,11 @@ package struct StatefulSetPod: Sendable {
 
     private func peerURL(of ordinal: Int) -> String { "\(peerScheme)://\(host(of: ordinal)):2380" }
 
+    /// The server's flags for a cluster of this pod alone.
+    package func foundingFlags(token: String) -> [String] {
+        ["--initial-cluster=\(name)=\(peerURL)", "--initial-cluster-token=\(token)"]
+    }
+
     package func step(among members: [Member]) -> Step {
         guard let own = members.first(where: { $0.peerURLs.contains(peerURL) }) else { return .addLearner }
         // Only a learner that never started has promised nothing.

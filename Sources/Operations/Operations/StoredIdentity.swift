@@ -1,11 +1,14 @@
 internal import Base
 internal import MartletWAL
 package import Platform
+internal import RaftCore
 
 /// The member that a data directory belongs to.
 package struct StoredIdentity: Sendable {
     package let member: UInt64
     package let cluster: UInt64
+    /// Whether a restore or a recovery has made a cluster of one here, which has not had a leader yet.
+    package let isNewClusterOfOne: Bool
 
     /// From the head of the log. Nil without a log.
     package init?(dataDirectory: String, on disk: any Disk) throws {
@@ -21,8 +24,24 @@ package struct StoredIdentity: Sendable {
             guard record.type == RecordType.metadata.rawValue else { continue }
             let metadata: WALMetadata = try WALMetadata(decoding: Array(reader.buffer[record.data]))
             (member, cluster) = (metadata.memberID.rawValue, metadata.clusterID.rawValue)
+            isNewClusterOfOne = Self.isNewClusterOfOne(&reader)
             return
         }
         throw OperationError("\(path) names no member")
+    }
+
+    /// A restore writes a snapshot in term 1, and the first election begins term 2. So this reads only a few records.
+    private static func isNewClusterOfOne(_ reader: inout RecordReader) -> Bool {
+        var isAlone: Bool = false
+        // Damage is for the server to repair or to report.
+        while let record = try? reader.next(), let content = try? reader.content(of: record, after: HardState()) {
+            switch content {
+            case .entry(let entry): if entry.term > Term(1) { return false }
+            case .state(let state): if state.term > Term(1) { return false }
+            case .snapshot(let snapshot): isAlone = snapshot.confState?.voters.count == 1
+            case .metadata, .crc: break
+            }
+        }
+        return isAlone
     }
 }

@@ -33,8 +33,9 @@ struct StartLog {
     /// With etcd's log message. Directories created by this server are only accessible to its user.
     private func warnOfAccess(to directory: String) {
         let recommended: UInt32 = 0o700
-        // A missing directory will be created.
-        guard let permissions = try? LinuxDisk().permissions(directory), permissions != recommended else { return }
+        // A missing directory will be created. The bits above rwx, such as an inherited setgid, give no access.
+        guard let permissions = try? LinuxDisk().permissions(directory), permissions & 0o777 != recommended
+        else { return }
         logger.warning(
             "check file permission",
             metadata: [

@@ -29,6 +29,19 @@ import Testing
         #expect(pod.surplus(among: [member(0), member(1), outside]).isEmpty)
     }
 
+    @Test func onlyAPodWithALeaderRaisesADoubt() {
+        func page(leader: Int) -> MetricSamples {
+            MetricSamples(
+                """
+                etcd_server_has_leader \(leader)
+                etcd_network_known_peers{Local="a",Remote="1b"} 1
+                etcd_network_active_peers{Local="a",Remote="b"} 0
+                """)
+        }
+        #expect(page(leader: 1).hasLeader(without: 0xB) && !page(leader: 1).hasLeader(without: 0x1B))
+        #expect(!page(leader: 0).hasLeader(without: 0xB) && !MetricSamples("").hasLeader(without: 0xB))
+    }
+
     @Test(arguments: [("db", 3, "http"), ("db-x", 3, "http"), ("db-0", 0, "http"), ("db-0", 3, "unix")])
     func badSettingsAreRefused(name: String, replicas: Int, scheme: String) {
         #expect(throws: AdministrationError.self) {

@@ -5,7 +5,6 @@ internal import MartletClient
 internal import MartletCommandSupport
 internal import MartletEtcdProto
 internal import MartletOperations
-internal import MartletPlatformLinux
 internal import SwiftProtobuf
 
 struct KubernetesCommands: ParsableCommand {
@@ -34,134 +33,9 @@ struct KubernetesCommands: ParsableCommand {
 
         func run(_ session: Session) async throws {
             let pod: StatefulSetPod = try place.read()
-            guard let stored = try StoredIdentity(dataDirectory: dataDir, on: LinuxDisk()),
-                let client = try session.client(of: pod, pod.others)
-            else { return }
-            try await refuseOtherClusters(than: stored.cluster, at: client)
-            let list: Etcdserverpb_MemberListResponse
-            do {
-                list = try await client.call(
-                    "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true },
-                    as: .repeatable)
-            } catch let error as ClientError {
-                // The others may wait for this one.
-                return Terminal.note("The data stay: the other pods do not say who is a member: \(error)")
-            }
-            guard list.header.clusterID == stored.cluster, !list.members.contains(where: { $0.id == stored.member })
-            else { return }
-            let aside: String = dataDir + "/member.removed"
-            if FileManager.default.fileExists(atPath: aside) { try FileManager.default.removeItem(atPath: aside) }
-            try FileManager.default.moveItem(atPath: dataDir + "/member", toPath: aside)
-            Terminal.note("Member \(String(stored.member, radix: 16)) was removed. Its data are now in \(aside).")
-        }
-
-        /// Both would serve behind one service. It needs no quorum.
-        private func refuseOtherClusters(than own: UInt64, at client: EtcdClient) async throws {
-            let questions: [Task<String?, Never>] = client.eachEndpoint.map { endpoint, pod in
-                Task {
-                    let list: Etcdserverpb_MemberListResponse? = try? await pod.call(
-                        "Cluster/MemberList", Etcdserverpb_MemberListRequest(), as: .local)
-                    return list.flatMap { $0.header.clusterID == own ? nil : endpoint }
-                }
-            }
-            for question in questions {
-                guard let endpoint = await question.value else { continue }
-                throw CommandFailure(
-                    .failed,
-                    "\(endpoint) is another cluster than that of this volume: delete the claims and pods of the wrong one"
-                )
-            }
-        }
-    }
-
-    struct Run: ClientCommand {
-        static let configuration: CommandConfiguration = .init(
-            "kubernetes run -- SERVER [FLAG...]",
-            "Founds or joins the cluster if there are no data; becomes the server.",
-            """
-            It gives the server its name, data directory, advertised URLs and initial cluster. A pod joins as a \
-            learner, and a process beside the server promotes it.
-            """)
-
-        @OptionGroup(visibility: .hidden) var globals: Globals
-        @OptionGroup var place: Place
-        @Argument(help: .private) var operands: [Bytes] = []
-        @Option(help: "The member's data directory.") var dataDir: String
-        @Flag(help: "Never founds a cluster, even if no pod has data.") var joinOnly: Bool = false
-        /// Makes this the process beside the server.
-        @Option(help: .private) var promote: String?
-
-        func run(_ session: Session) async throws {
-            let pod: StatefulSetPod = try place.read()
-            guard !operands.isEmpty else { throw CommandFailure(.arguments, "the server's command belongs behind --") }
-            if let promote { return try await awaitVote(hexadecimal(promote, of: "member"), pod, session) }
-            // Its data would not be found, and its member be removed as lost.
-            for (flag, variable) in [("wal-dir", "ETCD_WAL_DIR"), ("config-file", "ETCD_CONFIG_FILE")] {
-                let isGiven: Bool = operands.contains { word in
-                    ["-", "--"].contains { word.bytes.starts(with: ($0 + flag).utf8) }
-                }
-                guard isGiven || ProcessInfo.processInfo.environment[variable]?.isEmpty == false else { continue }
-                throw CommandFailure(.arguments, "remove --\(flag) and \(variable): the log must stay in --data-dir")
-            }
-            let scheme: String = try session.settings.tls == nil ? "http" : "https"
-            var flags: [String] = [
-                "--name=\(pod.name)", "--data-dir=\(dataDir)", "--initial-advertise-peer-urls=\(pod.peerURL)",
-                "--advertise-client-urls=\(scheme)://\(pod.host(of: pod.ordinal)):2379",
-            ]
-            var id: UInt64? = try StoredIdentity(dataDirectory: dataDir, on: LinuxDisk())?.member
-            if id == nil {
-                guard pod.ordinal < pod.replicas else {
-                    throw CommandFailure(.failed, "\(pod.name) is beyond --replicas; raise that, or delete the pod")
-                }
-                let client: EtcdClient? = try session.client(of: pod, pod.others)
-                let entry: (id: UInt64?, flags: [String]) = try await untilSignal {
-                    try await BlankPods.announcing(pod.host(of: pod.ordinal)) { try await enter(pod, client) }
-                }
-                (id, flags) = (entry.id, flags + entry.flags)
-            }
-            let promoter: [[UInt8]]? = id.map { id in
-                ["/proc/self/exe", "--promote=\(String(id, radix: 16))"].map { Array($0.utf8) } + Terminal.words
-            }
-            try replaceProcess(
-                by: operands.map(\.bytes) + flags.map { Array($0.utf8) }, leaving: pod.others.isEmpty ? nil : promoter)
-        }
-
-        /// - Returns: the ID if it has joined, and the server's flags for its first start.
-        private func enter(
-            _ pod: StatefulSetPod, _ client: EtcdClient?
-        ) async throws -> (id: UInt64?, flags: [String]) {
-            try await repeating("to enter the cluster") {
-                if pod.ordinal == 0, !joinOnly, await Self.areBlank(pod.others.map(pod.host)) {
-                    Terminal.note("No pod has data. Founding a cluster.")
-                    // The token gives new IDs, so that no member of an earlier cluster passes for one of this.
-                    let token: String = "--initial-cluster-token=\(UInt64.random(in: 0 ... .max))"
-                    return (nil, ["--initial-cluster=\(pod.name)=\(pod.peerURL)", token])
-                }
-                guard let client else { throw ClientError(.unavailable, "there are no data, and --join-only is set") }
-                switch pod.step(among: try await client.members()) {
-                case .remove(let id):
-                    try await client.removeMember(id)
-                    Terminal.note("Removed member \(String(id, radix: 16)), whose data are lost.")
-                case .addLearner: try await client.addMember(peerURLs: [pod.peerURL], asLearner: true)
-                case .start(let id, let cluster):
-                    return (id, ["--initial-cluster-state=existing", "--initial-cluster=\(cluster)"])
-                }
-                return nil
-            }
-        }
-
-        private static func areBlank(_ hosts: [String]) async -> Bool {
-            for host in hosts where await !BlankPods.isBlank(host) { return false }
-            return true
-        }
-
-        private func awaitVote(_ id: UInt64, _ pod: StatefulSetPod, _ session: Session) async throws {
-            guard let client = try session.client(of: pod, pod.others) else { return }
-            try await repeating("to see this member vote") { () -> Void? in
-                guard try await client.members().contains(where: { $0.id == id && $0.isLearner }) else { return () }
-                try await client.promoteMember(id)
-                return Terminal.note("This member has caught up, and votes.")
-            }
+            let volume: PodVolume = PodVolume(directory: dataDir)
+            guard let stored = try volume.identity(), try await session.isRemoved(stored, from: pod) else { return }
+            try volume.setAside(stored)
         }
     }
 
@@ -174,6 +48,10 @@ struct KubernetesCommands: ParsableCommand {
 
         func run(_ session: Session) async throws {
             let pod: StatefulSetPod = try place.read()
+            // Before a rollback across a restore, the pods of this cluster do not exist.
+            if let set = ProcessInfo.processInfo.environment["MARTLET_STATEFUL_SET"], pod.name != "\(set)-0" {
+                return Terminal.note("The release runs another cluster, \(set). No member is removed.")
+            }
             guard let client = try session.client(of: pod, Array(0..<pod.replicas)) else { return }
             try await untilSignal {
                 try await repeating("to remove members") { () -> Void? in
@@ -193,7 +71,7 @@ struct KubernetesCommands: ParsableCommand {
 
 /// Takes steps until one has a result, and says why it waits. Each step follows from the cluster's members, so a call
 /// whose outcome is unknown does no harm.
-private func repeating<Result>(_ purpose: String, _ step: () async throws -> Result?) async throws -> Result {
+func repeating<Result>(_ purpose: String, _ step: () async throws -> Result?) async throws -> Result {
     var last: (text: String, time: ContinuousClock.Instant) = ("", .now)
     while true {
         do { if let result = try await step() { return result } } catch let error as ClientError {
@@ -208,9 +86,35 @@ private func repeating<Result>(_ purpose: String, _ step: () async throws -> Res
 
 extension Session {
     /// Nil for no pods.
-    fileprivate func client(of pod: StatefulSetPod, _ ordinals: [Int]) throws -> EtcdClient? {
+    func client(of pod: StatefulSetPod, _ ordinals: [Int]) throws -> EtcdClient? {
         var settings: EtcdClient.Configuration = try settings
         settings.endpoints = ordinals.map { "\(pod.host(of: $0)):2379" }
         return ordinals.isEmpty ? nil : try start(settings)
+    }
+
+    /// Whether the other pods prove that the cluster has removed this member. They may need it for a quorum, so only a
+    /// pod that has a leader and does not know the member is waited for.
+    func isRemoved(_ stored: StoredIdentity, from pod: StatefulSetPod) async throws -> Bool {
+        var brief: EtcdClient.Configuration = try settings
+        brief.timeout = .seconds(1)
+        // The metrics need neither a login nor a quorum.
+        let questions: [Task<Bool, Never>] = try pod.others.map { ordinal in
+            let http: MemberHTTP = try MemberHTTP("\(pod.host(of: ordinal)):2379", brief)
+            return Task {
+                guard let page = try? await http.get("/metrics") else { return false }
+                return MetricSamples(String(decoding: page.body, as: UTF8.self)).hasLeader(without: stored.member)
+            }
+        }
+        var doubters: [Int] = []
+        for (ordinal, question) in zip(pod.others, questions) where await question.value { doubters.append(ordinal) }
+        guard let client = try client(of: pod, doubters) else { return false }
+        do {
+            let list: Etcdserverpb_MemberListResponse = try await client.call(
+                "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true }, as: .repeatable)
+            return list.header.clusterID == stored.cluster && !list.members.contains { $0.id == stored.member }
+        } catch let error as ClientError {
+            Terminal.note("The data stay: the other pods do not say who is a member: \(error)")
+            return false
+        }
     }
 }

@@ -1,0 +1,122 @@
+internal import ArgumentParser
+internal import FoundationEssentials
+internal import MartletAdministration
+internal import MartletClient
+internal import MartletCommandSupport
+internal import MartletOperations
+
+extension KubernetesCommands {
+    struct Run: ClientCommand {
+        /// The member's ID unless it founds a cluster now, and the server's flags for its initial cluster.
+        private typealias Start = (id: UInt64?, flags: [String])
+
+        static let configuration: CommandConfiguration = .init(
+            "kubernetes run -- SERVER [FLAG...]",
+            "Founds or joins the cluster if there are no data; becomes the server.",
+            """
+            It gives the server its name, data directory, advertised URLs and initial cluster. A pod joins as a \
+            learner, and a process beside the server promotes it.
+            """)
+
+        @OptionGroup(visibility: .hidden) var globals: Globals
+        @OptionGroup var place: Place
+        @Argument(help: .private) var operands: [Bytes] = []
+        @Option(help: "The member's data directory.") var dataDir: String
+        @Flag(help: "Never founds a cluster, even if no pod has data.") var joinOnly: Bool = false
+        /// Makes this the process beside the server.
+        @Option(help: .private) var promote: String?
+
+        func run(_ session: Session) async throws {
+            let pod: StatefulSetPod = try place.read()
+            guard !operands.isEmpty else { throw CommandFailure(.arguments, "the server's command belongs behind --") }
+            if let promote { return try await awaitVote(hexadecimal(promote, of: "member"), pod, session) }
+            // Its data would not be found, and its member be removed as lost.
+            for (flag, variable) in [("wal-dir", "ETCD_WAL_DIR"), ("config-file", "ETCD_CONFIG_FILE")] {
+                let isGiven: Bool = operands.contains { word in
+                    ["-", "--"].contains { word.bytes.starts(with: ($0 + flag).utf8) }
+                }
+                guard isGiven || ProcessInfo.processInfo.environment[variable]?.isEmpty == false else { continue }
+                throw CommandFailure(.arguments, "remove --\(flag) and \(variable): the log must stay in --data-dir")
+            }
+            let scheme: String = try session.settings.tls == nil ? "http" : "https"
+            let flags: [String] = [
+                "--name=\(pod.name)", "--data-dir=\(dataDir)", "--initial-advertise-peer-urls=\(pod.peerURL)",
+                "--advertise-client-urls=\(scheme)://\(pod.host(of: pod.ordinal)):2379",
+            ]
+            let start: Start = try await untilSignal { try await awaitStart(pod, session) }
+            let promoter: [[UInt8]]? = start.id.map { id in
+                ["/proc/self/exe", "--promote=\(String(id, radix: 16))"].map { Array($0.utf8) } + Terminal.words
+            }
+            try replaceProcess(
+                by: operands.map(\.bytes) + (flags + start.flags).map { Array($0.utf8) },
+                leaving: pod.others.isEmpty ? nil : promoter)
+        }
+
+        private func awaitStart(_ pod: StatefulSetPod, _ session: Session) async throws -> Start {
+            let volume: PodVolume = PodVolume(directory: dataDir)
+            if let stored = try volume.identity() {
+                if stored.isNewClusterOfOne {
+                    // It is a quorum by itself, and so would serve beside a cluster of the other pods.
+                    try await repeating("to start a restored cluster") { () -> Void? in
+                        try await Self.requireBlank(others: pod)
+                    }
+                }
+                guard try await session.isRemoved(stored, from: pod) else {
+                    return (stored.member, try volume.foundingToken().map(pod.foundingFlags) ?? [])
+                }
+                try await awaitEndOfShrink(pod)
+                try volume.setAside(stored)
+            }
+            guard pod.ordinal < pod.replicas else {
+                throw CommandFailure(.failed, "\(pod.name) is beyond --replicas; raise that, or delete the pod")
+            }
+            let client: EtcdClient? = try session.client(of: pod, pod.others)
+            return try await BlankPods.announcing(pod.host(of: pod.ordinal)) { try await enter(pod, volume, client) }
+        }
+
+        /// A shrink removes members before their pods are deleted. One that joined again would take the quorum with it.
+        private func awaitEndOfShrink(_ pod: StatefulSetPod) async throws {
+            let kept: Int? = ProcessInfo.processInfo.environment["MARTLET_KEPT_REPLICAS"].flatMap { Int($0) }
+            guard pod.ordinal < kept ?? pod.replicas else {
+                throw CommandFailure(.failed, "this pod's member was removed for a smaller cluster")
+            }
+            // The hook of chart 0.1.0, which a rollback runs, does not set the variable.
+            Terminal.note("This pod's member was removed. Unless the pod is deleted, it joins anew in 30 s.")
+            try await Task.sleep(for: .seconds(30))
+        }
+
+        private func enter(_ pod: StatefulSetPod, _ volume: PodVolume, _ client: EtcdClient?) async throws -> Start {
+            try await repeating("to enter the cluster") {
+                if pod.ordinal == 0, !joinOnly, (try? await Self.requireBlank(others: pod)) != nil {
+                    Terminal.note("No pod has data. Founding a cluster.")
+                    return (nil, pod.foundingFlags(token: try volume.makeFoundingToken()))
+                }
+                guard let client else { throw ClientError(.unavailable, "there are no data, and --join-only is set") }
+                switch pod.step(among: try await client.members()) {
+                case .remove(let id):
+                    try await client.removeMember(id)
+                    Terminal.note("Removed member \(String(id, radix: 16)), whose data are lost.")
+                case .addLearner: try await client.addMember(peerURLs: [pod.peerURL], asLearner: true)
+                case .start(let id, let cluster):
+                    return (id, ["--initial-cluster-state=existing", "--initial-cluster=\(cluster)"])
+                }
+                return nil
+            }
+        }
+
+        private static func requireBlank(others pod: StatefulSetPod) async throws {
+            for host in pod.others.map(pod.host) where await !BlankPods.isBlank(host) {
+                throw ClientError(.unavailable, "\(host) does not run, or has data")
+            }
+        }
+
+        private func awaitVote(_ id: UInt64, _ pod: StatefulSetPod, _ session: Session) async throws {
+            guard let client = try session.client(of: pod, pod.others) else { return }
+            try await repeating("to see this member vote") { () -> Void? in
+                guard try await client.members().contains(where: { $0.id == id && $0.isLearner }) else { return () }
+                try await client.promoteMember(id)
+                return Terminal.note("This member has caught up, and votes.")
+            }
+        }
+    }
+}

@@ -1,0 +1,58 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// What the Helm chart's pods do with their volumes. Tests/Systems/chart runs whole clusters.
+@Suite(.serialized) struct PodTests {
+    private func withStoppedMember(_ body: (_ directory: String) async throws -> Void) async throws {
+        guard let martlet = Programs.martlet(for: "martletctl kubernetes") else { return }
+        try await withDirectory { directory in
+            let server: TestServer = try await TestServer.start(martlet, .init(dataDirectory: directory + "/old"))
+            try await EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
+                .run(["snapshot", "save", directory + "/backup.db"]).succeeded()
+            await server.stop()
+            try await body(directory)
+        }
+    }
+
+    /// With `echo` as the server, for at most `seconds`. The other pods' names are malformed, so no DNS is asked.
+    private func run(_ data: String, replicas: Int, seconds: Int = 20) async throws -> Subprocess.Result {
+        try await Subprocess.run(
+            "/usr/bin/timeout",
+            [
+                "\(seconds)", tool("martletctl"), "kubernetes", "run", "--pod=db-0", "--replicas=\(replicas)",
+                "--domain=.invalid", "--data-dir=\(data)", "--", "/bin/echo",
+            ])
+    }
+
+    @Test func aRestoredPodDoesNotStartBesideSilentOnes() async throws {
+        try await withStoppedMember { directory in
+            let data: String = directory + "/restored"
+            try await Subprocess.run(
+                tool("martletutl"), ["snapshot", "restore", directory + "/backup.db", "--data-dir", data]
+            ).succeeded()
+            let refused: Subprocess.Result = try await run(data, replicas: 3, seconds: 3)
+            #expect(refused.text.isEmpty && refused.errorText.contains("Waiting to start a restored cluster"))
+            #expect(try await run(data, replicas: 1).succeeded().contains("--name=db-0"))
+        }
+    }
+
+    @Test func aFounderGetsItsFirstFlagsAgain() async throws {
+        try await withStoppedMember { directory in
+            #expect(try await !run(directory + "/old", replicas: 1).succeeded().contains("--initial-cluster"))
+            try Data("42".utf8).write(to: URL(fileURLWithPath: directory + "/old/founding-token"))
+            #expect(try await run(directory + "/old", replicas: 1).succeeded().contains("--initial-cluster-token=42"))
+        }
+    }
+
+    @Test(arguments: [(0o2700, false), (0o2750, true)])
+    func onlyAccessForOthersIsWarnedOf(mode: Int, warns: Bool) async throws {
+        guard let martlet = Programs.martlet(for: "the mode of the data directory") else { return }
+        try await withDirectory { directory in
+            try FileManager.default.setAttributes([.posixPermissions: mode], ofItemAtPath: directory)
+            let server: TestServer = try await TestServer.start(martlet, .init(dataDirectory: directory))
+            await server.stop()
+            #expect(server.log.contains("check file permission") == warns)
+        }
+    }
+}

@@ -9,18 +9,20 @@ image:
 
 # Change it with `helm upgrade`, which removes members before their pods. `kubectl scale` does not.
 replicas: 3
-# When the hook that removes them runs in an upgrade: "auto" if Helm sees a larger cluster, "always" or "never". Tools
-# that only render the chart, such as Argo CD, see none: set "always" there once the cluster runs.
+# When the hook that removes them runs: "auto" if Helm sees a larger cluster or volumes that may be of one, "always" or
+# "never". Tools that only render the chart, such as Argo CD, see none: set "always" there once the cluster runs.
 shrinkHook: auto
 # Set it once the cluster runs. Without it, pods that have all lost their volumes found an empty cluster.
 joinOnly: false
 # An upgrade is refused while a member is not ready, because it would restart a ready one.
 allowUnready: false
+# In an upgrade, the time between a pod's getting ready and the restart of the next: as long as DNS caches an address.
+minReadySeconds: 30
 clusterDomain: cluster.local
 # Further flags of the server, such as --auto-compaction-retention=24h. --wal-dir and --config-file are refused.
 flags: []
 
-# It cannot be changed here after the installation; enlarge the claims themselves.
+# It can be changed here only with a restore; otherwise enlarge the claims themselves.
 storage:
   size: 8Gi
   # The cluster's default if empty.
@@ -44,7 +46,7 @@ tls:
 
 auth:
   # A secret whose key `password` is root's password, without a line end. A new cluster starts with authentication.
-  # Keep it current: pods join, and the backup runs, with it.
+  # Pods join, and the backup runs, with it. After a change of the password, change the secret and restart the pods.
   rootPasswordSecret: ""
 
 backup:
@@ -60,6 +62,20 @@ backup:
     className: ""
   resources: {}
 
+# Restores, by number. A higher number founds a new cluster on new volumes: the StatefulSet RELEASE-rNUMBER. Keep the
+# last entry in later upgrades. `--set restores.1.claim=backup-db-backup-0` is short for:
+#   1:
+#     # One source: a backup's claim, or `bucket: s3://BUCKET/PREFIX` with backup.environmentSecret, or `snapshot: "-"`
+#     # for a snapshot that `kubectl attach` sends. With `snapshot: PATH` the source is that file of the claim.
+#     claim: backup-db-backup-0
+# An entry may also have:
+#     time, revision, history   as the flags of `martletutl backup restore`; without them, the newest state
+#     identitySecret            a secret whose key `backup.key` opens encrypted files
+#     bumpRevision              1000000000 for restore 1, doubled for each further number; 0 for no bump
+#     flags                     further flags of the restore, such as --lease-ttl=5m
+#     done                      true: restores nothing, and uses the volumes that this restore has made
+restores: {}
+
 # A PodMonitor and the alerts as a PrometheusRule, for the Prometheus operator.
 monitoring:
   enabled: false
@@ -67,7 +83,7 @@ monitoring:
 
 resources: {}
 podAnnotations: {}
-# For the hook's pod, which a mesh's sidecar would keep from ending.
+# For the pods of the hooks, which shrink and restore, and which a mesh's sidecar would keep from ending.
 shrinkAnnotations: {}
 priorityClassName: ""
 nodeSelector: {}

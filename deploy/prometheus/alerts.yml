@@ -9,6 +9,17 @@ groups:
         annotations:
           summary: A member has no leader, and accepts no changes.
           description: Check whether a majority of the members run, and whether {{ $labels.instance }} reaches them.
+      - alert: MartletMemberMissing
+        # A member that has not been reached since the start has no sample in etcd_network_active_peers.
+        expr: >-
+          etcd_network_known_peers
+          unless on (instance, Remote) etcd_network_active_peers == 1
+          unless on (instance, Remote) label_replace(etcd_server_id, "Remote", "$1", "server_id", "(.*)")
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: A member is down or cut off, and the cluster survives one failure less.
+          description: "{{ $labels.instance }} does not reach member {{ $labels.Remote }}. Start or replace that member."
       - alert: MartletLeaderChangesOften
         expr: increase(etcd_server_leader_changes_seen_total[1h]) > 3
         labels: {severity: warning}

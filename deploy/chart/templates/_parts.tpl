@@ -3,6 +3,55 @@
 {{ .Release.Name }}
 {{- end }}
 
+{{/*
+The cluster that the release runs: 0, or the number of its last restore. Each has its own StatefulSets, volumes, peer
+URLs and label, and the services select one label. So pods of two clusters are never behind a service together.
+With --reuse-values a release of an older chart lacks the newer defaults, here and elsewhere.
+*/}}
+{{- define "martlet.generation" -}}
+{{- $last := 0 }}
+{{- range $number, $_ := .Values.restores }}
+{{- if not (regexMatch "^[1-9][0-9]?$" (toString $number)) }}
+{{- fail "a restore has a number from 1 to 99, as in restores.1.claim" }}
+{{- end }}
+{{- $last = max $last (atoi (toString $number)) }}
+{{- end }}
+{{- $last }}
+{{- end }}
+
+{{- define "martlet.suffix" -}}
+{{- $generation := include "martlet.generation" . }}{{ if ne $generation "0" }}-r{{ $generation }}{{ end }}
+{{- end }}
+
+{{/* The members' StatefulSet. Its name has at most 44 characters, too. */}}
+{{- define "martlet.set" -}}
+{{- $name := include "martlet.name" . }}{{ $suffix := include "martlet.suffix" . }}
+{{- if and $suffix (gt (len $name) 40) }}{{ $name = print (trunc 34 $name) (sha256sum $name | trunc 6) }}{{ end }}
+{{- print $name $suffix }}
+{{- end }}
+
+{{/* The data of the release's ConfigMap before this upgrade, as JSON; empty at an installation. */}}
+{{- define "martlet.before" -}}
+{{ dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace (include "martlet.name" .)) | toJson }}
+{{- end }}
+
+{{/* Not empty if this upgrade replaces the release's cluster by another. */}}
+{{- define "martlet.isSwitch" -}}
+{{- $before := include "martlet.before" . | fromJson }}
+{{- if and $before (ne (dig "generation" "0" $before) (include "martlet.generation" .)) }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the chart is only rendered, so that `lookup` finds nothing. Otherwise a list is never an empty map. */}}
+{{- define "martlet.isBlind" -}}
+{{- if not (lookup "v1" "ConfigMap" .Release.Namespace "") }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the claim exists, of a list of the root and a pod's ordinal. */}}
+{{- define "martlet.hasClaim" -}}
+{{- $root := index . 0 }}{{ $claim := printf "data-%s-%d" (include "martlet.set" $root) (index . 1) }}
+{{- if lookup "v1" "PersistentVolumeClaim" $root.Release.Namespace $claim }}true{{ end }}
+{{- end }}
+
 {{- define "martlet.domain" -}}
 {{ include "martlet.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
@@ -16,7 +65,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 
 {{- define "martlet.members" -}}
 {{ include "martlet.labels" . }}
-app.kubernetes.io/component: member
+app.kubernetes.io/component: member{{ include "martlet.suffix" . }}
 {{- end }}
 
 {{/* The secret of a list of the root and one of server, peer and tools. */}}

@@ -1,5 +1,6 @@
 {{- if .Values.backup.enabled }}
-{{- $name := include "martlet.name" . }}
+{{- /* A restored cluster's backup has a new volume, and so expires no file of the former one, not in a bucket either. */}}
+{{- $name := include "martlet.set" . }}
 {{- $endpoints := list }}
 {{- range until (int .Values.replicas) }}
 {{- $endpoints = append $endpoints (printf "%s-%d.%s:2379" $name . (include "martlet.domain" $)) }}

@@ -1,10 +1,13 @@
 {{- $name := include "martlet.name" . }}
 {{- $scheme := include "martlet.scheme" . }}
 {{- if not (has (int .Values.replicas) (untilStep 1 100 1)) }}{{ fail "replicas must be from 1 to 99" }}{{ end }}
-{{- $fixed := dict "tls" .Values.tls.enabled "clusterDomain" .Values.clusterDomain "storage" .Values.storage | toJson }}
-{{- $before := dig "data" "fixed" $fixed (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
-{{- if ne $before $fixed }}{{ fail (print "these settings cannot be changed: " $before) }}{{ end }}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $set := include "martlet.set" . }}
+{{- $generation := include "martlet.generation" . }}
+{{- $fixed := dict "tls" .Values.tls.enabled "clusterDomain" .Values.clusterDomain "storage" .Values.storage }}
+{{- $before := include "martlet.before" . | fromJson | dig "fixed" (toJson $fixed) | fromJson }}
+{{- if include "martlet.isSwitch" . }}{{ $_ := set $before "storage" .Values.storage }}{{ end }}
+{{- if ne (toJson $before) (toJson $fixed) }}{{ fail (print "these settings cannot be changed: " (toJson $before)) }}{{ end }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $set }}
 {{- if and (lt (int (dig "status" "readyReplicas" 0 $running)) (int (dig "spec" "replicas" 0 $running))) (not .Values.allowUnready) }}
 {{- fail "a member is not ready, and an upgrade could take the quorum; mend it first, or set allowUnready" }}
 {{- end }}
@@ -34,19 +37,23 @@ metadata:
   labels: {{- include "martlet.labels" . | nindent 4 }}
 data:
   replicas: {{ int .Values.replicas | quote }}
-  joinOnly: {{ quote .Values.joinOnly }}
-  fixed: {{ quote $fixed }}
+  joinOnly: {{ or (ne $generation "0") .Values.joinOnly | quote }}
+  fixed: {{ toJson $fixed | quote }}
+  statefulSet: {{ quote $set }}
+  generation: {{ quote $generation }}
+  restores: {{ .Values.restores | default dict | toJson | quote }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ quote $name }}
+  name: {{ quote $set }}
   labels: {{- include "martlet.members" . | nindent 4 }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-headless
   # No member is ready without the others.
   podManagementPolicy: Parallel
+  minReadySeconds: {{ dig "minReadySeconds" 30 .Values.AsMap | int }}
   selector:
     matchLabels: {{- include "martlet.members" . | nindent 6 }}
   template:
@@ -68,7 +75,7 @@ spec:
                   matchLabels: {{- include "martlet.members" . | nindent 20 }}
       {{- end }}
       initContainers:
-        # Once for each pod: a member that was removed for a smaller cluster must not join again when it restarts.
+        # A new pod is no leftover of a shrink, so with a removed member's data it joins anew at once.
         - name: prepare
           {{- include "martlet.container" . | nindent 10 }}
           command: [martletctl, kubernetes, prepare]
@@ -110,13 +117,16 @@ spec:
             - {{ quote . }}
             {{- end }}
           env: {{- include "martlet.environment" . | indent 12 }}
+            - name: MARTLET_KEPT_REPLICAS
+              valueFrom: {configMapKeyRef: {name: {{ $name }}-shrink, key: replicas, optional: true}}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
-          # A pod may wait long for its turn to join. A restart after a day does no harm.
+          # A new pod has a new address. Until it reaches all members that are alive, no other pod may be taken away.
+          # It may wait long for its turn to join, and a restart after a day does no harm.
           startupProbe:
-            httpGet: {path: /livez, port: metrics}
+            httpGet: {path: "/readyz?include=peer_connections", port: metrics}
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 43200

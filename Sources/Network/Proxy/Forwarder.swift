@@ -12,6 +12,9 @@ final class Forwarder: ChannelInboundHandler {
     /// socket's buffer.
     private var early: [ByteBuffer] = []
     private var hasInputEnded: Bool = false
+    private var awaitingFirstByte: ((UInt8) -> Void)?
+    /// Nil until something has been read.
+    private(set) var firstByte: UInt8?
 
     /// - Parameter becameActive: an accepted channel takes no write before that.
     init(becameActive: @escaping (Forwarder) -> Void) { self.becameActive = becameActive }
@@ -24,11 +27,20 @@ final class Forwarder: ChannelInboundHandler {
         afterWrites { [hasInputEnded] in hasInputEnded ? $0.close(mode: .output, promise: nil) : source.read() }
     }
 
+    func whenFirstByteIsRead(_ body: @escaping (UInt8) -> Void) {
+        if let firstByte { body(firstByte) } else { awaitingFirstByte = body }
+    }
+
     func channelActive(context: ChannelHandlerContext) { becameActive.take()?(self) }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard let target else { return early.append(unwrapInboundIn(data)) }
-        written = target.write(unwrapInboundIn(data))
+        let bytes: ByteBuffer = unwrapInboundIn(data)
+        if firstByte == nil, let byte = bytes.readableBytesView.first {
+            firstByte = byte
+            awaitingFirstByte.take()?(byte)
+        }
+        guard let target else { return early.append(bytes) }
+        written = target.write(bytes)
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
@@ -41,7 +53,10 @@ final class Forwarder: ChannelInboundHandler {
         afterWrites { $0.close(mode: .output, promise: nil) }
     }
 
-    func channelInactive(context: ChannelHandlerContext) { afterWrites { $0.close(promise: nil) } }
+    func channelInactive(context: ChannelHandlerContext) {
+        awaitingFirstByte = nil
+        afterWrites { $0.close(promise: nil) }
+    }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 

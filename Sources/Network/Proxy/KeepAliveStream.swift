@@ -1,5 +1,6 @@
 internal import MartletEtcdProto
 internal import MartletHTTP2
+internal import NIOCore
 internal import SwiftProtobuf
 
 /// Merges the renewals of a lease by one user.
@@ -12,6 +13,9 @@ final class Renewals {
         let caller: Caller
         let lease: Int64
     }
+
+    /// A renewal is repeated no longer than this: its client may be gone, and the lease must then expire.
+    private static let patience: TimeAmount = .seconds(8)
 
     private let upstream: Upstream
     private let counters: ProxyCounters
@@ -31,10 +35,11 @@ final class Renewals {
     private func send(_ key: Key, for waiters: [Waiter]) {
         waiting[key] = []
         counters.add(waiters.count - 1, to: .mergedRenewals)
-        upstream.call(
-            "Lease/LeaseKeepAlive", Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = key.lease }, as: key.caller
+        RepeatedCall(
+            "Lease/LeaseKeepAlive", Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = key.lease }, as: key.caller,
+            at: upstream, until: .now() + Self.patience
         ) {
-            [self] result in
+            [self] (result: Result<Etcdserverpb_LeaseKeepAliveResponse, GRPCStatus>) in
             if let next = waiting.removeValue(forKey: key), !next.isEmpty { send(key, for: next) }
             for waiter in waiters { waiter(result) }
         }

@@ -1,36 +1,37 @@
 internal import Base
 internal import Logging
-internal import MartletConnections
 internal import MartletHTTP2
 internal import NIOCore
 
-/// Chooses the member for one event loop's calls, and leaves one that hangs or lacks a leader. Used on that loop.
+/// Chooses the member for one event loop's calls. Used on that loop.
 ///
-/// A member is only left for one that has a leader: that fails the open calls, and a quiet watch may find its revision
-/// compacted.
+/// Sending new calls to another member does no harm, and one failed probe suffices. Leaving a member fails its open
+/// calls, and a quiet watch may find its revision compacted. So it must have failed after another one has served.
 final class MemberChoice {
-    private typealias Found = (url: ServerURL, connection: GRPCClientConnection)
-
-    /// The time for an endpoint to show that it serves, and the interval at which it is asked again.
+    /// The time for a probe, and the pause between two.
     private static let patience: TimeAmount = .seconds(1)
-    /// Silence after a call at which the member is probed, and after the probe at which new calls go elsewhere.
+    /// The time for a probe grows to this while no member serves: all may be slow.
+    private static let longestPatience: TimeAmount = .seconds(4)
+    /// How many times quicker another member must be than one that is left for its slowness.
+    private static let ratio: Int64 = 4
+    /// Silence after a call at which the member is greeted, and after the greeting at which new calls go elsewhere.
     private static let shortWait: TimeAmount = .milliseconds(250)
-    /// The health service's response with that status.
-    private static let notServing: [UInt8] = [0x08, 0x02]
-    /// A range request with only that flag.
-    private static let serializable: [UInt8] = [0x38, 0x01]
 
     private let loop: any EventLoop
     private let endpoints: Endpoints
-    private let settings: ClientConfiguration
+    private let search: MemberSearch
     private let logger: Logger
     /// The others have calls left from when they were the current one.
     private var links: [MemberLink] = []
     private var current: MemberLink?
-    private var turn: Int = Int.random(in: 0..<1 << 16)
+    /// Like a change that has failed since the last probe.
+    private var doubted: TrialChange?
+    /// New calls go to another member from now on.
+    var didMove: () -> Void = {}
 
     init(_ endpoints: Endpoints, _ settings: ClientConfiguration, on loop: any EventLoop, logger: Logger) {
-        (self.endpoints, self.settings, self.loop, self.logger) = (endpoints, settings, loop, logger)
+        (self.endpoints, self.loop, self.logger) = (endpoints, loop, logger)
+        search = MemberSearch(endpoints, settings, on: loop, logger: logger)
     }
 
     /// For a call that begins now; nil if ``connect(_:)`` must come first.
@@ -40,43 +41,61 @@ final class MemberChoice {
         return connection
     }
 
-    /// Adds a connection to the current member. Without one, looks for an endpoint with a leader, and then for one that
-    /// answers at all.
+    /// Adds a connection to the current member. Without one, takes the best endpoint that answers.
     /// - Parameter finish: gets nil after a success.
     func connect(_ finish: @escaping (GRPCStatus?) -> Void) {
-        let ending: (Result<Found, GRPCStatus>) -> Void = { [self] result in
-            switch result {
-            case .success(let found):
-                adopt(found)
-                finish(nil)
-            case .failure(let status): finish(status)
-            }
+        let ending: (Result<MemberSearch.Found, GRPCStatus>) -> Void = { [self] result in
+            if case .success(let found) = result { adopt(found.probe) }
+            finish(result.failure)
         }
-        if let current, current.isOpen {
-            awaitAnswer(from: current)
-            // It may serve the connections that it has, and take no further one.
-            return search(among: current.isFull ? [] : [current.url], requiresLeader: false) { [self] result in
-                let rest: [ServerURL] = others(than: current).filter { url in
-                    !links.contains { $0.url == url && $0.isFull }
-                }
-                guard case .failure = result, !rest.isEmpty else { return ending(result) }
-                search(among: rest, requiresLeader: true, ending)
-            }
+        guard let current, current.isOpen else {
+            let all: [ServerURL] = endpoints.all
+            return search.find(
+                all.count > 1 ? .read : .answer, among: all, within: Self.patience, orAtLeast: .answers, ending)
         }
-        search(among: endpoints.all, requiresLeader: true) { [self] result in
-            if case .success = result { return ending(result) }
-            search(among: endpoints.all, requiresLeader: false, ending)
+        awaitAnswer(from: current)
+        // It may serve the connections that it has, and take no further one.
+        search.find(.answer, among: current.isFull ? [] : [current.url], within: Self.patience) { [self] result in
+            let rest: [ServerURL] = others(than: current).filter { url in
+                !links.contains { $0.url == url && $0.isFull }
+            }
+            guard case .failure = result, !rest.isEmpty else { return ending(result) }
+            search.find(.read, among: rest, within: Self.patience, ending)
         }
     }
 
-    private func adopt(_ found: Found) {
-        let known: MemberLink? = links.first { $0.url == found.url }
-        let link: MemberLink = known ?? MemberLink(found.url)
-        if link !== current || !link.isOpen {
-            logger.info("connected to an endpoint", metadata: ["endpoint": "\(found.url)"])
+    /// Makes a member that serves the current one, unless it is so already.
+    /// - Parameter finish: gets the time of its probe.
+    func findServing(
+        within time: TimeAmount, except failed: MemberLink? = nil,
+        _ finish: @escaping (Result<TimeAmount, GRPCStatus>) -> Void
+    ) {
+        func searchOthers(than url: ServerURL?, after fault: GRPCStatus?) {
+            let urls: [ServerURL] = endpoints.all.filter { $0 != url && $0 != failed?.url }
+            search.find(.read, among: urls, within: time) { [self] result in
+                if case .success(let found) = result { adopt(found.probe) }
+                finish(result.map(\.took).mapError { fault ?? $0 })
+            }
         }
-        link.add(found.connection)
-        current = link
+        guard current !== failed, let probe = current?.probe else { return searchOthers(than: nil, after: nil) }
+        let start: NIODeadline = .now()
+        probe.read(within: time) { fault in
+            guard let fault else { return finish(.success(.now() - start)) }
+            searchOthers(than: probe.url, after: fault)
+        }
+    }
+
+    /// A client's change has failed in a way that may be the member's own.
+    func doubt(_ change: @autoclosure () -> TrialChange?) { if doubted == nil { doubted = change() } }
+
+    private func adopt(_ probe: MemberProbe) {
+        let known: MemberLink? = links.first { $0.url == probe.url }
+        let link: MemberLink = known ?? MemberLink(probe.url)
+        if link !== current || !link.isOpen {
+            logger.info("connected to an endpoint", metadata: ["endpoint": "\(probe.url)"])
+        }
+        link.add(probe)
+        if let former = exchange(&current, with: link), former !== link { didMove() }
         guard known == nil else { return }
         links.append(link)
         watch(link)
@@ -89,63 +108,10 @@ final class MemberChoice {
         link.close()
     }
 
-    // MARK: Asking endpoints
-
-    private func search(
-        among urls: [ServerURL], requiresLeader: Bool, _ finish: @escaping (Result<Found, GRPCStatus>) -> Void
-    ) {
-        guard !urls.isEmpty else {
-            return finish(.failure(GRPCStatus(code: GRPCStatus.unavailable, message: "no endpoint has room")))
-        }
-        turn += 1
-        let url: ServerURL = urls[turn % urls.count]
-        func next(_ reason: String) {
-            logger.debug("an endpoint does not serve", metadata: ["endpoint": "\(url)", "error": "\(reason)"])
-            let rest: [ServerURL] = urls.filter { $0 != url }
-            if !rest.isEmpty { return search(among: rest, requiresLeader: requiresLeader, finish) }
-            finish(.failure(GRPCStatus(code: GRPCStatus.unavailable, message: "\(url): \(reason)")))
-        }
-        endpoints.connect(to: url, settings, on: loop).assumeIsolated().whenComplete { [self] result in
-            switch result {
-            case .failure(let error): next(NetworkErrorText.text(error))
-            case .success(let connection):
-                probe(connection, requiresLeader: requiresLeader) { fault in
-                    guard let fault else { return finish(.success((url, connection))) }
-                    _ = connection.close()
-                    next(fault.message)
-                }
-            }
-        }
-    }
-
-    /// A read without a key needs no user: a member that serves refuses it as invalid. Before that it refuses it for a
-    /// missing leader, and as a learner unless it is serializable.
-    private func probe(
-        _ connection: GRPCClientConnection?, requiresLeader: Bool, within time: TimeAmount = patience,
-        _ finish: @escaping (GRPCStatus?) -> Void
-    ) {
-        guard let connection else { return finish(GRPCStatus(code: GRPCStatus.unavailable, message: "closed")) }
-        connection.call(
-            path: "/etcdserverpb.KV/Range", message: requiresLeader ? [] : Self.serializable,
-            metadata: requiresLeader ? [("hasleader", "true")] : [], deadline: .now() + time
-        ).assumeIsolated().whenComplete { result in
-            if case .failure(let status as GRPCStatus) = result, status.code != GRPCStatus.invalidArgument {
-                return finish(status)
-            }
-            guard requiresLeader else { return finish(nil) }
-            // One that refuses clients for its disk or its data still has a leader.
-            connection.call(path: "/grpc.health.v1.Health/Check", message: [], deadline: .now() + time)
-                .assumeIsolated().whenComplete { result in
-                    let refuses: Bool = (try? result.get()) == Self.notServing
-                    finish(refuses ? GRPCStatus(code: GRPCStatus.unavailable, message: "it does not serve") : nil)
-                }
-        }
-    }
-
     // MARK: Leaving a member
 
-    /// A member that is still silent when another one has answered gets no new calls, and loses its open ones a second
-    /// later. One that is only far away or slow has sent something by then.
+    /// A member that is still silent when another one has answered gets no new calls. If that one serves, it loses its
+    /// open ones a second later. One that is only far away or slow has sent something by then.
     private func awaitAnswer(from link: MemberLink) {
         guard !exchange(&link.isAwaitingAnswer, with: true) else { return }
         let start: NIODeadline = .now()
@@ -155,14 +121,15 @@ final class MemberChoice {
         }
         loop.assumeIsolated().scheduleTask(in: Self.shortWait) { [self] in
             guard isSilent() else { return }
-            probe(link.connectionForProbe, requiresLeader: false, within: Self.shortWait) { [self] _ in
+            link.probe?.greet(within: Self.shortWait) { [self] _ in
                 guard isSilent() else { return }
-                search(among: others(than: link), requiresLeader: true) { [self] result in
+                search.find(.read, among: others(than: link), within: Self.patience, orAtLeast: .servesStaleReads) {
+                    [self] result in
                     guard case .success(let other) = result else { return link.isAwaitingAnswer = false }
-                    guard isSilent() else { return _ = other.connection.close() }
-                    adopt(other)
+                    guard isSilent() else { return other.probe.close() }
+                    if link === current { adopt(other.probe) } else { other.probe.close() }
                     loop.assumeIsolated().scheduleTask(in: Self.patience) { [self] in
-                        if isSilent() { leave(link, because: "it does not answer") }
+                        if isSilent(), other.rank == .meetsNeed { leave(link, because: "it does not answer") }
                         link.isAwaitingAnswer = false
                     }
                 }
@@ -170,8 +137,9 @@ final class MemberChoice {
         }
     }
 
-    /// Leaves a member that fails two probes in a row.
-    private func watch(_ link: MemberLink, hasFailed: Bool = false) {
+    /// Probes a member for as long as it is used.
+    /// - Parameter isOutdone: its last probe has failed, and another member has served since then.
+    private func watch(_ link: MemberLink, within time: TimeAmount = patience, isOutdone: Bool = false) {
         loop.assumeIsolated().scheduleTask(in: Self.patience) { [self] in
             link.tidy()
             if link.isIdle, link !== current || !link.isOpen {
@@ -179,22 +147,38 @@ final class MemberChoice {
                 if link === current { current = nil }
                 return link.close()
             }
-            guard link.isOpen, !others(than: link).isEmpty else { return watch(link) }
-            awaitAnswer(from: link)
-            probe(link.connectionForProbe, requiresLeader: true) { [self] fault in
-                guard let fault, hasFailed else { return watch(link, hasFailed: fault != nil) }
-                search(among: others(than: link), requiresLeader: true) { [self] result in
-                    guard case .success(let other) = result else { return watch(link) }
-                    // The other one may have stood still and name a former leader, or have heard of a new one first.
-                    loop.assumeIsolated().scheduleTask(in: Self.patience) { [self] in
-                        probe(link.connectionForProbe, requiresLeader: true, within: Self.shortWait) { [self] lasting in
-                            defer { watch(link) }
-                            guard lasting != nil, link.isOpen else { return _ = other.connection.close() }
-                            adopt(other)
-                            leave(link, because: fault.message)
+            guard let probe = link.probe, !others(than: link).isEmpty else { return watch(link) }
+            if link === current { awaitAnswer(from: link) }
+            probe.read(within: time) { [self] fault in
+                guard let fault else { return checkChanges(at: link) }
+                findServing(within: time, except: link) { [self] result in
+                    guard case .success(let took) = result else {
+                        if time == Self.patience {
+                            logger.warning("no endpoint serves", metadata: ["error": "\(link.url): \(fault.message)"])
                         }
+                        return watch(link, within: min(time * 2, Self.longestPatience))
                     }
+                    guard isOutdone else {
+                        return watch(link, within: max(Self.patience * 2, took * Self.ratio), isOutdone: true)
+                    }
+                    if link !== current, link.isOpen { leave(link, because: fault.message) }
+                    watch(link)
                 }
+            }
+        }
+    }
+
+    /// A member that serves reads but takes no change keeps its open calls, and new ones go to one that takes it.
+    private func checkChanges(at link: MemberLink) {
+        guard link === current, let change = doubted.take(), let probe = link.probe else { return watch(link) }
+        probe.attempt(change, within: Self.patience) { [self] fault in
+            guard let fault, fault.isPassing else { return watch(link) }
+            search.find(.change(change), among: others(than: link), within: Self.patience) { [self] result in
+                defer { watch(link) }
+                guard case .success(let other) = result else { return }
+                logger.warning(
+                    "an endpoint takes no changes", metadata: ["endpoint": "\(link.url)", "error": "\(fault.message)"])
+                adopt(other.probe)
             }
         }
     }

@@ -5,9 +5,11 @@ internal import NIOCore
 /// One event loop's connections to one member: as many as its calls need. Used on that loop.
 final class MemberLink {
     private struct Entry {
-        let connection: GRPCClientConnection
+        let probe: MemberProbe
         /// Resets that are so long ago that the member no longer counts them.
         var forgiven: Int = 0
+
+        var connection: GRPCClientConnection { probe.connection }
     }
 
     /// Open calls and recent resets of a connection. Clients can make the proxy reset all open calls at once, and a
@@ -23,7 +25,7 @@ final class MemberLink {
 
     init(_ url: ServerURL) { self.url = url }
 
-    func add(_ connection: GRPCClientConnection) { entries.append(Entry(connection: connection)) }
+    func add(_ probe: MemberProbe) { entries.append(Entry(probe: probe)) }
 
     var isOpen: Bool { entries.contains { $0.connection.takesCalls } }
     var isFull: Bool { entries.count >= Self.connectionLimit }
@@ -40,7 +42,8 @@ final class MemberLink {
         }?.connection
     }
 
-    var connectionForProbe: GRPCClientConnection? { entries.first { $0.connection.takesCalls }?.connection }
+    /// Nil unless it is open.
+    var probe: MemberProbe? { entries.first { $0.connection.takesCalls }?.probe }
 
     /// To be called at most once a second. Closes the connections that are not needed.
     func tidy() {

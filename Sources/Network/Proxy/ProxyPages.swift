@@ -1,11 +1,8 @@
 internal import Base
-internal import FoundationEssentials
-internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
-internal import SwiftProtobuf
 internal import Synchronization
 
 /// The figures of all event loops of a proxy.
@@ -76,16 +73,10 @@ final class ProxyPages: ChannelInboundHandler {
         case "/metrics", "/proxy/metrics": respond(.ok, "text/plain; version=0.0.4", counters.page)
         case "/health", "/proxy/health":
             let refusesClients: Bool = counters.files.contains(where: \.refusesConnections)
-            upstream.call(
-                "KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("health".utf8) }, within: .seconds(2)
-            ) {
-                (result: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
-                var reason: String = refusesClients ? "--client-crl-file cannot be read" : ""
-                // The proxy has no user, and a member that misses one is well.
-                let refusals: [String] = ["etcdserver: user name is empty", "etcdserver: permission denied"]
-                if case .failure(let status) = result, !refusals.contains(status.message) {
-                    reason = "GET ERROR:\(status.message)"
-                }
+            upstream.awaitService(for: .zero) { fault in
+                let reason: String =
+                    fault.map { "GET ERROR:\($0.message)" }
+                    ?? (refusesClients ? "--client-crl-file cannot be read" : "")
                 let body: JSON = .object([
                     .init("health", .string("\(reason.isEmpty)")), .init("reason", .string(reason)),
                 ])

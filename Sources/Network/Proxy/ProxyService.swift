@@ -148,10 +148,15 @@ final class ProxyService: GRPCService {
 private final class Relay: ProxiedCall {
     /// The memory of a call besides its request.
     static let overhead: Int = 8 << 10
+    /// A client that gives up after this time may have met a member that takes no changes.
+    private static let longWait: TimeAmount = .milliseconds(500)
 
     private let downstream: Downstream
     private let memory: MemoryShare
     private let bytes: Int
+    private let path: String
+    private let request: [UInt8]
+    private let start: NIODeadline = .now()
     private var upstream: UpstreamCall?
 
     init(
@@ -160,6 +165,8 @@ private final class Relay: ProxiedCall {
     ) {
         self.downstream = downstream
         self.memory = memory
+        self.path = path
+        self.request = request
         bytes = request.count + Self.overhead
         memory.add(bytes)
         downstream.connection.workBytes += bytes
@@ -178,9 +185,15 @@ private final class Relay: ProxiedCall {
                 // The member sends no more than its window until the client has taken this.
                 if isStreamed { upstream?.setPaused(true) }
                 downstream.send(response)
-            case .ended(let status): downstream.end(downstream.service.clientStatus(for: status))
+            case .ended(let status):
+                if status.isPassing { doubt() }
+                downstream.end(downstream.service.clientStatus(for: status))
             }
         }
+    }
+
+    private func doubt() {
+        downstream.service.upstream.choice.doubt(TrialChange(like: request, to: path, as: downstream.caller))
     }
 
     func receive(_ message: [UInt8]) {}
@@ -188,6 +201,7 @@ private final class Relay: ProxiedCall {
     func drained() { upstream?.setPaused(false) }
 
     func close() {
+        if upstream?.isOpen == true, .now() - start >= Self.longWait { doubt() }
         upstream.take()?.cancel()
         memory.add(-bytes)
         downstream.connection.workBytes -= bytes

@@ -38,10 +38,13 @@ package final class TCPGateway: Sendable {
     }
 
     private static let connectTimeout: TimeAmount = .seconds(2)
+    /// The type of the record with which a client of TLS begins.
+    private static let tlsHandshake: UInt8 = 22
 
     private let targets: [Target]
     private let retryDelay: TimeAmount
     private let logger: Logger
+    private let monitor: GatewayMonitor
     /// Until when each target is avoided.
     private let state: Mutex<(turn: Int, avoided: [Int: NIODeadline])> = Mutex((0, [:]))
 
@@ -49,6 +52,7 @@ package final class TCPGateway: Sendable {
         self.targets = targets
         self.retryDelay = retryDelay
         self.logger = logger
+        monitor = GatewayMonitor(targets.map(\.url), logger: logger)
     }
 
     package func serve(at url: ServerURL, group: any EventLoopGroup, limit: ConnectionLimit) async throws {
@@ -65,7 +69,8 @@ package final class TCPGateway: Sendable {
 
     /// Those that have failed come last, and are still tried: all may have been restarted.
     private func order() -> [Int] {
-        state.withLock { state in
+        let unfit: Set<Int> = monitor.unfit
+        return state.withLock { state in
             state.turn += 1
             let now: NIODeadline = .now()
             func rank(_ index: Int) -> (Int, UInt16, Double, Int) {
@@ -74,7 +79,8 @@ package final class TCPGateway: Sendable {
                     targets[index].weight == 0
                     ? .infinity : -log(Double.random(in: .ulpOfOne...1)) / Double(targets[index].weight)
                 return (
-                    state.avoided[index] ?? now > now ? 1 : 0, targets[index].priority, draw,
+                    unfit.contains(index) ? 2 : state.avoided[index] ?? now > now ? 1 : 0, targets[index].priority,
+                    draw,
                     (index + state.turn) % targets.count
                 )
             }
@@ -91,14 +97,7 @@ package final class TCPGateway: Sendable {
             .assumeIsolated().whenComplete { [self] result in
                 switch result {
                 case .failure(let error):
-                    let wasAvoided: Bool = state.withLock {
-                        $0.avoided.updateValue(.now() + retryDelay, forKey: index) != nil
-                    }
-                    if !wasAvoided {
-                        logger.warning(
-                            "deactivated endpoint",
-                            metadata: ["address": "\(url.address)", "error": "\(NetworkErrorText.text(error))"])
-                    }
+                    avoid(index, because: NetworkErrorText.text(error))
                     connect(forwarder, client, to: rest.dropFirst())
                 case .success(let member):
                     if state.withLock({ $0.avoided.removeValue(forKey: index) }) != nil {
@@ -111,7 +110,21 @@ package final class TCPGateway: Sendable {
                     }
                     back.begin(from: member, to: client)
                     forwarder.begin(from: client, to: member)
+                    forwarder.whenFirstByteIsRead { [self] byte in
+                        guard byte == Self.tlsHandshake else { return monitor.add(client, member, at: index) }
+                        // A member answers a handshake in any state, unless its process hangs.
+                        client.eventLoop.assumeIsolated().scheduleTask(in: Self.connectTimeout) { [self] in
+                            guard back.firstByte == nil, member.isActive else { return }
+                            avoid(index, because: "it does not answer a TLS handshake")
+                        }
+                    }
                 }
             }
+    }
+
+    private func avoid(_ index: Int, because reason: String) {
+        guard state.withLock({ $0.avoided.updateValue(.now() + retryDelay, forKey: index) }) == nil else { return }
+        logger.warning(
+            "deactivated endpoint", metadata: ["address": "\(targets[index].url.address)", "error": "\(reason)"])
     }
 }

@@ -41,20 +41,50 @@ final class Upstream {
 
     /// How long a call waits while no endpoint answers: a member that restarts is back by then.
     private static let longestWait: TimeAmount = .seconds(10)
-    private static let retryInterval: TimeAmount = .milliseconds(200)
+    static let retryInterval: TimeAmount = .milliseconds(200)
+    /// How long no member must serve before a stream hears of it: more than an election takes.
+    private static let electionTime: TimeAmount = .seconds(4)
+    private static let serviceCheck: (time: TimeAmount, pause: TimeAmount) = (.seconds(2), .milliseconds(500))
 
     let loop: any EventLoop
-    private let choice: MemberChoice
+    let choice: MemberChoice
+    var repeatedCalls: [ObjectIdentifier: RepeatedCall] = [:]
     private let logger: Logger
     /// One for each call of a client, whose number is limited.
     private var waiters: ArraySlice<Waiter> = []
     private var isConnecting: Bool = false
+    private var awaitingService: [(end: NIODeadline, finish: (GRPCStatus?) -> Void)] = []
+    private var isCheckingService: Bool = false
     private var lastWarning: NIODeadline = .distantPast
 
     init(_ endpoints: Endpoints, _ settings: ClientConfiguration, on loop: any EventLoop, logger: Logger) {
         choice = MemberChoice(endpoints, settings, on: loop, logger: logger)
         self.loop = loop
         self.logger = logger
+        choice.didMove = { [unowned self] in for call in Array(repeatedCalls.values) { call.move() } }
+    }
+
+    /// Waits until the current member is one that serves. All who wait share the probes.
+    /// - Parameter finish: gets the reason if none has served after `patience`.
+    func awaitService(for patience: TimeAmount = electionTime, _ finish: @escaping (GRPCStatus?) -> Void) {
+        awaitingService.append((.now() + patience, finish))
+        if !isCheckingService { checkService() }
+    }
+
+    private func checkService() {
+        isCheckingService = !awaitingService.isEmpty
+        guard isCheckingService else { return }
+        choice.findServing(within: Self.serviceCheck.time) { [self] result in
+            let due: NIODeadline = result.failure == nil ? .distantFuture : .now()
+            let over: [(GRPCStatus?) -> Void] = awaitingService.filter { $0.end <= due }.map(\.finish)
+            awaitingService.removeAll { $0.end <= due }
+            if result.failure == nil {
+                isCheckingService = false
+            } else {
+                loop.assumeIsolated().scheduleTask(in: Self.serviceCheck.pause) { [self] in checkService() }
+            }
+            for finish in over { finish(result.failure) }
+        }
     }
 
     /// - Parameter endsRequests: false for a call that sends further messages.
@@ -89,11 +119,11 @@ final class Upstream {
     /// A call with one response.
     @discardableResult func call<Response: Message>(
         _ method: String, _ request: some Message, as caller: Caller = Caller(nil),
-        within time: TimeAmount = .seconds(10),
         _ finish: @escaping (Result<Response, GRPCStatus>) -> Void
     ) -> UpstreamCall {
         var response: Response?
-        return open("/etcdserverpb.\(method)", request.bytes, headers: caller.headers, deadline: .now() + time) {
+        return open("/etcdserverpb.\(method)", request.bytes, headers: caller.headers, deadline: .now() + .seconds(10))
+        {
             event in
             switch event {
             case .message(let bytes): response = try? Response(serializedBytes: bytes)
@@ -135,8 +165,7 @@ final class Upstream {
             let over: [Waiter] = waiters.filter { $0.end <= now }
             waiters.removeAll { $0.end <= now || $0.call.handler == nil }
             loop.assumeIsolated().scheduleTask(in: Self.retryInterval) { [self] in serveWaiters() }
-            let status: GRPCStatus = GRPCStatus(
-                code: GRPCStatus.unavailable, message: "grpc-proxy: no endpoint answers: \(failure.message)")
+            let status: GRPCStatus = .retryable("grpc-proxy: no endpoint answers: \(failure.message)")
             for waiter in over { waiter.resume(.failure(status)) }
         }
     }
@@ -158,5 +187,18 @@ extension GRPCStatus {
     static let undecodable: GRPCStatus = GRPCStatus(
         code: `internal`, message: "grpc-proxy: a message cannot be decoded")
 
+    static func retryable(_ message: String) -> GRPCStatus {
+        GRPCStatus(code: GRPCStatus.unavailable, message: message)
+    }
+
     var isLackOfLeader: Bool { message == "etcdserver: no leader" }
+    var isRefusalOfLearner: Bool { message == "etcdserver: rpc not supported for learner" }
+    var isTooLarge: Bool { message.contains("larger than max") }
+
+    /// Whether the member or the connection is at fault, and not the request or its user.
+    var isPassing: Bool { Self.passingCodes.contains(code) && !isTooLarge }
+
+    private static let passingCodes: [UInt8] = [
+        GRPCStatus.unavailable, deadlineExceeded, cancelled, resourceExhausted, unknown, `internal`,
+    ]
 }

@@ -41,11 +41,17 @@ final class Watcher {
 /// The proxy keeps no events. A watcher that is behind gets a feed of its own from the member's history, and that is
 /// merged with another one when both have reached the same revision.
 final class WatchFeeds {
+    /// How long no member serves before the streams that require a leader are told, and the pause between two probes.
+    private static let outage: (limit: TimeAmount, pause: TimeAmount) = (.seconds(20), .seconds(5))
+    /// A cluster that is merely slow answers in this time.
+    private static let probeTime: TimeAmount = .seconds(8)
+
     let upstream: Upstream
     let namespace: Namespace
     let counters: ProxyCounters
     let fragmentBytes: Int
     fileprivate var feeds: [Watcher.Subject: [WatchFeed]] = [:]
+    private var isSupervising: Bool = false
 
     init(_ upstream: Upstream, _ namespace: Namespace, _ counters: ProxyCounters, fragmentBytes: Int) {
         self.upstream = upstream
@@ -59,12 +65,31 @@ final class WatchFeeds {
         let feed: WatchFeed = usable ?? WatchFeed(watcher.subject, from: watcher.next, in: self)
         if usable == nil { feeds[watcher.subject, default: []].append(feed) }
         feed.add(watcher)
+        if watcher.subject.caller.requiresLeader, !exchange(&isSupervising, with: true) { supervise() }
+    }
+
+    /// Members that hang, or are down, end no stream, and the proxy answers its clients' pings.
+    private func supervise(unservedSince: NIODeadline? = nil) {
+        upstream.loop.assumeIsolated().scheduleTask(in: Self.outage.pause) { [self] in
+            isSupervising = feeds.keys.contains(where: \.caller.requiresLeader)
+            guard isSupervising else { return }
+            let since: NIODeadline = unservedSince ?? .now()
+            upstream.choice.findServing(within: Self.probeTime) { [self] result in
+                guard let fault = result.failure else { return supervise() }
+                guard .now() - since >= Self.outage.limit else { return supervise(unservedSince: since) }
+                for feed in feeds.filter(\.key.caller.requiresLeader).values.joined() {
+                    feed.endStreams(.retryable("grpc-proxy: no member serves: \(fault.message)"))
+                }
+                supervise()
+            }
+        }
     }
 }
 
 /// One watch at the member, for all watchers of its subject that need nothing before `next`.
 final class WatchFeed {
-    private static let retryInterval: TimeAmount = .milliseconds(200)
+    /// Refusals after which a client with a password logs in again.
+    private static let staleTokens: [String] = ["invalid auth token", "auth store is old", "user name is empty"]
 
     private let subject: Watcher.Subject
     private unowned let all: WatchFeeds
@@ -104,8 +129,10 @@ final class WatchFeed {
     /// A member that is still catching up does not answer, as it would not answer the client.
     func requestProgress(for stream: WatchStream, _ waiter: @escaping (Etcdserverpb_ResponseHeader) -> Void) {
         awaitingProgress[ObjectIdentifier(stream)] = waiter
-        call?.send(Etcdserverpb_WatchRequest.with { $0.progressRequest = .init() }.bytes)
+        askForProgress()
     }
+
+    private func askForProgress() { call?.send(Etcdserverpb_WatchRequest.with { $0.progressRequest = .init() }.bytes) }
 
     private func open() {
         next = max(next, confirmed)
@@ -128,19 +155,29 @@ final class WatchFeed {
 
     private func lost(_ status: GRPCStatus) {
         call = nil
-        // The next attempt would get the same response.
-        if status.isLackOfLeader || status.message.contains("larger than max") { endStreams(status) }
-        if status.code == GRPCStatus.unauthenticated { endStreams(Self.stale) }
-        all.upstream.loop.assumeIsolated().scheduleTask(in: Self.retryInterval) { [self] in
+        if status.isTooLarge {
+            // The next attempt would get the same response. It may lie before what a later watcher needs.
+            let cause: Etcdserverpb_WatchResponse = .with { $0.cancelReason = status.cancelReason }
+            return dissolve(as: cause, keepingFrom: next == .max ? nil : next + 1)
+        }
+        if status.code == GRPCStatus.unauthenticated { return endStreams(Self.stale) }
+        guard status.isLackOfLeader else { return reopen() }
+        // Go's client gives up all watches of a stream after this status, so it must hold for all members.
+        all.upstream.awaitService { [self] fault in
+            if fault == nil { reopen() } else { endStreams(status) }
+        }
+    }
+
+    private func reopen() {
+        all.upstream.loop.assumeIsolated().scheduleTask(in: Upstream.retryInterval) { [self] in
             if !watchers.isEmpty { open() }
         }
     }
 
     /// Clients open their watches again after it, with the tokens that they have now.
-    private static let stale: GRPCStatus = GRPCStatus(
-        code: GRPCStatus.unavailable, message: "grpc-proxy: the token of a watch has expired")
+    private static let stale: GRPCStatus = .retryable("grpc-proxy: the token of a watch has expired")
 
-    private func endStreams(_ status: GRPCStatus) {
+    fileprivate func endStreams(_ status: GRPCStatus) {
         for watcher in Array(watchers.values) where watcher.feed === self {
             watcher.stream.downstream.end(status)
         }
@@ -148,7 +185,8 @@ final class WatchFeed {
 
     private func take(_ response: Etcdserverpb_WatchResponse) {
         if response.canceled || response.compactRevision != 0 { return cancelled(response) }
-        if response.created { return }
+        // A request for progress may have been lost with the former call.
+        if response.created { return awaitingProgress.isEmpty ? () : askForProgress() }
         if response.events.isEmpty, response.watchID == -1 {
             confirmed = response.header.revision + 1
             for waiter in exchange(&awaitingProgress, with: [:]).values { waiter(response.header) }
@@ -180,18 +218,26 @@ final class WatchFeed {
     }
 
     private func cancelled(_ response: Etcdserverpb_WatchResponse) {
-        if response.cancelReason.contains("invalid auth token") || response.cancelReason.contains("auth store is old") {
-            return endStreams(Self.stale)
-        }
+        if Self.staleTokens.contains(where: response.cancelReason.contains) { return endStreams(Self.stale) }
+        dissolve(as: response, keepingFrom: response.compactRevision == 0 ? nil : response.compactRevision)
+    }
+
+    /// Cancels its watchers, and not their streams.
+    /// - Parameter revision: one that joined at this or a later one has not lost anything, and gets another feed.
+    private func dissolve(as cause: Etcdserverpb_WatchResponse, keepingFrom revision: Int64?) {
         let leaving: [Watcher] = Array(watchers.values)
         for watcher in leaving { watcher.detach() }
         for watcher in leaving {
-            // One that joined at a later revision has not lost anything.
-            if response.compactRevision != 0, watcher.next >= response.compactRevision {
+            if let revision, watcher.next >= revision {
                 all.attach(watcher)
             } else {
-                watcher.stream.cancel(watcher.id, as: response)
+                watcher.stream.cancel(watcher.id, as: cause)
             }
         }
     }
+}
+
+extension GRPCStatus {
+    /// As etcd words it in the response that cancels a watch.
+    var cancelReason: String { "rpc error: code = \((GRPCCode(rawValue: code) ?? .unknown).name) desc = \(message)" }
 }

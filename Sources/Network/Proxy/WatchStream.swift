@@ -1,6 +1,7 @@
 internal import FoundationEssentials
 internal import MartletEtcdProto
 internal import MartletHTTP2
+internal import NIOCore
 internal import SwiftProtobuf
 
 /// A client's stream of watches.
@@ -16,7 +17,7 @@ final class WatchStream: ProxiedCall {
     private var backlog: Int = 0
     private var paused: [Watcher] = []
     /// While a watch is being checked, the requests behind it wait, and no more are read.
-    private var check: UpstreamCall?
+    private var check: RepeatedCall?
     private var requests: ArraySlice<[UInt8]> = []
     private var isClosed: Bool = false
 
@@ -85,18 +86,16 @@ final class WatchStream: ProxiedCall {
             ($0.requestRange.key, $0.requestRange.rangeEnd) = (subject.request.key, subject.request.rangeEnd)
             $0.requestRange.serializable = true
         }
-        check = feeds.upstream.call(
-            "KV/Txn", Etcdserverpb_TxnRequest.with { $0.failure = [step] }, as: downstream.caller
+        check = RepeatedCall(
+            "KV/Txn", Etcdserverpb_TxnRequest.with { $0.failure = [step] }, as: downstream.caller, at: feeds.upstream
         ) {
             [self] (result: Result<Etcdserverpb_TxnResponse, GRPCStatus>) in
             check = nil
             switch result {
             case .success(let response): created(request, subject, response.header)
-            case .failure(let status):
-                guard let code = GRPCCode(rawValue: status.code),
-                    [.permissionDenied, .unauthenticated, .invalidArgument].contains(code)
-                else { return downstream.end(status) }
-                refuse("rpc error: code = \(code.name) desc = \(status.message)", Etcdserverpb_ResponseHeader())
+            // The client has asked for this end.
+            case .failure(let status) where status.isLackOfLeader: return downstream.end(status)
+            case .failure(let status): refuse(status.cancelReason, Etcdserverpb_ResponseHeader())
             }
             work()
         }

@@ -1,0 +1,96 @@
+internal import Base
+internal import Logging
+internal import MartletConnections
+internal import MartletHTTP2
+internal import NIOCore
+
+/// Asks endpoints one after the other, each on a new connection. Used on one event loop.
+final class MemberSearch {
+    enum Need {
+        case answer
+        case read
+        case change(TrialChange)
+    }
+
+    enum Rank: Comparable {
+        /// It turns clients away, or holds their calls.
+        case answers
+        /// A learner, or a member without a quorum.
+        case servesStaleReads
+        case meetsNeed
+    }
+
+    struct Found {
+        let probe: MemberProbe
+        let rank: Rank
+        /// The time of its last answer.
+        let took: TimeAmount
+    }
+
+    private let loop: any EventLoop
+    private let endpoints: Endpoints
+    private let settings: ClientConfiguration
+    private let logger: Logger
+    private var roundRobinIndex: Int = Int.random(in: 0..<1 << 16)
+
+    init(_ endpoints: Endpoints, _ settings: ClientConfiguration, on loop: any EventLoop, logger: Logger) {
+        (self.endpoints, self.settings, self.loop, self.logger) = (endpoints, settings, loop, logger)
+    }
+
+    /// - Parameters:
+    ///   - time: for each call to an endpoint.
+    ///   - least: what will do if no endpoint meets the need.
+    ///   - best: the best so far that will do.
+    func find(
+        _ need: Need, among urls: [ServerURL], within time: TimeAmount, orAtLeast least: Rank = .meetsNeed,
+        best: Found? = nil, _ finish: @escaping (Result<Found, GRPCStatus>) -> Void
+    ) {
+        guard !urls.isEmpty else { return finish(.failure(.retryable("no other endpoint"))) }
+        roundRobinIndex += 1
+        let url: ServerURL = urls[roundRobinIndex % urls.count]
+        examine(url, for: need, within: time) { [self] found, fault in
+            var best: Found? = best
+            if let found, found.rank >= least, best.map({ $0.rank < found.rank }) ?? true {
+                exchange(&best, with: found)?.probe.close()
+            } else {
+                found?.probe.close()
+            }
+            if let fault {
+                logger.debug("an endpoint does not serve", metadata: ["endpoint": "\(url)", "error": "\(fault)"])
+            }
+            let rest: [ServerURL] = urls.filter { $0 != url }
+            guard fault == nil || rest.isEmpty else {
+                return find(need, among: rest, within: time, orAtLeast: least, best: best, finish)
+            }
+            finish(best.map { .success($0) } ?? .failure(.retryable("\(url): \(fault ?? "")")))
+        }
+    }
+
+    /// - Parameter finish: gets the member if it answers, and the reason if it does not meet the need.
+    private func examine(
+        _ url: ServerURL, for need: Need, within time: TimeAmount, _ finish: @escaping (Found?, String?) -> Void
+    ) {
+        endpoints.connect(to: url, settings, on: loop).assumeIsolated().whenComplete { result in
+            guard case .success(let connection) = result else {
+                return finish(nil, result.failure.map { NetworkErrorText.text($0) })
+            }
+            let probe: MemberProbe = MemberProbe(url, connection)
+            probe.greet(within: time) { greeting in
+                let start: NIODeadline = .now()
+                func judge(_ fault: GRPCStatus?) {
+                    let rank: Rank = fault == nil ? .meetsNeed : .servesStaleReads
+                    finish(Found(probe: probe, rank: rank, took: .now() - start), fault?.message)
+                }
+                switch (greeting, need) {
+                case (.failure(let status), _):
+                    probe.close()
+                    finish(nil, status.message)
+                case (.success, .answer): judge(nil)
+                case (.success(false), _): finish(Found(probe: probe, rank: .answers, took: .zero), "it does not serve")
+                case (.success(true), .read): probe.read(within: time, judge)
+                case (.success(true), .change(let change)): probe.attempt(change, within: time, judge)
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+internal import MartletHTTP2
+internal import NIOCore
+internal import SwiftProtobuf
+
+/// A call that the proxy makes for one message of a client's stream, and that is safe to repeat. A failure would end
+/// the stream with all that it carries, so the call outlasts a stall, an election and a change of the member.
+final class RepeatedCall {
+    private static let attemptTime: TimeAmount = .seconds(10)
+
+    private let upstream: Upstream
+    private let path: String
+    private let message: [UInt8]
+    private let caller: Caller
+    private let end: NIODeadline
+    private var attempt: UpstreamCall?
+    /// Nil when it is over.
+    private var finish: ((Result<[UInt8], GRPCStatus>) -> Void)?
+
+    /// - Parameter end: after which no attempt begins.
+    @discardableResult init<Response: Message>(
+        _ method: String, _ request: some Message, as caller: Caller, at upstream: Upstream,
+        until end: NIODeadline = .distantFuture, _ finish: @escaping (Result<Response, GRPCStatus>) -> Void
+    ) {
+        self.upstream = upstream
+        path = "/etcdserverpb.\(method)"
+        message = request.bytes
+        self.caller = caller
+        self.end = end
+        self.finish = { result in
+            finish(
+                result.flatMap { (try? Response(serializedBytes: $0)).map { .success($0) } ?? .failure(.undecodable) })
+        }
+        upstream.repeatedCalls[ObjectIdentifier(self)] = self
+        send()
+    }
+
+    func cancel() {
+        finish = nil
+        attempt.take()?.cancel()
+        upstream.repeatedCalls[ObjectIdentifier(self)] = nil
+    }
+
+    /// Gives up the attempt at the former member.
+    func move() {
+        guard attempt?.isOpen == true else { return }
+        attempt.take()?.cancel()
+        send()
+    }
+
+    private func send() {
+        guard finish != nil else { return }
+        var response: [UInt8]?
+        attempt = upstream.open(path, message, headers: caller.headers, deadline: .now() + Self.attemptTime) {
+            [self] event in
+            switch event {
+            case .message(let bytes): response = bytes
+            case .ended(let status):
+                if let response { return complete(.success(response)) }
+                failed(status.code == GRPCStatus.ok ? .undecodable : status)
+            }
+        }
+    }
+
+    private func failed(_ status: GRPCStatus) {
+        attempt = nil
+        if status.isLackOfLeader || status.isRefusalOfLearner {
+            return upstream.awaitService { [self] fault in
+                if fault == nil { retry(after: status) } else { complete(.failure(status)) }
+            }
+        }
+        if status.isPassing { retry(after: status) } else { complete(.failure(status)) }
+    }
+
+    private func retry(after status: GRPCStatus) {
+        // etcd's Go client tries again only after this code.
+        guard .now() < end else { return complete(.failure(.retryable(status.message))) }
+        upstream.loop.assumeIsolated().scheduleTask(in: Upstream.retryInterval) { [self] in send() }
+    }
+
+    private func complete(_ result: Result<[UInt8], GRPCStatus>) {
+        let finish: ((Result<[UInt8], GRPCStatus>) -> Void)? = self.finish
+        cancel()
+        finish?(result)
+    }
+}

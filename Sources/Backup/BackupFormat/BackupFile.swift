@@ -1,10 +1,7 @@
 internal import Base
-internal import Dispatch
 internal import MartletOperations
-internal import MartletPlatformLinux
 internal import MartletStreams
 internal import Platform
-internal import Synchronization
 
 /// A file of a backup: a header, and content that is compressed and checksummed. Format: docs/formats/backup.md.
 package struct BackupFile {
@@ -69,73 +66,4 @@ package struct BackupFile {
             throw BackupDamage(path: path, reason: error.reason.text, isMissing: error.reason == .notFound)
         }
     }
-
-    /// Writes and syncs a file.
-    /// - Parameter content: passes the content to its argument, in pieces.
-    package static func write(
-        _ header: BackupHeader, to path: String, content: (([UInt8]) throws -> Void) throws -> Void
-    ) throws {
-        let file: Unfinished = try Unfinished(path, headerBytes: header.encoded.count, threads: 0)
-        try content(file.append)
-        try file.finish(with: header)
-    }
-
-    /// A file whose header is written last.
-    package final class Unfinished {
-        /// A large file is synced in steps: one large sync would delay those of the changes.
-        private static let syncBytes: Int64 = 8 << 20
-
-        private let file: any DiskFile
-        private let stream: ZstdCompression
-        private let headerBytes: Int
-        private var size: Int64
-        private var synced: Int64 = 0
-        private let syncs: BackgroundSync = BackgroundSync()
-
-        package init(_ path: String, headerBytes: Int, threads: Int32) throws {
-            file = try LinuxDisk().open(path, .truncate)
-            (stream, self.headerBytes, size) = (ZstdCompression(threads: threads), headerBytes, Int64(headerBytes))
-        }
-
-        package func append(_ bytes: [UInt8]) throws { try stream.process(bytes, emit: store) }
-
-        package func finish(with header: BackupHeader) throws {
-            try stream.process([], isLast: true, emit: store)
-            let bytes: [UInt8] = header.encoded
-            precondition(bytes.count == headerBytes, "a header of \(bytes.count) bytes for \(headerBytes)")
-            try file.write(bytes.span.bytes, at: 0)
-            try syncs.wait()
-            try file.sync()
-            try file.close()
-        }
-
-        package func close() {
-            try? syncs.wait()
-            try? file.close()
-        }
-
-        private func store(_ piece: [UInt8]) throws {
-            try file.write(piece.span.bytes, at: size)
-            size += Int64(piece.count)
-            guard size - synced >= Self.syncBytes else { return }
-            try syncs.begin(file)
-            synced = size
-        }
-    }
-}
-
-/// One sync at a time, while the writer goes on.
-private final class BackgroundSync: Sendable {
-    private let queue: DispatchQueue = DispatchQueue(label: "sync")
-    /// The kernel reports a failure once.
-    private let failure: Mutex<DiskError?> = Mutex(nil)
-
-    func begin(_ file: any DiskFile) throws(DiskError) {
-        try wait()
-        queue.async {
-            do throws(DiskError) { try file.syncData() } catch { self.failure.withLock { $0 = error } }
-        }
-    }
-
-    func wait() throws(DiskError) { if let error = queue.sync(execute: { failure.withLock { $0 } }) { throw error } }
 }

@@ -1,5 +1,4 @@
 internal import Base
-internal import MartletStreams
 
 /// Files of one history that continue each other, as their names show it. A history has several lines where its
 /// directory was copied and both copies went on, and where files are missing. The files of versions 1 and 2 have no
@@ -27,8 +26,6 @@ package struct BackupLine: Sendable {
     package var isLinked: Bool { chain.first?.link != nil }
     /// Whether it can be restored or not.
     package var lastRevision: Int64 { max(chain.last?.revision ?? 0, snapshots.last?.revision ?? 0) }
-    /// The newest revision that can be restored, if the files are sound.
-    package var restorableRevision: Int64? { snapshots.last.map { reach(from: $0.revision) } }
     /// In an order in which they may be removed: an interruption leaves no snapshot whose changes are missing.
     package var files: [BackupName] { snapshots + superseded + chain.filter { $0.kind != .snapshot } + stepFiles }
 
@@ -136,6 +133,8 @@ package struct BackupLine: Sendable {
         return result
     }
 
+    package func isSame(as other: BackupLine) -> Bool { start == other.start && chain == other.chain }
+
     /// Whether `--history` with this text means it.
     package func answers(to text: String) -> Bool {
         let parts: [Substring] = text.split(separator: "@", maxSplits: 1)
@@ -159,39 +158,6 @@ package struct BackupLine: Sendable {
             kept.remove(at: index)
         }
         return kept.count == lines.count ? lines : named(kept)
-    }
-
-    /// Whether it goes through the end of another line.
-    package func passes(_ other: BackupLine) throws -> Bool {
-        guard start == other.start, let last = other.chain.last, let end = last.link?.after else { return false }
-        if chain.contains(where: { $0.link?.after == end }) { return true }
-        guard last.kind == .changes, chain.contains(where: { $0.holds(last.revision) && $0.revision > last.revision })
-        else { return false }
-        return try position(at: last.revision)?.chain == end
-    }
-
-    /// Where it stood when a revision had arrived. Nil if it lacks that, or the file cannot be read.
-    package func position(at revision: Int64) throws -> BackupPosition? {
-        guard let index = chain.firstIndex(where: { $0.kind != .snapshot && $0.revision >= revision }),
-            chain[index].firstRevision <= revision
-        else { return nil }
-        do {
-            let file: BackupFile = try open(chain[index])
-            var position: BackupPosition = file.header.position
-            if position.revision == revision { return position }
-            (position.chain, position.checksums) = (file.header.chainBefore ?? 0, [])
-            if index > 0, chain[index - 1].revision + 1 == chain[index].firstRevision {
-                position.checksums = try open(chain[index - 1]).header.position.checksums
-            }
-            try StoredChanges.read(file) { section in
-                for stored in section.revisions where stored.revision <= revision {
-                    position.advance(to: stored.revision, checksum: stored.checksum, at: stored.time)
-                }
-            }
-            return position
-        } catch is BackupDamage {
-            return nil
-        }
     }
 
     /// The files of changes that continue `revision` without a gap.
@@ -230,48 +196,15 @@ package struct BackupLine: Sendable {
         return rest.filter { $0.kind != .snapshot } + stepFiles.filter { $0.steps > base.steps }
     }
 
+    /// The marks behind `base` whose snapshots are missing, or not finished.
+    package func marksWithoutSnapshot(after base: BackupName) -> [BackupName] {
+        needed(from: base).filter { mark in mark.kind == .mark && !snapshots.contains { $0.link == mark.link } }
+    }
+
     /// In the store; none for a missing file.
     package func storedPaths(of file: BackupName) -> [String] { paths[file] ?? [] }
 
-    private func storedPath(of file: BackupName) -> String { paths[file]?.first ?? "\(history)/\(file)" }
+    func storedPath(of file: BackupName) -> String { paths[file]?.first ?? "\(history)/\(file)" }
 
     package func path(of file: BackupName) -> String { "\(location.store.name)/\(storedPath(of: file))" }
-
-    /// Opens a file, and checks that it is what its name and its place say.
-    package func open(_ name: BackupName) throws -> BackupFile {
-        let file: BackupFile = try BackupFile(
-            location.store.open(storedPath(of: name)), path: path(of: name), identities: location.identities)
-        guard file.header.history == start else { throw file.damage("it belongs to another history") }
-        guard file.header.name == name else { throw file.damage("it was written under another name") }
-        return file
-    }
-
-    /// Passes the files of changes behind `revision` to `take`, until that returns false or the line ends.
-    /// - Throws: `BackupDamage`, also at a gap.
-    package mutating func forEachFile(after revision: Int64, take: (BackupFile) throws -> Bool) throws {
-        let end: Int64 = lastRevision
-        var (reached, rest): (Int64, ArraySlice<BackupName>) = (revision, changes(after: revision)[...])
-        var previous: BackupPosition?
-        while reached < end {
-            guard let name = rest.popFirst() else { throw gap(after: reached) }
-            let file: BackupFile
-            do { file = try open(name) } catch let damage as BackupDamage where damage.isMissing {
-                self = try listedAgain()
-                rest = changes(after: reached)[...]
-                guard let other = rest.first, other != name else { throw damage }
-                continue
-            }
-            // All that files without links can show.
-            guard previous?.agrees(with: file.header.position) != false else {
-                throw file.damage("it does not continue the file before it")
-            }
-            guard try take(file) else { return }
-            (reached, previous) = (name.revision, file.header.position)
-        }
-    }
-
-    /// As it is now: a running backup merges files.
-    package func listedAgain() throws -> BackupLine {
-        try location.lines().last { try isLinked ? $0.passes(self) : $0.start == start && !$0.isLinked } ?? self
-    }
 }

@@ -14,7 +14,7 @@ package final class BackupWriter: Sendable {
     package struct End: Sendable {
         package let history: Int64
         package let position: BackupPosition
-        /// Its newest snapshot, if the changes lead from there to the end.
+        /// Its newest snapshot, if the changes lead from there to the end, and no later one has been marked.
         package let snapshot: BackupHeader?
     }
 
@@ -55,7 +55,9 @@ package final class BackupWriter: Sendable {
         guard let line = try location.lines().last, line.isLinked, let last = line.chain.last else { return nil }
         guard last.kind != .snapshot else { throw line.gap(after: last.revision) }
         let snapshot: BackupHeader? = line.snapshots.last.flatMap {
-            line.reach(from: $0.revision) == line.lastRevision ? try? line.open($0).header : nil
+            guard line.reach(from: $0.revision) == line.lastRevision, line.marksWithoutSnapshot(after: $0).isEmpty
+            else { return nil }
+            return try? line.open($0).header
         }
         let file: BackupFile = try line.open(last)
         try file.read { _ in }
@@ -145,10 +147,8 @@ package final class BackupWriter: Sendable {
 
     func discard(_ part: Part) { try? disk.remove(path(of: part)) }
 
-    func publish(_ part: Part, as header: BackupHeader) throws { try publish(part, at: Self.path(of: header)) }
-
-    private func publish(_ part: Part, at name: String) throws {
-        let target: String = "\(directory)/\(name)"
+    func publish(_ part: Part, as header: BackupHeader) throws {
+        let target: String = "\(directory)/\(Self.path(of: header))"
         // Two threads may write a history's first files.
         try lock.withLock { _ in try disk.createDirectories(parent(of: target)) }
         try disk.rename(path(of: part), to: target)

@@ -31,19 +31,21 @@ package final class Copier: Sendable {
     private let receipts: ReceiptFile
     private let guarded: Mutex<CopyState>
     private let sending: Mutex<Set<String>> = Mutex([])
-    /// Files that ``maySend(_:as:)`` has refused.
-    private let withheld: Mutex<Set<String>> = Mutex([])
     private let onReach: @Sendable (CopyState.Reach?) -> Void
+    private let warn: @Sendable (String) -> Void
 
     package var state: CopyState { guarded.withLock { $0 } }
 
     /// - Parameters:
     ///   - state: nil for that of the directory's receipts.
     ///   - onReach: gets the state's reach whenever it may have changed.
+    ///   - warn: gets why a file is not sent.
     package init(
         of directory: String, to destination: BackupDestination, state: CopyState? = nil,
-        onReach: @escaping @Sendable (CopyState.Reach?) -> Void = { _ in }
+        onReach: @escaping @Sendable (CopyState.Reach?) -> Void = { _ in },
+        warn: @escaping @Sendable (String) -> Void = { _ in }
     ) throws {
+        self.warn = warn
         let file: ReceiptFile = ReceiptFile(in: directory)
         (self.directory, self.destination, self.onReach, receipts) = (directory, destination, onReach, file)
         let isEncrypted: Bool = !destination.recipients.isEmpty
@@ -100,13 +102,18 @@ package final class Copier: Sendable {
     package func send(_ path: String) throws {
         guard sending.withLock({ $0.insert(path).inserted }) else { return }
         defer { sending.withLock { _ = $0.remove(path) } }
-        let object: String = path + (destination.recipients.isEmpty ? "" : BackupName.encrypted)
-        if guarded.withLock({ $0.has(object) }) || withheld.withLock({ $0.contains(path) }) { return }
-        guard try maySend(path, as: object) else { return withheld.withLock { _ = $0.insert(path) } }
+        let object: String = path + guarded.withLock { $0.suffix }
+        guard guarded.withLock({ $0.wants(object) }) else { return }
         let file: FileSource
-        do { file = try FileSource("\(directory)/\(path)") } catch let error as DiskError
-            where error.reason == .notFound
-        {
+        do {
+            // An object that differs from its file may be the sound one of the two.
+            if guarded.withLock({ $0.objects?[object] != nil }) { try BackupFile("\(directory)/\(path)").read { _ in } }
+            file = try FileSource("\(directory)/\(path)")
+        } catch let damage as BackupDamage {
+            if damage.isMissing { return }
+            guarded.withLock { $0.withhold(object) }
+            return warn("\(damage); it does not replace its copy in \(destination.store.name)")
+        } catch let error as DiskError where error.reason == .notFound {
             return
         }
         change(object) { $0.willSend(object) }
@@ -115,19 +122,6 @@ package final class Copier: Sendable {
         let source: SummedSource = SummedSource(bytes)
         try destination.store.write(source, size: file.size, to: object)
         change(object) { $0.didSend(object, size: source.size, checksum: source.checksum.value) }
-    }
-
-    /// An object that differs from its file may be the sound one of the two. Without a link in its name it may also be
-    /// another line's, and so may the files beside it if an earlier release has marked the history.
-    private func maySend(_ path: String, as object: String) throws -> Bool {
-        let isStored: Bool = guarded.withLock { $0.objects?[object] != nil }
-        guard BackupName.file(of: path)?.link != nil else {
-            let mark: String = "\(directory)/sent/\(path.prefix { $0 != "/" })"
-            return try !isStored && !(LinuxDisk().exists(mark) && FileSource(mark).next() == Array("forked".utf8))
-        }
-        guard isStored else { return true }
-        do { try BackupFile("\(directory)/\(path)").read { _ in } } catch is BackupDamage { return false }
-        return true
     }
 
     /// Whether an object in clear that was sent without a receipt has other bytes than its file.
@@ -153,7 +147,7 @@ package final class Copier: Sendable {
                 while try !source.next().isEmpty {}
                 let checksum: UInt32 = source.checksum.value
                 found = try differsFromFile(object, checksum: checksum) ? nil : (source.size, checksum)
-            } catch is BackupDamage {
+            } catch let damage as BackupDamage where !damage.isDenied {
                 // Its removal may be under way.
                 guard try LinuxDisk().exists("\(directory)/\(object.dropLast(state.suffix.count))") else { continue }
             }

@@ -2,10 +2,6 @@ package import MartletBackupFormat
 internal import MartletStreams
 
 /// What a directory knows of its copy in a store. It decides what to send, read back and remove.
-///
-/// It removes only objects that it has a receipt for, and lines that have forked from its own histories and expired. A
-/// file is never removed because the directory lacks it: only if the store has a merged file that repeats it, or a
-/// snapshot that `Retention` has accepted.
 package struct CopyState: Sendable {
     /// An object that is this directory's.
     package struct Receipt: Equatable, Sendable {
@@ -51,10 +47,12 @@ package struct CopyState: Sendable {
     package private(set) var reach: Reach?
     /// Those that were sent since a listing began.
     private var fresh: [String: Int64] = [:]
+    /// Those whose files were found damaged since a listing began.
+    private var withheld: Set<String> = []
     private var round: Int = 0
     /// The bytes that rounds may still read in turn. A large snapshot makes it negative for many rounds.
     private var credit: Int64 = 0
-    private let location: BackupLocation
+    let location: BackupLocation
     /// What an object's path has behind that of its file.
     package let suffix: String
 
@@ -65,7 +63,12 @@ package struct CopyState: Sendable {
     /// Whether the store has an object of this directory, as far as it is known.
     package func has(_ object: String) -> Bool { objects?[object] != nil && receipts[object]?.isUnsound == false }
 
-    package mutating func beginListing() { fresh = [:] }
+    func wants(_ object: String) -> Bool { !has(object) && !withheld.contains(object) }
+
+    /// Until the next listing.
+    mutating func withhold(_ object: String) { withheld.insert(object) }
+
+    package mutating func beginListing() { (fresh, withheld) = ([:], []) }
 
     /// - Parameter local: the sizes of the directory's files.
     /// - Returns: the objects that have been lost, or have another size than was sent.
@@ -155,10 +158,10 @@ package struct CopyState: Sendable {
     }
 
     /// The directory's files that the store lacks. What the newest state needs comes first, and one older snapshot
-    /// delays a new one at most.
+    /// delays a new one at most. Files without links stay behind: the store may have another line of their history.
     package func unsent(of local: [BackupLine]) -> [(path: String, after: [String])] {
         var (files, snapshots): ([(path: String, after: [String])], Int) = ([], 0)
-        for line in local.reversed() {
+        for line in local.reversed() where line.isLinked {
             let needed: [BackupName] = line.snapshots.last.map(line.needed) ?? []
             let older: Set<BackupName> = Set(line.chain).subtracting(needed)
             let mark: Int = needed.firstIndex { $0.link == line.snapshots.last?.link } ?? -1
@@ -168,14 +171,14 @@ package struct CopyState: Sendable {
                 line.snapshots.dropLast().reversed(),
             ]
             for file in order.joined() {
-                guard let path = line.storedPaths(of: file).first, !has(path + suffix) else { continue }
+                guard let path = line.storedPaths(of: file).first, wants(path + suffix) else { continue }
                 var before: [BackupName] = []
                 if file.kind == .snapshot {
                     snapshots += 1
                     if snapshots > 2 { continue }
                     // Without these it would look like a line of its own.
                     let rest: [BackupName] = line.needed(from: file)
-                    before = Array(rest.prefix((rest.firstIndex { $0.link != nil && $0.link == file.link } ?? -1) + 1))
+                    before = Array(rest.prefix((rest.firstIndex { $0.link == file.link } ?? -1) + 1))
                 }
                 files.append((path, before.compactMap { line.storedPaths(of: $0).first }))
             }
@@ -183,56 +186,10 @@ package struct CopyState: Sendable {
         return files
     }
 
-    /// The lines in the store that end with another directory's file.
-    /// - Parameter forksOnly: leaves out the histories in which this directory has no part.
-    package func foreignLines(forksOnly: Bool = false) -> [BackupLine] {
-        func folder(_ path: String) -> Substring { path.prefix { $0 != "/" } }
-        let paths: [String] = Array((objects ?? [:]).keys)
-        var folders: Set<Substring> = Set(paths.filter { receipts[$0] == nil }.map(folder))
-        if forksOnly, !folders.isEmpty { folders.formIntersection(receipts.keys.map(folder)) }
-        if folders.isEmpty { return [] }
-        return BackupLine.all(paths.filter { folders.contains(folder($0)) }, at: location).filter { line in
-            guard let last = line.chain.last ?? line.snapshots.last else { return false }
-            return line.storedPaths(of: last).allSatisfy { receipts[$0] == nil }
-        }
-    }
-
-    /// The objects to remove, in order.
-    /// - Parameter local: the directory's files.
-    package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
-        let present: Set<String> = Set(
-            local.flatMap { line in line.files.flatMap(line.storedPaths) }.map { $0 + suffix })
-        let gone: [String] = (objects ?? [:]).keys.filter { receipts[$0] != nil && !present.contains($0) }
-        let foreign: [BackupLine] = foreignLines(forksOnly: true)
-        if gone.isEmpty, foreign.isEmpty { return [] }
-        let own: [BackupLine] = BackupLine.all((objects ?? [:]).keys.filter { receipts[$0] != nil }, at: location)
-        // Only a sound snapshot replaces anything.
-        let accepted: Retention.Base? = base.flatMap { base in
-            own.contains { $0.start == base.history && $0.storedPaths(of: base.snapshot).contains(where: has) }
-                ? base : nil
-        }
-        var paths: [String] = accepted?.expired(among: own) ?? []
-        for line in own {
-            let wholes: [BackupName] = local.filter { $0.start == line.start }.flatMap(\.chain)
-            for part in line.superseded + line.chain where part.kind == .changes {
-                guard let object = line.storedPaths(of: part).first, !present.contains(object),
-                    let whole = wholes.first(where: { $0.holds(part.firstRevision) && $0.holds(part.revision) }),
-                    whole != part, line.storedPaths(of: whole).contains(where: has)
-                else { continue }
-                paths += line.storedPaths(of: part)
-            }
-        }
-        var kept: Set<String> = present
-        for line in foreign {
-            guard let accepted, line.start <= accepted.history,
-                line.endTime < accepted.snapshot.time
-            else {
-                kept.formUnion((line.snapshots + line.chain).flatMap(line.storedPaths))
-                continue
-            }
-            paths += line.files.flatMap(line.storedPaths).filter { receipts[$0] == nil }
-        }
-        return paths.filter { kept.insert($0).inserted }
+    /// The directory's files that the store lacks, and that `unsent` leaves out.
+    package func leftBehind(of local: [BackupLine]) -> [String] {
+        local.filter { !$0.isLinked }.flatMap { line in (line.snapshots + line.chain).flatMap(line.storedPaths) }
+            .filter { !has($0 + suffix) }
     }
 
     /// Begins a round of reading back: all that the newest state needs and no round has read, and some of the objects

@@ -16,6 +16,8 @@ final class RemoteCopy: Sendable {
         /// New files, oldest first.
         var queue: [String] = []
         var base: Retention.Base?
+        /// The names of the lines that hid the newest one at the last listing.
+        var hiding: [String] = []
     }
 
     /// Files beyond it wait for the comparison, and may have been merged by then.
@@ -39,7 +41,8 @@ final class RemoteCopy: Sendable {
         throws
     {
         copier = try Copier(
-            of: directory, to: destination, onReach: { reach in status.update { $0.remote?.copied(reach) } })
+            of: directory, to: destination, onReach: { reach in status.update { $0.remote?.copied(reach) } },
+            warn: { status.failed($0) })
         (self.directory, store, self.status) = (directory, destination.store.name, status)
         listingInterval = min(
             max(settings.retention / 8, Self.listingIntervals.lowerBound), Self.listingIntervals.upperBound)
@@ -115,19 +118,31 @@ final class RemoteCopy: Sendable {
             defer { (state.listed, state.hasListed) = (.now, true) }
             return !state.hasListed
         }
-        let newest: BackupLine? = try copier.localLines().last
-        for other in copier.state.foreignLines() {
-            if isFirst, other.start != newest?.start {
+        let (local, known): ([BackupLine], CopyState) = (try copier.localLines(), copier.state)
+        if isFirst {
+            for other in known.foreignLines() where other.start != local.last?.start {
                 status.log("\(other.path) is from another directory, and never expires")
             }
-            // After a revert this line is only the beginning of the lost one. A snapshot shows where they part.
-            if let newest, other.start == newest.start, other.lastRevision > newest.lastRevision,
-                other.endTime > newest.endTime
-            {
+            if case let left = known.leftBehind(of: local), let first = left.first {
+                status.log(
+                    "warning: \(left.count) files of an earlier format are not sent to \(store), such as \(first)")
+            }
+        }
+        guard let newest = local.last, newest.isLinked else { return }
+        let hiding: [String] = known.hiding(newest).map(\.name)
+        let before: [String] = state.withLock { state in
+            defer { state.hiding = hiding }
+            return state.hiding
+        }
+        for name in hiding {
+            let finding: String = "a restore from \(store) would choose \(name), not this directory's last changes"
+            // A second snapshot would not help: the clocks are wrong, or the first has not been taken.
+            if before.contains(name) {
+                status.failed(finding)
+            } else {
+                status.log("\(finding); taking a snapshot")
                 status.update { $0.snapshotAt = nil }
             }
-            guard let newest, max(other.start, other.firstTime) > max(newest.start, newest.endTime) else { continue }
-            status.failed("a restore from \(store) would choose \(other.name), not \(newest.name)")
         }
     }
 

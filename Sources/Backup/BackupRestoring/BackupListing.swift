@@ -39,14 +39,36 @@ package struct BackupListing {
             var (line, found): (BackupLine, [Stretch]) = (listed, [])
             for snapshot in listed.snapshots { try add(snapshot, of: &line, to: &found, verifying: verifying) }
             stretches += found
+            if verifying { try verifyTies(of: listed) }
         }
-        guard verifying, !stretches.isEmpty else { return }
+        if verifying, !stretches.isEmpty, let reason = try Self.obstacle(toNewestOf: lines, at: location) {
+            note("the newest state does not restore: \(reason)")
+        }
+    }
+
+    private static func obstacle(toNewestOf lines: [BackupLine], at location: BackupLocation) throws -> String? {
+        let choice: RestoreChoice
         do {
-            if let later = try RestoreChoice(.newest, named: nil, among: lines, at: location, { _ in }).passedOver {
-                note("the newest state does not restore: the snapshot is missing in \(later.path), or not finished")
-            }
+            choice = try RestoreChoice(.newest, named: nil, among: lines, at: location) { _ in }
         } catch let refusal as OperationError {
-            note("the newest state does not restore: \(refusal)")
+            return "\(refusal)"
+        }
+        if let later = choice.passedOver { return "the snapshot is missing in \(later.path), or not finished" }
+        guard let mark = choice.line.marksWithoutSnapshot(after: choice.snapshots[0]).last,
+            // A running backup may have finished it while the files were read.
+            try !choice.line.listedAgain().snapshots.contains(where: { $0.link == mark.link })
+        else { return nil }
+        return "the snapshot of revision \(mark.revision) is missing in \(choice.line.path), or not finished"
+    }
+
+    /// Reads what no restore does: marks, steps, and the changes before the first snapshot.
+    private mutating func verifyTies(of line: BackupLine) throws {
+        let first: Int64 = line.snapshots.first?.revision ?? .max
+        for file in line.chain where file.kind != .snapshot && (file.kind != .changes || file.revision <= first) {
+            do { try line.open(file).read { _ in } } catch let damage as BackupDamage {
+                // A running backup may have merged it, or let it expire.
+                if !damage.isMissing { note("\(damage)") }
+            }
         }
     }
 

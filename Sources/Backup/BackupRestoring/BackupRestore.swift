@@ -39,8 +39,8 @@ package struct BackupRestore {
         var reached: Point?
         let founded: Restore.Founded = try restore.build(from: choice.line.path) { database in
             let point: Point = try fill(database, choice, warn, progress)
-            // The cluster has compacted since the snapshot, or it would have passed its quota.
-            if restore.revisionBump > 0, point.changes > 0 {
+            // The cluster may have compacted since the snapshot, to stay below its quota.
+            if restore.revisionBump > 0 {
                 try DatabaseFile(database, patience: .zero).removeReplacedRows(progress: progress)
             }
             try LinuxDisk().open(database, .readWrite).sync()

@@ -26,17 +26,14 @@ extension RestoreChoice {
     /// Passes snapshots to `load`, newest first, until it throws no `BackupDamage`.
     package func loadSnapshot(_ warn: (String) -> Void, load: (BackupFile) throws -> Void) throws -> RestoredPoint {
         let candidates: [BackupName] = snapshots
+        let olderUsers: String = "users and roles may be older than the keys"
         for snapshot in candidates {
             do {
                 try load(line.open(snapshot))
-                let lacking: BackupName? = line.needed(from: snapshot).last { mark in
-                    mark.kind == .mark && includes(mark.revision, of: mark.time)
-                        && !line.snapshots.contains { $0.link == mark.link }
-                }
-                if let lacking {
-                    warn(
-                        "the snapshot of revision \(lacking.revision) is missing: users and roles may be older than the keys"
-                    )
+                if let mark = line.marksWithoutSnapshot(after: snapshot).last(where: {
+                    includes($0.revision, of: $0.time)
+                }) {
+                    warn("the snapshot of revision \(mark.revision) is missing: \(olderUsers)")
                 }
                 return RestoredPoint(snapshot, of: line)
             } catch let damage as BackupDamage {
@@ -45,7 +42,7 @@ extension RestoreChoice {
                         "\(damage). There is no older snapshot in its history; `backup list --verify` shows what is "
                             + "left, and --history chooses another")
                 }
-                warn("\(damage); looking for an older snapshot")
+                warn("\(damage); looking for an older snapshot: \(olderUsers)")
             }
         }
         preconditionFailure("a choice without a snapshot")

@@ -14,7 +14,7 @@ package struct RestoreChoice {
     package let line: BackupLine
     /// No later one belongs to it.
     let lastRevision: Int64
-    private let moment: BackupLine.Moment?
+    let moment: BackupLine.Moment?
     /// A later history, which has no snapshot.
     private(set) var passedOver: BackupLine?
 
@@ -49,7 +49,7 @@ package struct RestoreChoice {
         let chosen: RestoreChoice? =
             switch target {
             case .newest: try Self.newest(among: all, warn)
-            case .revision(let revision): try Self.revision(revision, among: all)
+            case .revision(let revision): try Self.revision(revision, among: all, warn)
             case .time(let time): try Self.time(time, among: all, warn)
             }
         guard let chosen else {
@@ -67,28 +67,30 @@ package struct RestoreChoice {
         }.joined()
     }
 
+    private static func undecided(_ ends: [LineEnd]) -> OperationError {
+        OperationError(
+            "the files do not show which line the cluster went on with; name one with --history:"
+                + offers(ends.map(\.line)))
+    }
+
     /// The one that the cluster went on with, among those that can be restored.
     /// - Returns: also the later lines, which cannot.
-    private static func latest(among ends: [LineEnd]) throws -> (end: LineEnd, later: [BackupLine])? {
+    static func latest(among ends: [LineEnd]) throws -> (end: LineEnd, later: [BackupLine])? {
         func isRestorable(_ end: LineEnd) -> Bool { !RestoreChoice(end.line, at: end.moment).snapshots.isEmpty }
         var (rest, later): ([LineEnd], [BackupLine]) = (ends, [])
         while rest.contains(where: isRestorable) {
             let found: [LineEnd] = try LineEnd.latest(among: rest)
             if found.count == 1, isRestorable(found[0]) { return (found[0], later) }
             let unusable: [BackupLine] = found.filter { !isRestorable($0) }.map(\.line)
-            guard !unusable.isEmpty else {
-                throw OperationError(
-                    "the files do not show which line the cluster went on with; name one with --history:"
-                        + offers((found.isEmpty ? rest : found).map(\.line)))
-            }
+            guard !unusable.isEmpty else { throw undecided(found.isEmpty ? rest : found) }
             later += unusable
-            rest.removeAll { end in unusable.contains { $0.start == end.line.start && $0.chain == end.line.chain } }
+            rest.removeAll { end in unusable.contains(where: end.line.isSame) }
         }
         return nil
     }
 
     /// The refusal for a line that files are missing before.
-    private static func broken(_ line: BackupLine, behind chosen: BackupLine) -> OperationError {
+    static func broken(_ line: BackupLine, behind chosen: BackupLine) -> OperationError {
         let before: Int64 = line.chain.first.map { $0.kind == .changes ? $0.firstRevision - 1 : $0.revision } ?? 0
         return OperationError(
             "\(line.gap(after: min(before, chosen.lastRevision))); the last revision that can be had is "
@@ -114,11 +116,34 @@ package struct RestoreChoice {
         return choice
     }
 
-    private static func revision(_ revision: Int64, among all: [BackupLine]) throws -> RestoreChoice? {
+    private static func revision(_ revision: Int64, among all: [BackupLine], _ warn: (String) -> Void) throws
+        -> RestoreChoice?
+    {
+        guard let line = try Self.line(with: revision, among: all) else { return nil }
+        for rival in all.reversed() where !rival.snapshots.isEmpty && !rival.isSame(as: line) {
+            if rival.lastRevision >= revision {
+                guard let theirs = try rival.position(at: revision)?.checksums.last,
+                    let ours = try line.position(at: revision)?.checksums.last, ours != theirs
+                else { continue }
+            }
+            let pair: [LineEnd] = all.filter { $0.isSame(as: line) || $0.isSame(as: rival) }.map { LineEnd($0) }
+            let found: [LineEnd] = try LineEnd.latest(among: pair)
+            guard found.count == 1 else { throw undecided(pair) }
+            guard found[0].line.isSame(as: rival) else { continue }
+            warn(
+                "the cluster has lost revision \(revision) of \(line.name): it was restored or reverted, and went on "
+                    + "with \(rival.name), up to revision \(rival.lastRevision)")
+            break
+        }
+        return RestoreChoice(line, upTo: revision)
+    }
+
+    /// - Throws: if several lines have different states at the revision.
+    private static func line(with revision: Int64, among all: [BackupLine]) throws -> BackupLine? {
         let fitting: [LineEnd] = all.filter {
             revision <= $0.lastRevision && !RestoreChoice($0, upTo: revision).snapshots.isEmpty
         }.map { LineEnd($0) }
-        guard fitting.count > 1 else { return fitting.first.map { RestoreChoice($0.line, upTo: revision) } }
+        guard fitting.count > 1 else { return fitting.first?.line }
         // Lines that were recorded side by side are one past of the cluster if one continues the other.
         let distinct: [BackupLine] = try fitting.filter { end in
             try !fitting.contains { try !end.follows($0) && $0.continues(end) }
@@ -136,64 +161,6 @@ package struct RestoreChoice {
                     "revision \(revision) is in several histories; name one with --history:" + offers(distinct))
             }
         }
-        return RestoreChoice(last, upTo: revision)
-    }
-
-    private static func time(_ time: Int64, among all: [BackupLine], _ warn: (String) -> Void) throws -> RestoreChoice?
-    {
-        var doubts: [String] = []
-        for step in all.flatMap(\.steps) where !doubts.contains("\(step)") { doubts.append("\(step)") }
-        func unclear(_ how: String) -> OperationError {
-            OperationError(
-                "the backup's clock has shown that time \(how); use --revision:" + doubts.map { "\n  \($0)" }.joined())
-        }
-        var (moments, skipping): ([(line: BackupLine, moment: BackupLine.Moment)], [[BackupName]]) = ([], [])
-        for line in all {
-            let found: [BackupLine.Moment] = line.moments(at: time)
-            // It was named after a history that had ended later than the clock showed.
-            if !found.isEmpty, line.isLinked, line.start > time,
-                moments.contains(where: { $0.line.start < line.start && time <= $0.line.endTime })
-            {
-                doubts.append("the backup's clock went back before \(line.name)")
-                throw unclear("more than once")
-            }
-            guard found.count <= 1 else { throw unclear("more than once") }
-            if let moment = found.first {
-                moments.append((line, moment))
-            } else if let period = line.steps.lastIndex(where: { $0.from < time && time < $0.to }) {
-                moments.append((line, BackupLine.Moment(time: time, period: period)))
-                skipping.append(line.chain)
-            }
-        }
-        let chosen: RestoreChoice
-        var later: [BackupLine] = []
-        if moments.count == 1 {
-            chosen = RestoreChoice(moments[0].line, at: moments[0].moment)
-            if chosen.snapshots.isEmpty, skipping.isEmpty { return nil }
-        } else {
-            guard let found = try latest(among: moments.map { try LineEnd($0.line, at: $0.moment) }) else { return nil }
-            (chosen, later) = (RestoreChoice(found.end.line, at: found.end.moment), found.later)
-        }
-        let line: BackupLine = chosen.line
-        guard !skipping.contains(line.chain) else { throw unclear("never") }
-        if chosen.moment?.period == line.steps.count, line.endTime < time {
-            later += all.filter { other in
-                other.start == line.start && !moments.contains { $0.line.chain == other.chain }
-            }
-            if let next = later.first {
-                guard next.start != line.start else { throw broken(next, behind: line) }
-                throw OperationError(
-                    "\(next.path) has no snapshot for that time; for the state before it, use --history \(line.name)")
-            }
-            if let next = all.first(where: { $0.start != line.start && $0.endTime > time }) {
-                warn("\(line.name) ends before that time, and \(next.name) goes on later: changes may be missing")
-            }
-        }
-        for (earlier, next) in zip(all, all.dropFirst()) where earlier.start < next.start {
-            guard next.firstTime < next.start || !next.isLinked, next.firstTime < earlier.endTime else { continue }
-            doubts.append("the backup's clock went back between \(earlier.name) and \(next.name)")
-        }
-        for doubt in doubts { warn("\(doubt), so the times on one side of that are wrong; check the result") }
-        return chosen
+        return last
     }
 }

@@ -13,8 +13,11 @@ internal import Synchronization
 struct S3Refusal: Error, CustomStringConvertible {
     let status: UInt
     let code: String
-    let description: String
+    /// The URL of the object, or of the whole backup.
+    let place: String
+    let reason: String
 
+    var description: String { "\(place): \(reason)" }
     var isPassing: Bool { [408, 429, 500, 502, 503, 504].contains(status) || Self.passing.contains(code) }
     private static let passing: Set<String> = ["RequestTimeout", "SlowDown", "InternalError", "OperationAborted"]
 }
@@ -32,6 +35,8 @@ final class S3Requests: Sendable {
     private static let attempts: Int = 3
     /// A store that is busy, or stops answering, gets this much: a failure would waste a restore or an upload.
     private static let busyTime: TimeAmount = .seconds(30)
+    /// A store that has never answered is more likely mistyped than away.
+    private static let unknownTime: TimeAmount = .seconds(5)
     private static let patience: TimeAmount = .seconds(15)
     /// A request may take as much longer as its bytes need at this rate.
     private static let leastBytesPerSecond: Int = 32 << 10
@@ -40,7 +45,6 @@ final class S3Requests: Sendable {
     private let client: HTTPClient
     /// What the store has corrected: the bucket's region, and the milliseconds by which its clock is ahead.
     private let learnt: Mutex<(region: String, skew: Int64)>
-    /// A store that has never answered is more likely mistyped than away.
     private let hasAnswered: Atomic<Bool> = Atomic(false)
 
     init(_ settings: S3Settings) throws {
@@ -81,8 +85,8 @@ final class S3Requests: Sendable {
                 let collector = ResponseAccumulator(request: request, maxBodySize: Self.answerBytes)
                 response = try client.execute(request: request, delegate: collector, deadline: .now() + limit).wait()
             } catch {
-                let isAway: Bool = hasAnswered.load(ordering: .relaxed) && .now() - start < Self.busyTime
-                guard !isLast || isAway else {
+                let allowed: TimeAmount = hasAnswered.load(ordering: .relaxed) ? Self.busyTime : Self.unknownTime
+                guard !isLast || .now() - start < allowed else {
                     throw OperationError("\(settings.url): no answer from \(request.host): \(error)")
                 }
                 pause(after: attempt)
@@ -95,7 +99,7 @@ final class S3Requests: Sendable {
             // The end of an upload in parts may fail behind its status.
             let isLate: Bool = method == .POST && XMLText(answer.body).closes("Error")
             if (200..<300).contains(answer.status), !isLate { return answer }
-            let refusal: S3Refusal = refusal(answer)
+            let refusal: S3Refusal = refusal(answer, of: key)
             let isBusy: Bool = refusal.isPassing && .now() - start < Self.busyTime
             guard (learn(from: answer) || refusal.isPassing) && !isLast || isBusy else { throw refusal }
             pause(after: attempt)
@@ -126,14 +130,15 @@ final class S3Requests: Sendable {
 
     private static var now: Int64 { Int64(Date().timeIntervalSince1970 * 1000) }
 
-    private func refusal(_ answer: Answer) -> S3Refusal {
+    private func refusal(_ answer: Answer, of key: String) -> S3Refusal {
         let error: XMLText = XMLText(answer.body)
         let code: String = error["Code"] ?? ""
         let words: String = "\(code) \(error["Message"] ?? "")".unicodeScalars.prefix(300)
             .map { $0.value < 32 || (127..<160).contains($0.value) ? " " : String($0) }.joined().trimmingWhitespace
         return S3Refusal(
             status: answer.status, code: code,
-            description: "\(settings.url): the store answers \(answer.status) \(words)".trimmingWhitespace)
+            place: key.isEmpty ? settings.url : "\(S3Settings.scheme)\(settings.bucket)/\(key)",
+            reason: "the store answers \(answer.status) \(words)".trimmingWhitespace)
     }
 
     /// A signature is refused if its time or its region is wrong, and the answer has the right ones.

@@ -113,6 +113,8 @@ private final class S3Object: ByteSource {
             throw BackupDamage(path: shown, reason: "there is no such object", isMissing: true)
         } catch let refusal as S3Refusal where refusal.code == "InvalidObjectState" {
             throw BackupDamage(path: shown, reason: "the store has archived it")
+        } catch let refusal as S3Refusal where refusal.code == "AccessDenied" || refusal.code.hasPrefix("KMS.") {
+            throw BackupDamage(path: shown, reason: refusal.reason, isDenied: true)
         } catch let refusal as S3Refusal where refusal.status == 416 {
             return []
         }

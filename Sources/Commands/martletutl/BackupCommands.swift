@@ -26,9 +26,9 @@ struct Backup: ParsableCommand {
             abstract: "Makes the data directory of a new cluster's member from a continuous backup.",
             usage: "martletutl backup restore LOCATION [--revision N | --time T] --data-dir D [FLAGS]",
             discussion: """
-                The location is a directory or s3://BUCKET/PREFIX. Without --revision and --time it restores the newest \
-                state. The other flags are those of `snapshot restore`. Give all members the same files, target, list, \
-                token and bump.
+                The location is a directory or s3://BUCKET/PREFIX. Without --revision and --time it restores the \
+                newest state of a cluster of one, and names the flags for a larger one. The other flags are those of \
+                `snapshot restore`. Give all members the same files, target, list, token and bump.
 
                   martletutl backup restore backups --time 2026-03-01T14:29:59Z --data-dir restored \\
                     --bump-revision 1000000000 --mark-compacted

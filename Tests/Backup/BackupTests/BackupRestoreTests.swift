@@ -85,10 +85,11 @@ import Testing
         }
     }
 
-    @Test func aCompactedRestoreHasNoRoomForReplacedValues() async throws {
+    @Test(arguments: [false, true]) func aCompactedRestoreHasNoRoomForReplacedValues(inSnapshot: Bool) async throws {
         try await withMember { server, path in
-            let backup = try RunningBackup(path, of: [server.endpoint])
-            try await backup.claim(try await put("ad", into: server))
+            let first = try await put("ad", into: server)
+            let early = inSnapshot ? nil : try RunningBackup(path, of: [server.endpoint])
+            try await early?.claim(first)
             let revision = try await withClient([server.endpoint]) { client in
                 for round: UInt8 in 0..<40 {
                     try await client.put("b", ByteString(bytes: [UInt8](repeating: round, count: 500_000)))
@@ -99,6 +100,7 @@ import Testing
                 try await client.delete(.key("a"))
                 return try await client.everything().revision
             }
+            let backup = try early ?? RunningBackup(path, of: [server.endpoint])
             try await backup.claim(revision)
             try await withRestored(path, ["--bump-revision=1000", "--mark-compacted"], on: server.program) { restored in
                 let (page, original) = (try await restored.everything(), try await server.everything())

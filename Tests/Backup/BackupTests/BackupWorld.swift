@@ -69,6 +69,8 @@ final class BackupWorld {
     private(set) var timeline: [(time: Int64, cluster: Cluster)] = []
     /// States that a host has received, and called restorable from the store.
     private(set) var copied: [Sighting] = []
+    /// Those of the last restore.
+    private(set) var warnings: [String] = []
     private var hosts: [Host] = []
     private var serial: Int = 0
     private let root: String
@@ -220,20 +222,32 @@ final class BackupWorld {
         return reach
     }
 
+    /// Puts, each of which the host records and copies.
+    /// - Parameter each: the milliseconds before each.
+    func write(_ count: Int, with host: Host, each: Int64 = 1000) throws {
+        for _ in 0..<count {
+            wait(each)
+            put()
+            try record(host)
+            try keepHouse(host)
+        }
+    }
+
     /// - Throws: its refusal.
-    func restore(_ target: RestoreChoice.Target, named name: String? = nil, from other: MemoryStore? = nil) throws
+    func restore(_ target: RestoreChoice.Target, named name: String? = nil, from other: (any FileStore)? = nil) throws
         -> State
     {
         let location: BackupLocation = BackupLocation(other ?? store)
-        let choice: RestoreChoice = try RestoreChoice(target, named: name, among: location.lines(), at: location) { _ in
-        }
+        func warn(_ text: String) { warnings.append(text) }
+        warnings = []
+        let choice: RestoreChoice = try RestoreChoice(target, named: name, among: location.lines(), at: location, warn)
         var numbers: [Int] = []
         func load(_ file: BackupFile) throws {
             var content: [UInt8] = []
             try file.read { content += $0 }
             numbers = String(decoding: content.dropLast(9), as: UTF8.self).split(separator: " ").compactMap { Int($0) }
         }
-        var point: RestoredPoint = try choice.loadSnapshot({ _ in }, load: load)
+        var point: RestoredPoint = try choice.loadSnapshot(warn, load: load)
         try choice.advance(&point, progress: { _, _ in }, interrupt: {}) { change, section in
             numbers.append(Int(String(decoding: section.bytes[change.key], as: UTF8.self)) ?? -1)
         }

@@ -2,43 +2,51 @@ import Foundation
 import MartletBackupFormat
 import MartletBackupRecording
 import MartletBackupStores
+import Synchronization
 import TestSupport
 import Testing
 
 /// A directory and its copy differ, and no receipt says which is right.
 @Suite struct CopierTests {
     /// Copies the directory to `store` beside it, lets `change` work on both, and compares them as a backup does.
-    /// - Returns: what reading back has found.
-    @discardableResult
-    private func compare(_ local: String, after change: (_ store: String) throws -> Void) throws -> [String]? {
+    /// - Returns: what reading back has found, what is left behind, and the warnings of two comparisons behind each of
+    ///   two listings.
+    private func compare(_ local: String, after change: (_ store: String) throws -> Void) throws -> (
+        faulty: [String]?, left: [String], warnings: [String]
+    ) {
         try FileManager.default.copyItem(atPath: local, toPath: local + "-store")
         try change(local + "-store")
-        let copier = try Copier(of: local, to: BackupDestination(DirectoryStore(local + "-store"), recipients: []))
+        let warnings: Mutex<[String]> = Mutex([])
+        let copier = try Copier(
+            of: local, to: BackupDestination(DirectoryStore(local + "-store"), recipients: []),
+            warn: { text in warnings.withLock { $0.append(text) } })
         _ = try copier.list()
         let faulty = try copier.readBack()
-        try copier.sendMissing(copier.localLines())
-        return faulty
+        for _ in 0..<2 {
+            for _ in 0..<2 { try copier.sendMissing(copier.localLines()) }
+            _ = try copier.list()
+        }
+        return (faulty, try copier.state.leftBehind(of: copier.localLines()), warnings.withLock { $0 })
     }
 
     private func file(_ prefix: String, in directory: String) throws -> String {
         try #require(FileManager.default.subpathsOfDirectory(atPath: directory).sorted().first { $0.contains(prefix) })
     }
 
-    @Test(arguments: [false, true]) func aForkOfFormat2IsNotMixed(isMarked: Bool) async throws {
+    /// Without links nothing shows that the store has not forked.
+    @Test func aHistoryOfFormat2GetsNoFile() async throws {
         try await withDirectory { directory in
             let archive = "\(PackageFiles.root)/Tests/Released/backup-19e9dfd.tar.gz"
             try await Subprocess.run("/usr/bin/env", ["tar", "xzf", archive, "-C", directory]).succeeded()
             let local = directory + "/backup"
             let (other, unsent) = try (file("changes-000000000003", in: local), file("changes-000000000062", in: local))
-            try compare(local) { store in
+            let found = try compare(local) { store in
                 try Data("another line's".utf8).write(to: URL(fileURLWithPath: "\(store)/\(other)"))
                 try FileManager.default.removeItem(atPath: "\(store)/\(unsent)")
-                guard isMarked else { return }
-                try FileManager.default.createDirectory(atPath: local + "/sent", withIntermediateDirectories: true)
-                try Data("forked".utf8).write(to: URL(fileURLWithPath: "\(local)/sent/\(other.prefix { $0 != "/" })"))
             }
             #expect(try contents("\(local)-store/\(other)") == Data("another line's".utf8))
-            #expect(FileManager.default.fileExists(atPath: "\(local)-store/\(unsent)") != isMarked)
+            #expect(found.left.contains(unsent))
+            #expect(!FileManager.default.fileExists(atPath: "\(local)-store/\(unsent)"))
         }
     }
 
@@ -53,10 +61,11 @@ import Testing
                 let sound = try contents("\(local)/\(snapshot)")
                 var damaged = sound
                 damaged[sound.count / 2] ^= 1
-                let faulty = try compare(local) { store in
+                let found = try compare(local) { store in
                     try damaged.write(to: URL(fileURLWithPath: "\(isObjectDamaged ? store : local)/\(snapshot)"))
                 }
-                #expect(faulty == [snapshot])
+                #expect(found.faulty == [snapshot] && found.left.isEmpty)
+                #expect(found.warnings.map { $0.contains(snapshot) } == (isObjectDamaged ? [] : [true, true]))
                 #expect(try contents("\(local)-store/\(snapshot)") == sound)
             }
         }

@@ -110,22 +110,54 @@ import Testing
         }
     }
 
-    /// As after the revert of a virtual machine with the member and the local directory.
-    @Test func aHostThatGoesBackInTimeMixesNoChanges() async throws {
+    /// As the revert of a virtual machine with the member and the local directory does it: the copy in `path-far` has
+    /// the keys a to d, and the cluster only the first.
+    private func withRevert(
+        _ body: (_ server: TestServer, _ path: String) async throws -> Void
+    ) async throws {
         try await withMember { server, path in
-            let (far, options) = (path + "-far", server.options)
-            func round(_ keys: String, then line: String) async throws {
-                let backup = try RunningBackup(path, of: [server.endpoint], to: far)
-                for key in keys { try await backup.claim(try await put("\(key)", into: server), remotely: true) }
-                await backup.kill()
+            let options = server.options
+            for (keys, line) in [("a", "cp -a $it $it.image"), ("bcd", "rm -r $it; mv $it.image $it")] {
+                try await record(keys, of: server, in: path)
                 await server.stop()
                 try await shell("for it in \(path) \(options.dataDirectory); do \(line); done").succeeded()
                 server = try await TestServer.start(server.program, options)
             }
-            try await round("a", then: "cp -a $it $it.image")
-            try await round("bcd", then: "rm -r $it; mv $it.image $it")
+            try await body(server, path)
+        }
+    }
+
+    private func record(_ keys: String, of server: TestServer, in path: String) async throws {
+        let backup = try RunningBackup(path, of: [server.endpoint], to: path + "-far")
+        for key in keys { try await backup.claim(try await put("\(key)", into: server), remotely: true) }
+        await backup.kill()
+    }
+
+    @Test func aQuietClusterIsRestoredAfterARevert() async throws {
+        try await withRevert { server, path in
+            let far = path + "-far"
+            let backup = try RunningBackup(path, of: [server.endpoint], to: far)
+            try await eventually(backup.log) { try files("snapshot-", in: far).count == 2 }
+            await backup.kill()
+            // The line that the cluster has lost is the longer one.
+            let refusal = try await utl([
+                "backup", "restore", far, "--data-dir", path + ".new",
+                "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381",
+            ])
+            let named = try #require(refusal.errorText.firstMatch(of: /--history \S+ --revision \d+/)).output
+            #expect(refusal.status == 1)
+            for flags in [[], named.split(separator: " ").map(String.init)] {
+                let page = try await withRestored(far, flags, on: server.program) { try await $0.everything() }
+                #expect(page.entries.map(\.key) == ["a"], "\(flags)")
+            }
+        }
+    }
+
+    @Test func aHostThatGoesBackInTimeMixesNoChanges() async throws {
+        try await withRevert { server, path in
+            let far = path + "-far"
             try await put("vw", into: server)
-            for keys in ["xy", "z"] { try await round(keys, then: ":") }
+            for keys in ["xy", "z"] { try await record(keys, of: server, in: path) }
             #expect(
                 try await withRestored(far, on: server.program) { try await $0.everything() } == server.everything())
             let old = try await withRestored(

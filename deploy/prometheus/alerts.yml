@@ -19,7 +19,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A member is down or cut off, and the cluster survives one failure less.
-          description: "{{ $labels.instance }} does not reach member {{ $labels.Remote }}. Start or replace that member."
+          description: "{{ $labels.instance }} does not reach member {{ $labels.Remote }}. Start or replace it."
       - alert: MartletLeaderChangesOften
         expr: increase(etcd_server_leader_changes_seen_total[1h]) > 3
         labels: {severity: warning}

@@ -41,7 +41,7 @@ With --reuse-values a release of an older chart lacks the newer defaults, here a
 {{- if and $before (ne (dig "generation" "0" $before) (include "martlet.generation" .)) }}true{{ end }}
 {{- end }}
 
-{{/* Not empty if the chart is only rendered, so that `lookup` finds nothing. Otherwise a list is never an empty map. */}}
+{{/* Not empty if the chart is only rendered, so that `lookup` finds nothing, not even an empty list. */}}
 {{- define "martlet.isBlind" -}}
 {{- if not (lookup "v1" "ConfigMap" .Release.Namespace "") }}true{{ end }}
 {{- end }}

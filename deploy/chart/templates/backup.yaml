@@ -1,5 +1,5 @@
 {{- if .Values.backup.enabled }}
-{{- /* A restored cluster's backup has a new volume, and so expires no file of the former one, not in a bucket either. */}}
+{{- /* A restored cluster's backup has a new volume, and so expires no file of the former one, even in a bucket. */}}
 {{- $name := include "martlet.set" . }}
 {{- $endpoints := list }}
 {{- range until (int .Values.replicas) }}

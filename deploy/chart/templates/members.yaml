@@ -6,9 +6,12 @@
 {{- $fixed := dict "tls" .Values.tls.enabled "clusterDomain" .Values.clusterDomain "storage" .Values.storage }}
 {{- $before := include "martlet.before" . | fromJson | dig "fixed" (toJson $fixed) | fromJson }}
 {{- if include "martlet.isSwitch" . }}{{ $_ := set $before "storage" .Values.storage }}{{ end }}
-{{- if ne (toJson $before) (toJson $fixed) }}{{ fail (print "these settings cannot be changed: " (toJson $before)) }}{{ end }}
+{{- if ne (toJson $before) (toJson $fixed) }}
+{{- fail (print "these settings cannot be changed: " (toJson $before)) }}
+{{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $set }}
-{{- if and (lt (int (dig "status" "readyReplicas" 0 $running)) (int (dig "spec" "replicas" 0 $running))) (not .Values.allowUnready) }}
+{{- if and (lt (int (dig "status" "readyReplicas" 0 $running)) (int (dig "spec" "replicas" 0 $running)))
+    (not .Values.allowUnready) }}
 {{- fail "a member is not ready, and an upgrade could take the quorum; mend it first, or set allowUnready" }}
 {{- end }}
 {{- define "martlet.place" }}
@@ -41,6 +44,12 @@ data:
   fixed: {{ toJson $fixed | quote }}
   statefulSet: {{ quote $set }}
   generation: {{ quote $generation }}
+  # The release's revision that has brought this cluster.
+  {{- if include "martlet.isSwitch" . }}
+  since: {{ quote .Release.Revision }}
+  {{- else }}
+  since: {{ include "martlet.before" . | fromJson | dig "since" 0 | quote }}
+  {{- end }}
   restores: {{ .Values.restores | default dict | toJson | quote }}
 ---
 apiVersion: apps/v1

@@ -4,11 +4,12 @@
 {{- $groups = concat $groups (.Files.Get "alerts/backup-alerts.yml" | fromYaml).groups }}
 {{- end }}
 {{- /* A pod that is no member, or a cluster that is down as a whole, is missed by no member. */}}
-{{- $pods := printf `etcd_server_has_leader{namespace="%s", pod=~"%s-[0-9]+"}` .Release.Namespace (include "martlet.set" .) }}
+{{- $set := include "martlet.set" . }}
+{{- $pods := printf `etcd_server_has_leader{namespace="%s", pod=~"%s-[0-9]+"}` .Release.Namespace $set }}
 {{- $rule := dict "alert" "MartletPodMissing" "for" "5m" "labels" (dict "severity" "critical") }}
 {{- $_ := set $rule "expr" (printf "(count(%s) or vector(0)) < %d" $pods (int .Values.replicas)) }}
-{{- $hint := printf "Look at the pods of the StatefulSet %s/%s, and at their logs." .Release.Namespace (include "martlet.set" .) }}
-{{- $_ = set $rule "annotations" (dict "summary" "Fewer members run than the release has replicas." "description" $hint) }}
+{{- $hint := printf "Look at the pods of the StatefulSet %s/%s, and at their logs." .Release.Namespace $set }}
+{{- $_ = set $rule "annotations" (dict "summary" "Fewer members run than the release has." "description" $hint) }}
 {{- $groups = append $groups (dict "name" "martlet-pods" "rules" (list $rule)) }}
 {{- $labels := merge (include "martlet.labels" . | fromYaml) .Values.monitoring.labels }}
 apiVersion: monitoring.coreos.com/v1

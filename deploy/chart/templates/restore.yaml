@@ -13,11 +13,15 @@
 {{- if include "martlet.hasClaim" (list $ .) }}{{ $hasRun = true }}{{ end }}
 {{- end }}
 {{- if $restore.done }}
-{{- if not (or $isBlind $hasFirst $hasRun) }}{{ fail (printf "restore %s is not done: it has no claims" $generation) }}{{ end }}
+{{- if not (or $isBlind $hasFirst $hasRun) }}
+{{- fail (printf "restore %s is not done: it has no claims" $generation) }}
+{{- end }}
 {{- else if $hasRun }}
-{{- fail (printf "restore %s has claims: give a new restore the number %d, or set restores.%s.done=true to use their data" $generation (add1 (atoi $generation)) $generation) }}
+{{- fail (printf "restore %s has claims: give a new restore the number %d, or set restores.%s.done=true to use them"
+    $generation (add1 (atoi $generation)) $generation) }}
 {{- else }}
-{{- if and $restore.claim (not $isBlind) (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $restore.claim)) }}
+{{- if and $restore.claim (not $isBlind)
+    (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $restore.claim)) }}
 {{- fail (printf "there is no claim %s to restore from" $restore.claim) }}
 {{- end }}
 {{- if and (gt (atoi $generation) 20) (not (hasKey $restore "bumpRevision")) }}
@@ -28,7 +32,7 @@
 {{- range untilStep 1 (min 20 (atoi $generation) | int) 1 }}{{ $bump = mul $bump 2 }}{{ end }}
 {{- $bump = dig "bumpRevision" $bump $restore | int64 }}
 {{- $peer := printf "%s://%s-0.%s:2380" (include "martlet.scheme" .) $set (include "martlet.domain" .) }}
-{{- /* A hook that exists is deleted before it is created, so this must not be rendered unless it is known to be missing. */}}
+{{- /* A hook that exists is deleted before it is created, so this is rendered only if it is known to be missing. */}}
 {{- if not (or $hasFirst $isBlind) }}
 apiVersion: v1
 kind: PersistentVolumeClaim

@@ -10,7 +10,8 @@
 {{- $events := list "pre-rollback" "post-rollback" }}
 {{- if ne .Values.shrinkHook "never" }}
 {{- /* Volumes that outlive a release may belong to a larger cluster. */}}
-{{- if or (include "martlet.isBlind" .) (include "martlet.hasClaim" (list . 0)) (include "martlet.hasClaim" (list . $replicas)) }}
+{{- if or (include "martlet.isBlind" .) (include "martlet.hasClaim" (list . 0))
+    (include "martlet.hasClaim" (list . $replicas)) }}
 {{- $events = append $events "post-install" }}
 {{- end }}
 {{- /* It needs a quorum, so it must not hold up other upgrades. Afterwards it finds pods that joined meanwhile. */}}

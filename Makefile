@@ -175,18 +175,25 @@ nodes: $(KUBE_APISERVER) $(KUBECTL) $(HELM) $(COREDNS) $(CONTAINERD) ## Fetch wh
 	done
 
 .PHONY: containers
-containers: image peers ## Run the image as kubeadm and a compose file do, and the guide to a migration (needs root)
+containers: image peers ## Run the image as a compose file does, and the migration under systemd (needs root)
 	for test in containers migration; do \
 	    Tests/Systems/$$test $(IMAGE) "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}"; \
 	done
+
+.PHONY: kubeadm
+kubeadm: image peers nodes seaweedfs ## The migration and the repairs under kubeadm, on real nodes; PARTS=NAMES for some parts (needs root and micromamba)
+	@command -v age-keygen >/dev/null || .ci/deps age
+	Tests/Systems/kubeadm $(IMAGE) .build/release "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}" \
+	    .build/peers/seaweedfs/bin/weed $(PARTS)
 
 .PHONY: tutorial
 tutorial: programs ## Run the commands of docs/tutorial.md, and compare their output with the page (needs root)
 	Tests/Systems/tutorial $(PROGRAMS)
 
 .PHONY: chart
-chart: image nodes ## Install the Helm chart at kube-apiserver, and run its pods (needs root and micromamba)
-	Tests/Systems/chart $(IMAGE) $(HELM) $(KUBE_APISERVER)
+chart: image nodes seaweedfs ## The Helm chart on real nodes; PARTS=NAMES for some parts (needs root and micromamba)
+	@command -v age-keygen >/dev/null || .ci/deps age
+	Tests/Systems/chart $(IMAGE) $(PARTS)
 
 # The first check spares the build when the release would be refused.
 .PHONY: release
@@ -238,7 +245,7 @@ consumer: deps ## Build and run somebody else's package that depends on the last
 	.ci/consumer
 
 # A part that fails does not keep the others from running.
-SOAK := system installation containers tutorial docs consumer longtests kubernetes chart nghttp2 longsim
+SOAK := system installation containers tutorial docs consumer longtests kubernetes kubeadm chart nghttp2 longsim
 .PHONY: soak
 soak: ## The checks that take too long for CI, also after one has failed (needs root and micromamba)
 	$(MAKE) --no-print-directory --keep-going -j1 $(SOAK)

@@ -1,0 +1,174 @@
+"""A release `db` of the Helm chart on real nodes, in a namespace of its own, and the manual's commands for it."""
+
+import json
+import subprocess
+import time
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from nodes import ROOT, Cluster, Command, Failure, Job, Page, Terminal, Writer, wait_for
+from sandbox import check, make_certificate
+
+REPOSITORY: str = "registry.example.com/martlet"
+PAGE: Page = Page(ROOT / "docs/operating/kubernetes.md")
+UPGRADE: str = "helm upgrade db deploy/chart --reuse-values"
+MEMBERS: str = "app.kubernetes.io/instance=db,app.kubernetes.io/component notin (backup,shrink,restore)"
+
+
+class Release:
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self.cluster, self.node, self.namespace = cluster, cluster.nodes[0], f"{name}-{uuid.uuid4().hex[:4]}"
+        self.folder = self.node.home / self.namespace
+        self.folder.mkdir()
+        (self.folder / "deploy").symlink_to(ROOT / "deploy")
+        (self.folder / "config").write_bytes(self.node.kubeconfig.read_bytes())
+        (self.folder / "config").chmod(0o600)
+        self.prelude = f"cd {self.folder}; export KUBECONFIG={self.folder}/config\n"
+        # The members' StatefulSet, and how a writer gets in.
+        self.set: str = "db"
+        self.tls: tuple[Path, Path, Path] | None = None
+        self.login: tuple[str, str] | None = None
+        self.run(f"""
+            kubectl create namespace {self.namespace}
+            kubectl label namespace {self.namespace} pod-security.kubernetes.io/enforce=restricted
+            kubectl config set-context --current --namespace {self.namespace}""")
+        wait_for("the service account", lambda: self.get("serviceaccount default"))
+        for node in cluster.nodes:
+            cluster.add_volumes(node, 12)
+
+    def start(self, script: str) -> Job:
+        return self.node.start(self.prelude + script, name=script)
+
+    def run(self, script: str, seconds: float = 600) -> str:
+        return self.node.run(self.prelude + script, seconds=seconds).strip()
+
+    def get(self, what: str) -> Any:
+        return self.cluster.get(f"--namespace {self.namespace} {what}")
+
+    def refuses(self, script: str, reason: str) -> None:
+        job = self.start(script)
+        text = job.wait(600, check=False)
+        if job.process.returncode == 0 or reason not in text:
+            raise Failure(f"failed: `{script}` is not refused with `{reason}`: {text}")
+        print(f"ok: refused: {reason}", flush=True)
+
+    def start_printed(self, command: Command, values: Mapping[str, str] | None = None) -> Job:
+        terminal = Terminal(self.node)
+        terminal.state.write_text(self.prelude)
+        return terminal.start(command, values)
+
+    def printed(self, commands: Sequence[Command], values: Mapping[str, str] | None = None) -> str:
+        """Runs commands of the page. `values` replace its examples, also in the output that it shows."""
+        outputs: list[str] = []
+        for command in commands:
+            outputs.append(self.start_printed(command, values).wait(900))
+            shown = command.output
+            for example, value in (values or {}).items():
+                shown = [line.replace(example, value) for line in shown]
+            Command(command.text, shown).compare(outputs[-1])
+        return "".join(outputs)
+
+    def install(self, values: str = "", chart: str = "deploy/chart") -> None:
+        self.run(f"helm install db {chart} --wait --timeout 9m --set image.repository={REPOSITORY},{values}")
+
+    def uninstall(self) -> None:
+        self.run("helm uninstall db")
+        wait_for("the end of the pods", lambda: not self.get("pods")["items"])
+
+    def secure(self) -> str:
+        """Makes the secrets for TLS and authentication, and returns the values that name them."""
+        names = f"DNS:*.db-headless.{self.namespace}.svc.cluster.local"
+        for role, subject in (("server", "/O=martlet"), ("peer", "/CN=db-peer"), ("tools", "/CN=tools")):
+            make_certificate(self.folder / role, self.folder, subject, names)
+            self.run(f"kubectl create secret generic db-{role} --from-file={role}")
+        self.run("kubectl create secret generic db-root --from-literal='password=se cret'")
+        # The gateway refuses a common name.
+        make_certificate(self.folder / "writer", self.folder, "/O=writer")
+        self.tls = (self.folder / "ca.crt", self.folder / "writer/tls.crt", self.folder / "writer/tls.key")
+        self.login = ("root", "se cret")
+        return "tls.enabled=true,auth.rootPasswordSecret=db-root"
+
+    def ctl(self, words: str, pod: int = 0) -> str:
+        return self.run(f"kubectl exec {self.set}-{pod} -c martlet -- martletctl {words}")
+
+    def log(self, pod: int) -> str:
+        return self.run(f"kubectl logs {self.set}-{pod} -c martlet")
+
+    def writer(self) -> Writer:
+        return Writer(self.node, [self.get("service db")["spec"]["clusterIP"] + ":2379"], self.tls, self.login)
+
+    def pods(self) -> dict[str, Any]:
+        return {pod["metadata"]["name"]: pod for pod in self.get(f"pods -l '{MEMBERS}'")["items"]}
+
+    def ready(self) -> list[str]:
+        return sorted(
+            name
+            for name, pod in self.pods().items()
+            if "deletionTimestamp" not in pod["metadata"]
+            and ("Ready", "True") in [(each["type"], each["status"]) for each in pod["status"].get("conditions", [])]
+        )
+
+    def expect_whole(self, what: str, replicas: int = 3) -> list[str]:
+        """Each pod is ready, votes and has the key `a`, and there is no other pod or member. Returns their IDs."""
+        wanted = [f"{self.set}-{i}" for i in range(replicas)]
+
+        def members() -> list[str]:
+            if (pods := sorted(self.pods())) != wanted or (pods := self.ready()) != wanted:
+                raise Failure(f"the pods {pods}")
+            rows = sorted((line.split(", ") for line in self.ctl("member list").splitlines()), key=lambda row: row[2])
+            if [(row[2], row[-1]) for row in rows] != [(name, "false") for name in wanted]:
+                raise Failure(f"the members {rows}")
+            return [row[0] for row in rows]
+
+        ids = wait_for(what, members, 400)
+        if what == "founded":
+            self.ctl("put a kept")
+        values = {self.ctl("get a --print-value-only", i) for i in range(replicas)}
+        check(values == {"kept"}, f"{what}: {replicas} voters")
+        return ids
+
+    def revision(self) -> int:
+        return int(json.loads(self.ctl("get a -w json"))["header"]["revision"])
+
+    def backed_up(self, key: str) -> None:
+        """Puts a key, and waits until the backup has it."""
+        self.ctl(f"put {key} saved")
+        command = f"kubectl exec {self.set}-backup-0 -- martletctl backup get /backup/files {key}"
+        wait_for(f"{key} in the backup", lambda: "saved" in self.run(command))
+
+    def lose_volumes(self, *pods: int) -> None:
+        names = [f"{self.set}-{i}" for i in pods]
+        self.run(f"kubectl delete --wait=false pvc {' '.join('data-' + name for name in names)}")
+        self.run(f"kubectl delete pod --grace-period=1 {' '.join(names)}")
+
+    @contextmanager
+    def one_cluster_at_a_time(self) -> Iterator[None]:
+        """Follows every change of the pods, and fails if those of two StatefulSets are ready together."""
+        fields = '{.type} {.object.metadata.name} {.object.status.conditions[?(@.type=="Ready")].status}{"\\n"}'
+        watch = self.start(f"kubectl get pods -l '{MEMBERS}' --watch --output-watch-events -o 'jsonpath={fields}'")
+        try:
+            wait_for("the watch of the pods", watch.output)
+            yield
+            time.sleep(1)
+            ready: set[str] = set()
+            seen: set[str] = set()
+            for line in watch.output().splitlines():
+                kind, name, *status = line.split()
+                ready = ready | {name} if status == ["True"] and kind != "DELETED" else ready - {name}
+                seen.add(name.rpartition("-")[0])
+                if len({pod.rpartition("-")[0] for pod in ready}) > 1:
+                    raise Failure(f"failed: pods of two clusters are ready together: {sorted(ready)}")
+            check(watch.is_running() and len(seen) > 1, f"pods of {sorted(seen)} were never ready together")
+        finally:
+            watch.stop()
+
+    def remove(self) -> None:
+        self.run(f"kubectl delete namespace {self.namespace} --wait=false")
+
+
+def render(values: str, release: str = "db") -> subprocess.CompletedProcess[str]:
+    command = [str(ROOT / ".build/peers/helm/bin/helm"), "template", release, str(ROOT / "deploy/chart")]
+    return subprocess.run([*command, "--set", f"image.repository=m,{values}"], capture_output=True, text=True)

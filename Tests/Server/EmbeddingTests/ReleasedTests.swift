@@ -48,6 +48,18 @@ import Testing
         #expect(try await Subprocess.run(martlet.path, ["--never-released=1", "--version"]).status == 2)
     }
 
+    @Test func argumentsOfTheToolsAreAccepted() async throws {
+        let folder = URL(fileURLWithPath: CommandLine.arguments[0]).deletingLastPathComponent().path
+        let released = try Self.lines("arguments")
+        #expect(released.count > 90)
+        // Commands and flags are parsed before the help is printed.
+        for line in released + ["martletctl member never-released", "martletutl defrag --never-released"] {
+            let words = line.split(separator: " ").map(String.init)
+            let result = try await Subprocess.run("\(folder)/\(words[0])", words.dropFirst() + ["--help"])
+            #expect((result.status != 0) == line.contains("never"), "\(line): \(result.errorText.prefix(200))")
+        }
+    }
+
     @Test func routesAreServed() async throws {
         let routes = try Self.lines("routes").map { $0.split(separator: " ").map(String.init) }
         #expect(routes.count > 100)

@@ -31,12 +31,13 @@ The logs of node N are in FOLDER/nodeN/var/log.
 
 from .cluster import ROOT, Cluster, martlet_store
 from .images import Image, make_image
-from .node import Job, Node
+from .node import PAUSE, Job, Node
 from .pages import Command, Page, Terminal
 from .waiting import Failure, wait_for
 from .writer import Pause, Put, Writer
 
 __all__ = [
+    "PAUSE",
     "ROOT",
     "Cluster",
     "Command",

@@ -1,6 +1,7 @@
 """The commands of the manual's pages, and terminals that run them as they are printed."""
 
 import re
+import time
 import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -19,6 +20,13 @@ class Command:
     def is_whole(self) -> bool:
         document = re.search(r"(?<!<)<<(?!<)-? *['\"]?(\w+)", self.text)
         return self.text.split("\n")[-1] == document[1] if document else not self.text.endswith(("\\", "|"))
+
+    def replacing(self, values: Mapping[str, str] | None) -> "Command":
+        """With what a reader would replace: examples of IDs, times and addresses."""
+        lines = [self.text, *self.output]
+        for example, value in (values or {}).items():
+            lines = [line.replace(example, value) for line in lines]
+        return Command(lines[0], lines[1:])
 
     def compare(self, printed: str) -> None:
         """The page's lines must be among the printed ones, in their order. `…` stands for any text."""
@@ -72,11 +80,8 @@ class Terminal:
         self.state.touch()
 
     def start(self, command: Command, values: Mapping[str, str] | None = None) -> Job:
-        """`values` replace what a reader would replace: examples of IDs, times and addresses."""
-        text = command.text
-        for example, value in (values or {}).items():
-            text = text.replace(example, value)
-        print(f"{self.node.name}$ {text}", flush=True)
+        text = command.replacing(values).text
+        print(f"{time.strftime('%T')} {self.node.name}$ {text}\n", end="", flush=True)
         save = f"{{ export -p; declare -f; }} >{self.state}.$$; mv {self.state}.$$ {self.state}"
         return self.node.start(f". {self.state}; set -a\n{text}\n[ $? = 0 ]; {save}", "yes\n", name=text)
 
@@ -85,5 +90,5 @@ class Terminal:
         outputs: list[str] = []
         for command in commands:
             outputs.append(self.start(command, values).wait(seconds))
-            command.compare(outputs[-1])
+            command.replacing(values).compare(outputs[-1])
         return "".join(outputs)

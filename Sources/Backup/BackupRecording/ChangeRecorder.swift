@@ -64,10 +64,10 @@ actor ChangeRecorder {
     var history: Int64? { recording?.history }
     var durable: BackupPosition { recording?.durable ?? BackupPosition() }
 
-    /// What a copy needs to have all that is durable.
+    /// What a copy needs to have all that is durable, and no mark without its snapshot.
     var reach: CopyState.Reach? {
-        guard let history, let sufficient else { return nil }
-        return CopyState.Reach(history: history, revision: durable.revision, snapshot: sufficient)
+        guard let history, let snapshot = newest?.name ?? sufficient else { return nil }
+        return CopyState.Reach(history: history, revision: durable.revision, snapshot: snapshot)
     }
 
     /// The one from which the end of the history restores whole.

@@ -125,7 +125,7 @@ final class RemoteCopy: Sendable {
             }
             if case let left = known.leftBehind(of: local), let first = left.first {
                 status.log(
-                    "warning: \(left.count) files of an earlier format are not sent to \(store), such as \(first)")
+                    "warning: files of an earlier format are not sent to \(store): \(first) (\(left.count) in all)")
             }
         }
         guard let newest = local.last, newest.isLinked else { return }

@@ -167,6 +167,16 @@ import Testing
         }
     }
 
+    @Test func aStopWaitsForTheLastSnapshot() async throws {
+        try await withMember { server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint], ["--snapshot-interval=1s"], to: path + "-far")
+            try await eventually(backup.log) { backup.log.ranges(of: "took a snapshot").count > 1 }
+            backup.child.signal(.terminate)
+            #expect(await backup.child.waitForEnd(timeout: .seconds(30))?.status == 0)
+            try await utl(["backup", "list", path + "-far", "--verify"]).succeeded()
+        }
+    }
+
     @Test func aNewRecipientRestoresAtOnce() async throws {
         guard has("age") else { return }
         try await withMember { server, path in

@@ -20,7 +20,7 @@ extension EtcdClient.Configuration {
     public init(reading reader: ConfigReader) throws {
         let values = Values(reader: reader)
         self.init()
-        endpoints = try values.read("endpoints") { try reader.requiredStringArray(forKey: $0) } ?? endpoints
+        endpoints = try values.list("endpoints") ?? endpoints
         timeout = try values.time("timeoutMs") ?? timeout
         keepaliveTimeout = try values.time("keepalive.timeoutMs") ?? keepaliveTimeout
         if let time = try values.time("keepalive.intervalMs") { keepaliveInterval = time > .zero ? time : nil }
@@ -40,8 +40,14 @@ private struct Values {
         do { return try required(ConfigKey(key)) } catch {
             // The library's errors are not public.
             if "\(error)".hasPrefix("Missing required config value") { return nil }
+            if (try? reader.requiredString(forKey: ConfigKey(key), isSecret: true)) == "" { return nil }
             throw ClientError(.configuration, "setting \(key): \(error)")
         }
+    }
+
+    /// The environment's empty string is a list of one.
+    func list(_ key: String) throws -> [String]? {
+        try read(key) { try reader.requiredStringArray(forKey: $0) }.flatMap { $0 == [""] ? nil : $0 }
     }
 
     func text(_ key: String, isSecret: Bool = false) throws -> String? {

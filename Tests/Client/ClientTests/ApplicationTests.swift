@@ -153,6 +153,15 @@ import Tracing
     }
 
     @Test(arguments: [
+        "ENDPOINTS", "TIMEOUT_MS", "MEMBERSHIP_INTERVAL_MS", "KEEPALIVE_INTERVAL_MS", "KEEPALIVE_TIMEOUT_MS",
+        "MAX_REQUEST_BYTES", "MAX_RESPONSE_BYTES", "AUTH_USER", "AUTH_PASSWORD", "AUTH_TOKEN", "TLS_ENABLED",
+        "TLS_CA_FILE", "TLS_CERTIFICATE_FILE", "TLS_KEY_FILE", "TLS_SERVER_NAME",
+    ])
+    func anEmptySettingIsMissing(name: String) throws {
+        #expect(try "\(read(["ETCD_" + name: ""]))" == "\(read([:]))")
+    }
+
+    @Test(arguments: [
         ["ETCD_TIMEOUT_MS": "5s"], ["ETCD_TIMEOUT_MS": "-1"], ["ETCD_TLS_ENABLED": "sure"],
         ["ETCD_TLS_ENABLED": "false", "ETCD_TLS_CA_FILE": "ca.pem"], ["ETCD_AUTH_USER": "ann"],
         ["ETCD_AUTH_USER": "ann", "ETCD_AUTH_PASSWORD": "secret", "ETCD_AUTH_TOKEN": "secret"],

@@ -15,7 +15,7 @@ extension EtcdClient {
         public var timeout: Duration = .seconds(10)
         /// How often the client checks a member that it waits for; nil for never. With ``keepaliveTimeout`` it makes
         /// the time after which calls and watches leave a member that hangs. Servers end connections that ping more
-        /// often than every 5 seconds.
+        /// often than every 5 seconds. A call that is safe to repeat leaves sooner if there are other endpoints.
         public var keepaliveInterval: Duration? = .seconds(10)
         /// How long the answer to such a check may take.
         public var keepaliveTimeout: Duration = .seconds(5)

@@ -108,7 +108,7 @@ extension EtcdClient {
     /// Rewrites the database of the member that gets the call; see ``eachEndpoint`` and ``withTimeout(_:)``.
     public func defragment() async throws {
         let _: Etcdserverpb_DefragmentResponse = try await call(
-            "Maintenance/Defragment", Etcdserverpb_DefragmentRequest(), as: .local)
+            "Maintenance/Defragment", Etcdserverpb_DefragmentRequest(), as: .maintenance)
     }
 
     /// Hands the leadership to a voter. The call must go to the leader; see ``eachEndpoint``.

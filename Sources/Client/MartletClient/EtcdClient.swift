@@ -75,8 +75,12 @@ public struct EtcdClient: Service {
     package func call<Response: Message>(
         _ method: String, _ request: some Message, as kind: CallKind
     ) async throws -> Response {
-        try await connections.telemetry.observing(method) {
-            try await connections.attempting(kind, within: timeout, at: pinned) { try await $0.unary(method, request) }
+        let hedge: Hedge = Hedge()
+        defer { hedge.end() }
+        return try await connections.telemetry.observing(method) {
+            try await connections.attempting(kind, within: timeout, at: pinned) {
+                try await $0.unary(method, request, hedge: hedge)
+            }
         }
     }
 

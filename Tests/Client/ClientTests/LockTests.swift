@@ -131,12 +131,13 @@ import Testing
         }
     }
 
-    /// Its renewals starve, so it has to be told in time.
+    /// Its member hangs, so it has to be told in time.
     @Test func aHolderThatKeepsAllThreadsBusyIsCancelled() async throws {
-        try await withCluster(.martlet) { _, client in
-            let (seen, end) = (Locked(0), ContinuousClock.now + .seconds(15))
+        try await withCluster(.martlet) { members, client in
+            let (seen, end, member) = (Locked(0), ContinuousClock.now + .seconds(15), members[0])
             let ended = await code {
                 try await client.withLock("name", timeToLive: .seconds(2)) { _ in
+                    member.pause()
                     await withDiscardingTaskGroup { group in
                         for _ in 0..<200 {
                             group.addTask {

@@ -10,6 +10,9 @@ final class Relay: Sendable {
         /// Connections with numbers up to this one stay open and carry nothing.
         var silentUpTo = 0
         var channels: [any Channel] = []
+        /// How late, and how fast, the member's bytes arrive.
+        var delay: TimeAmount = .zero
+        var bytesPerSecond: Int64?
     }
 
     let state: Locked<State>
@@ -28,7 +31,7 @@ final class Relay: Sendable {
                 let number = state.value.accepted
                 let carries: @Sendable () -> Bool = { number > state.value.silentUpTo }
                 return ClientBootstrap(group: near.eventLoop)
-                    .channelInitializer { $0.pipeline.addHandler(Carrier(to: near, while: carries)) }
+                    .channelInitializer { $0.pipeline.addHandlers(Throttle(state), Carrier(to: near, while: carries)) }
                     .connect(host: "127.0.0.1", port: state.value.port)
                     .flatMap { near.pipeline.addHandler(Carrier(to: $0, while: carries)) }
                     .flatMap { near.setOption(.autoRead, value: true) }
@@ -65,5 +68,28 @@ private final class Carrier: ChannelInboundHandler, Sendable {
 
     func channelInactive(context: ChannelHandlerContext) {
         if carries() { context.eventLoop.execute { [other] in other.close(promise: nil) } }
+    }
+}
+
+private final class Throttle: ChannelInboundHandler, Sendable {
+    typealias InboundIn = ByteBuffer
+
+    private let state: Locked<Relay.State>
+    /// When the bytes that it holds will have passed.
+    private let free = Locked(NIODeadline.distantPast)
+
+    init(_ state: Locked<Relay.State>) { self.state = state }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        let (delay, speed) = (state.value.delay, state.value.bytesPerSecond)
+        guard delay > .zero || speed != nil else { return context.fireChannelRead(data) }
+        var bytes = Self.unwrapInboundIn(data)
+        while let piece = bytes.readSlice(length: max(1, min(bytes.readableBytes, 1_400))) {
+            let time = TimeAmount.nanoseconds(speed.map { Int64(piece.readableBytes) * 1_000_000_000 / $0 } ?? 1)
+            free.change { $0 = max($0, .now() + delay) + time }
+            context.eventLoop.assumeIsolated().scheduleTask(deadline: free.value) {
+                context.fireChannelRead(NIOAny(piece))
+            }
+        }
     }
 }

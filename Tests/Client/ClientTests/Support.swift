@@ -74,6 +74,10 @@ func metric(_ name: String, of member: TestServer) async throws -> Int {
         .compactMap { $0.split(separator: " ").last.flatMap { Double($0) } }.reduce(0) { $0 + Int($1) }
 }
 
+func calls(_ method: String, at member: TestServer) async throws -> Int {
+    try await metric("grpc_server_started_total{grpc_method=\"\(method)\"", of: member)
+}
+
 func watchers(at member: TestServer) async throws -> Int {
     try await metric("etcd_debugging_mvcc_watcher_total", of: member)
 }

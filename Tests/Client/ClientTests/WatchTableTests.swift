@@ -183,6 +183,48 @@ import Testing
         #expect(#expect(throws: ClientError.self) { try table.take(id)?.get() }?.code == .compacted)
     }
 
+    /// - Returns: the revision from which each watch asks to go on after the stream has broken.
+    private func resumptions(_ table: inout WatchTable, count: Int) throws -> [Int64] {
+        table.broke(1, ClientError(.unavailable, "cut"))
+        _ = table.takeActions()
+        table.opened(2, at: .init())
+        for number in 1...Int64(count) {
+            try table.received(.with { ($0.created, $0.watchID) = (true, number) }, on: 2)
+        }
+        return table.takeActions().compactMap {
+            if case .send(_, let request) = $0 { request.createRequest.startRevision } else { nil }
+        }
+    }
+
+    @Test(arguments: [false, true]) func onlyExactProgressMovesAWatch(isExact: Bool) throws {
+        var table = WatchTable(canLogIn: false)
+        let id = table.add(.with { $0.startRevision = 5 })
+        table.opened(1, at: .init())
+        try table.received(.with { ($0.created, $0.watchID, $0.header.revision) = (true, 1, 9) }, on: 1)
+        if isExact { table.advanceQuietWatches(on: 1) } else { table.requestProgress() }
+        try table.received(.with { ($0.watchID, $0.header.revision) = (-1, 9) }, on: 1)
+        #expect(table.hasNews(for: id) == !isExact, "a reader gets the answers that it has asked for")
+        #expect(try resumptions(&table, count: 1) == [isExact ? 10 : 5])
+    }
+
+    @Test func progressFromBeforeItsCreationMovesNoWatch() throws {
+        var table = WatchTable(canLogIn: false)
+        _ = table.add(.with { $0.startRevision = 5 })
+        table.opened(1, at: .init())
+        try table.received(.with { ($0.created, $0.watchID, $0.header.revision) = (true, 1, 9) }, on: 1)
+        table.advanceQuietWatches(on: 1)
+        _ = table.add(.with { $0.startRevision = 2 })
+        try table.received(.with { ($0.created, $0.watchID, $0.header.revision) = (true, 2, 9) }, on: 1)
+        try table.received(.with { ($0.watchID, $0.header.revision) = (-1, 9) }, on: 1)
+        #expect(try resumptions(&table, count: 2) == [10, 2])
+    }
+
+    @Test func versionsWithExactProgress() {
+        let versions = ["3.3.27", "3.4.30", "3.4.31", "3.5.1", "3.5.12", "3.5.13", "3.6.0-rc.1", "3.7.1", "4.4.0", ""]
+        #expect(
+            versions.filter(WatchTable.hasExactProgress) == ["3.4.31", "3.5.13", "3.6.0-rc.1", "3.7.1", "4.4.0"])
+    }
+
     @Test func fragmentsAreJoinedAndABusyMemberEndsNoWatch() throws {
         var table = WatchTable(canLogIn: false)
         let id = table.add(.with { $0.startRevision = 5 })

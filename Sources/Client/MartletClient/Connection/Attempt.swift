@@ -1,5 +1,6 @@
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
+internal import MartletEtcdProto
 internal import NIOCore
 internal import SwiftProtobuf
 internal import Synchronization
@@ -13,6 +14,13 @@ final class Attempt: Sendable {
         case sent
         /// The caller has had a response.
         case delivered
+    }
+
+    /// For an attempt that has other members to go to.
+    struct Oversight {
+        let monitor: Monitor
+        let kind: CallKind
+        let patience: Duration
     }
 
     private typealias Bytes = Link.Transport.Bytes
@@ -29,12 +37,16 @@ final class Attempt: Sendable {
     private let deadline: ContinuousClock.Instant
     private let options: CallOptions
     private let maxRequestBytes: Int
+    private let oversight: Oversight?
+    /// It goes ahead of other calls.
+    private let isUrgent: Bool
     private let state: Atomic<Stage> = Atomic(.connecting)
 
     init(
         at endpoint: Endpoint, _ metadata: Metadata, until deadline: ContinuousClock.Instant,
-        _ configuration: EtcdClient.Configuration
+        _ configuration: EtcdClient.Configuration, oversight: Oversight? = nil, isUrgent: Bool = false
     ) {
+        (self.oversight, self.isUrgent) = (oversight, isUrgent)
         self.endpoint = endpoint
         link = endpoint.linkForCall()
         self.metadata = metadata
@@ -50,7 +62,8 @@ final class Attempt: Sendable {
     /// Another call at the same member, with the same token.
     init(following other: Attempt) {
         (endpoint, link, metadata, deadline) = (other.endpoint, other.link, other.metadata, other.deadline)
-        (options, maxRequestBytes) = (other.options, other.maxRequestBytes)
+        (options, maxRequestBytes, oversight) = (other.options, other.maxRequestBytes, other.oversight)
+        isUrgent = other.isUrgent
     }
 
     /// Final: an attempt that was still connecting is abandoned.
@@ -65,15 +78,61 @@ final class Attempt: Sendable {
         else { throw Self.unconnected }
     }
 
+    private func beginOversight(leave: @escaping @Sendable (Monitor.Move) -> Void) {
+        guard let oversight else { return }
+        oversight.monitor.begin(
+            self,
+            Monitor.Call(
+                endpoint: endpoint, kind: oversight.kind, patience: oversight.patience, since: .now, leave: leave))
+    }
+
+    /// For a resumable stream: whether a request of it is unanswered.
+    func expectResponse(_ isExpected: Bool) { oversight?.monitor.expectResponse(isExpected, for: self) }
+
+    /// - Parameter hedge: keeps the exchange running if the call moves on.
+    func unary<Response: Message>(_ method: String, _ request: some Message, hedge: Hedge? = nil) async throws
+        -> Response
+    {
+        let bytes: [UInt8] = try encode(request)
+        return try Self.decode(await perform(method, [bytes], hedge) { _ in true })
+    }
+
+    /// Renews leases on one stream.
+    func renew(
+        _ leases: Set<Int64>, receive: @escaping @Sendable (Etcdserverpb_LeaseKeepAliveResponse) -> Void
+    ) async throws {
+        let requests: [[UInt8]] = try leases.sorted().map { id in
+            try encode(Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = id })
+        }
+        let open: Mutex<Set<Int64>> = Mutex(leases)
+        _ = try await perform(Self.renewal, requests, nil) { message in
+            let response: Etcdserverpb_LeaseKeepAliveResponse = try Self.decode(message)
+            // etcd's proxy renews a lease by itself, and passes on each response.
+            if open.withLock({ $0.remove(response.id) }) != nil { receive(response) }
+            return open.withLock { $0.isEmpty }
+        }
+    }
+
     /// Returns at the deadline, or when it is cancelled, even if the stream cannot be closed: its reset waits behind
     /// all that a hung member has not read.
-    func unary<Response: Message>(_ method: String, _ request: some Message) async throws -> Response {
-        let bytes = try encode(request)
+    /// - Returns: the last response.
+    private func perform(
+        _ method: String, _ requests: [[UInt8]], _ hedge: Hedge?, isLast: @escaping @Sendable ([UInt8]) throws -> Bool
+    ) async throws -> [UInt8] {
         let loop = endpoint.executor.loop
         let response = loop.makePromise(of: [UInt8].self)
+        let hedge: Hedge? = oversight == nil ? nil : hedge
+        hedge?.add(response)
+        beginOversight { response.fail($0) }
         // On the connection's thread, a call changes threads twice instead of at each frame.
-        let call = Task(executorPreference: endpoint.executor) {
-            do { response.succeed(try await self.exchange(method, bytes)) } catch {
+        let executor: any TaskExecutor = isUrgent ? endpoint.executor.urgent : endpoint.executor
+        let call = Task(executorPreference: executor) {
+            // Its caller has left.
+            if Task.isCancelled { return }
+            do {
+                let message: [UInt8] = try await self.exchange(method, requests, isLast: isLast)
+                if let hedge { hedge.succeed(message) } else { response.succeed(message) }
+            } catch {
                 // NIO's errors come unwrapped from a stream that has broken.
                 response.fail(error as? RPCError ?? RPCError(code: .unavailable, message: "", cause: error))
             }
@@ -90,16 +149,25 @@ final class Attempt: Sendable {
         defer {
             timer.cancel()
             connecting?.cancel()
-            call.cancel()
+            oversight?.monitor.end(self, isAbandoned: Task.isCancelled)
         }
-        return try await withTaskCancellationHandler {
-            try Self.decode(await response.futureResult.get())
-        } onCancel: {
-            response.fail(CancellationError())
+        do {
+            let message: [UInt8] = try await withTaskCancellationHandler {
+                try await response.futureResult.get()
+            } onCancel: {
+                response.fail(CancellationError())
+            }
+            call.cancel()
+            return message
+        } catch {
+            if let hedge, error is Monitor.Move { hedge.keep(call) } else { call.cancel() }
+            throw error
         }
     }
 
-    private func exchange(_ method: String, _ request: [UInt8]) async throws -> [UInt8] {
+    private func exchange(_ method: String, _ requests: [[UInt8]], isLast: ([UInt8]) throws -> Bool) async throws
+        -> [UInt8]
+    {
         // That is a stream, which etcd's proxy cancels as soon as the requests end.
         let endsLate = method == Self.renewal
         let descriptor = Self.descriptor(method, endsLate ? .bidirectionalStreaming : .unary)
@@ -108,19 +176,22 @@ final class Attempt: Sendable {
             var metadata = metadata
             metadata.addString(Self.timeout(deadline - .now), forKey: "grpc-timeout")
             // If the member refuses the call before it has read all of it, the response says why.
-            try? await stream.outbound.write(contentsOf: [.metadata(metadata), .message(Bytes(request))])
+            try? await stream.outbound.write(contentsOf: [.metadata(metadata)] + requests.map { .message(Bytes($0)) })
             if !endsLate { await stream.outbound.finish() }
             var message: [UInt8]?
             for try await part in stream.inbound {
                 switch part {
                 case .metadata: break
                 case .message(let bytes):
-                    message = Verbatim().deserialize(bytes)
+                    let response: [UInt8] = Verbatim().deserialize(bytes)
+                    guard try isLast(response) else { continue }
+                    message = response
                     if endsLate { await stream.outbound.finish() }
                 case .status(let status, let trailers):
                     if let message, status.code == .ok || endsLate { return message }
                     throw RPCError(status: status, metadata: trailers)
-                        ?? RPCError(code: .internalError, message: "a response without a message")
+                        ?? RPCError(
+                            code: endsLate ? .unavailable : .internalError, message: "a response without a message")
                 }
             }
             throw RPCError(code: .unavailable, message: "the stream has ended without a status")
@@ -135,9 +206,11 @@ final class Attempt: Sendable {
     }
 
     /// The requests end when `send` returns.
-    /// - Parameter longestWait: for each response; nil for no limit.
+    /// - Parameters:
+    ///   - longestWait: for each response; nil for no limit.
+    ///   - isResumable: it may leave its member also after the first response.
     func stream<Response: Message>(
-        _ method: String, isTimed: Bool, longestWait: Duration? = nil,
+        _ method: String, isTimed: Bool, longestWait: Duration? = nil, isResumable: Bool = false,
         send: @escaping @Sendable (_ write: (any Message) async throws -> Void) async throws -> Void,
         receive: @escaping @Sendable (Response) async throws -> Void
     ) async throws {
@@ -148,13 +221,17 @@ final class Attempt: Sendable {
             try await send { try await writer.write(self.encode($0)) }
         }
         let wait = Wait()
+        let (moves, mover) = AsyncThrowingStream<Never, any Error>.makeStream()
+        beginOversight { mover.finish(throwing: $0) }
+        defer { oversight?.monitor.end(self) }
         try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { [link, options] in
+            group.addTask { [self, options] in
                 try await link.grpc.bidirectionalStreaming(
                     request: request, descriptor: Self.descriptor(method, .bidirectionalStreaming),
                     serializer: Verbatim(), deserializer: Verbatim(), options: options
                 ) { response in
                     for try await message in response.messages {
+                        if !isResumable { self.oversight?.monitor.end(self) }
                         wait.since.withLock { $0 = nil }
                         try await receive(Self.decode(message))
                         wait.since.withLock { $0 = .now }
@@ -165,6 +242,10 @@ final class Attempt: Sendable {
                 try await Task.sleep(for: Self.patience)
                 if end() == .connecting { throw Self.unconnected }
                 if let longestWait { try await wait.exceeds(longestWait) } else { try await Latch().wait() }
+            }
+            group.addTask {
+                for try await _ in moves {}
+                throw CancellationError()
             }
             defer { group.cancelAll() }
             try await group.next()
@@ -213,17 +294,5 @@ private struct Verbatim: MessageSerializer, MessageDeserializer {
     func deserialize<Bytes: GRPCContiguousBytes>(_ bytes: Bytes) -> [UInt8] {
         // SAFETY: the bytes are copied inside the closure.
         bytes.withUnsafeBytes { Array($0) }
-    }
-}
-
-/// Runs tasks on an event loop.
-final class LoopExecutor: TaskExecutor {
-    let loop: any EventLoop
-
-    init(_ loop: any EventLoop) { self.loop = loop }
-
-    func enqueue(_ job: consuming ExecutorJob) {
-        let job = UnownedJob(job)
-        loop.execute { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 }

@@ -6,7 +6,6 @@ internal import SwiftProtobuf
 
 /// What the copies of a client share. Makes the attempts of a call, and decides after each on the next.
 package final class Connections: Sendable {
-    private static let probeInterval: Duration = .seconds(1)
     private static let longestPause: Duration = .milliseconds(500)
     private static let reminderInterval: Duration = .seconds(10)
 
@@ -14,8 +13,10 @@ package final class Connections: Sendable {
     let configuration: EtcdClient.Configuration
     let logger: Logger
     let telemetry: Telemetry
+    let renewals: Renewals
     let lifetime: Lifetime = Lifetime()
-    private let tokens: Tokens = Tokens()
+    let tokens: Tokens = Tokens()
+    private let monitor: Monitor
 
     init(_ configuration: EtcdClient.Configuration, logger: Logger) throws {
         guard configuration.keepaliveInterval.map({ $0 > .zero && configuration.keepaliveTimeout > .zero }) ?? true,
@@ -25,6 +26,8 @@ package final class Connections: Sendable {
             throw ClientError(.configuration, "the token has a space, a line break or another character that none has")
         }
         endpoints = try Endpoints(configuration, logger: logger) { [tokens] in tokens.doubt() }
+        monitor = Monitor(endpoints)
+        renewals = Renewals(on: endpoints.all[0].executor)
         telemetry = Telemetry(configuration)
         self.configuration = configuration
         self.logger = logger
@@ -36,7 +39,7 @@ package final class Connections: Sendable {
         let connections = Task {
             await withDiscardingTaskGroup { group in
                 group.addTask { await self.endpoints.run() }
-                group.addTask { await self.probe() }
+                group.addTask { await self.monitor.run(probe: self.probe) }
                 group.addTask { await self.followMembership() }
             }
         }
@@ -50,25 +53,6 @@ package final class Connections: Sendable {
         reminder.cancel()
         connections.cancel()
         await connections.value
-    }
-
-    /// Finds out when a suspect endpoint is back, so that no call has to.
-    private func probe() async {
-        guard endpoints.all.count > 1 || configuration.membershipInterval != nil else { return }
-        // A linearizable read, which a member that lags, hangs or is in quarantine does not answer. Being refused for
-        // lack of a user will do.
-        let read = Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (ByteString("health").data, true) }
-        while (try? await Task.sleep(for: Self.probeInterval)) != nil {
-            await withDiscardingTaskGroup { group in
-                for endpoint in endpoints.all where endpoint.isSuspect {
-                    group.addTask {
-                        let _: Etcdserverpb_RangeResponse? = try? await self.attempting(
-                            .repeatable, within: Self.probeInterval, at: endpoint, isAnonymous: true
-                        ) { try await $0.unary("KV/Range", read) }
-                    }
-                }
-            }
-        }
     }
 
     private func followMembership() async {
@@ -94,51 +78,65 @@ package final class Connections: Sendable {
     var canLogIn: Bool { if case .password = configuration.credentials { true } else { false } }
 
     /// Makes attempts until one succeeds, one fails for good, or the time is over.
-    /// - Parameter firstLimit: for the first attempt, if there are other endpoints, so that a member that hangs leaves
-    ///   time for them. It doubles after each attempt that has used it up.
+    /// - Parameter firstLimit: for the first attempt of a call that a member can lose while it serves others, if there
+    ///   are other endpoints. It doubles after each attempt that has used it up.
     func attempting<Result>(
         _ kind: CallKind, within timeout: Duration, at pinned: Endpoint?, isAnonymous: Bool = false,
-        firstLimit: Duration? = nil,
+        firstLimit: Duration? = nil, isUrgent: Bool = false,
         _ body: (Attempt) async throws -> Result
     ) async throws -> Result {
         let deadline: ContinuousClock.Instant = .now + timeout.bounded
-        var (pause, renewals, failures): (Duration, Int, Int) = (.milliseconds(10), 0, 0)
+        var (pause, logins, failures): (Duration, Int, Int) = (.milliseconds(10), 0, 0)
         var last: ClientError?
-        var limit = pinned == nil && firstLimit != nil && endpoints.all.count > 1 ? firstLimit : nil
+        let hasChoice: Bool = pinned == nil && endpoints.hasChoice
+        var limit: Duration? = hasChoice ? firstLimit : nil
+        var patience: Duration = Monitor.patience(within: timeout.bounded)
+        var (successor, hasMoved): (Endpoint?, Bool) = (nil, false)
         while true {
             try Task.checkCancellation()
             guard !lifetime.isStopped else { throw Lifetime.stopped }
             guard ContinuousClock.now < deadline else {
                 throw ClientError(.timedOut, "context deadline exceeded" + (last.map { "; last error: \($0)" } ?? ""))
             }
-            var metadata: Metadata = kind == .local ? [:] : ["hasleader": "true"]
+            var metadata: Metadata = kind.needsLeader ? ["hasleader": "true"] : [:]
             telemetry.propagate(into: &metadata)
             let token = isAnonymous ? nil : try await identify(&metadata, for: kind, until: deadline)
             try Task.checkCancellation()
             if last != nil, !isAnonymous { telemetry.retries.increment() }
-            let endpoint = pinned ?? endpoints.next()
+            // In the end a member that is very slow is better than those that refuse.
+            let avoidsSilent: Bool = kind == .change || deadline - .now > timeout.bounded / 2
+            let endpoint: Endpoint = pinned ?? successor.take() ?? endpoints.next(avoidsSilent: avoidsSilent)
             let attempt = Attempt(
-                at: endpoint, metadata, until: limit.map { min(deadline, .now + $0) } ?? deadline, configuration)
+                at: endpoint, metadata, until: limit.map { min(deadline, .now + $0) } ?? deadline, configuration,
+                oversight: hasChoice && kind != .maintenance
+                    ? Attempt.Oversight(monitor: monitor, kind: kind, patience: patience) : nil, isUrgent: isUrgent)
             let verdict: Verdict
             do {
                 let result = try await body(attempt)
-                // A member without a leader, or in quarantine, answers some calls, too.
-                if kind != .local { endpoint.hasServed() }
+                // A member without a leader, or in quarantine, answers some calls, too. After a move, the response may
+                // be another member's.
+                if kind.needsLeader, !hasMoved { endpoint.hasServed() }
                 return result
             } catch {
+                if let move = error as? Monitor.Move {
+                    // A read that keeps each member from serving must not reach them all in a row.
+                    (successor, hasMoved, patience) = (move.successor, true, patience * 3)
+                    if successor === endpoint { continue }
+                }
                 verdict = try judge(error, of: attempt, kind, token)
             }
             // The last attempt may have had no time; the one before it knows why there was no other result.
             if verdict.error.code != .timedOut || last == nil { last = verdict.error }
             if verdict.remedy == .newToken {
                 // Each change of a user or a role makes signed tokens stale.
-                guard token != nil, renewals < 5 else { throw verdict.error }
-                renewals += 1
+                guard token != nil, logins < 5 else { throw verdict.error }
+                logins += 1
                 tokens.wasRefused(token)
                 continue
             }
             if verdict.error.code == .timedOut { limit = limit.map { ($0 * 2).bounded } }
             failures += 1
+            if verdict.error.code == .refused, !hasChoice || failures >= endpoints.all.count { throw verdict.error }
             guard pinned != nil || failures % endpoints.all.count == 0 else { continue }
             try await Task.sleep(until: min(deadline, .now + pause * Double.random(in: 0.5...1)))
             pause = min(pause * 2, Self.longestPause)
@@ -169,8 +167,9 @@ package final class Connections: Sendable {
                     "avoiding an endpoint", metadata: ["endpoint": "\(endpoint.name)", "error": "\(verdict.error)"])
             }
             // A stream has worked for most of its time.
-            endpoint.hasFailed(callBegunAt: stage == .delivered ? .now : attempt.start)
-        } else if kind != .local {
+            endpoint.hasFailed(callBegunAt: stage == .delivered ? .now : attempt.start, isSilent: verdict.isSilent)
+            monitor.wake()
+        } else if kind.needsLeader {
             endpoint.hasServed()
         }
         if verdict.error.code == .timedOut { tokens.hasTimedOut(token) }
@@ -190,7 +189,7 @@ package final class Connections: Sendable {
             metadata.addString(text, forKey: "token")
             return nil
         case .password(let user, let password):
-            let token = try await tokens.current(until: deadline, needsQuorum: kind != .local) {
+            let token = try await tokens.current(until: deadline, needsQuorum: kind.needsLeader) {
                 try await self.logIn(user, password, within: max(deadline - .now, self.configuration.timeout))
             }
             if let text = token.text { metadata.addString(text, forKey: "token") }

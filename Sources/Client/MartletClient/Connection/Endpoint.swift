@@ -20,6 +20,8 @@ final class Endpoint: Sendable {
         var calls: Int = 0
         /// When the first of the calls began that have failed since the last success.
         var failingSince: ContinuousClock.Instant?
+        /// The last of them got no response.
+        var isSilent: Bool = false
         var isShutDown: Bool = false
     }
 
@@ -42,7 +44,7 @@ final class Endpoint: Sendable {
         isSecure = url.isSecure || (configuration.tls != nil && !name.lowercased().hasPrefix("http://"))
         isLocal =
             url.isUnixSocket || ["localhost", "::1", "::", "0.0.0.0"].contains(url.host) || url.host.hasPrefix("127.")
-        executor = LoopExecutor((configuration.eventLoops ?? MultiThreadedEventLoopGroup.singleton).next())
+        executor = LoopExecutor.of((configuration.eventLoops ?? MultiThreadedEventLoopGroup.singleton).next())
         longestFailure = max(configuration.keepaliveTimeout.bounded, .seconds(1)) * 0.9
         connectTimeout = configuration.connectTimeout
         let tls = configuration.tls ?? EtcdClient.TLS()
@@ -74,14 +76,17 @@ final class Endpoint: Sendable {
     /// It gets calls only when all others are suspect, too.
     var isSuspect: Bool { state.withLock { $0.failingSince != nil } }
 
-    func hasServed() { state.withLock { $0.failingSince = nil } }
+    /// A call is answered there, if only with a refusal.
+    var isResponsive: Bool { state.withLock { !$0.isSilent && $0.link.connectedSince != nil } }
+
+    func hasServed() { state.withLock { ($0.failingSince, $0.isSilent) = (nil, false) } }
 
     /// An endpoint that keeps failing is dialled anew: a balancer or its name may then lead to another member.
     /// grpc-swift does not look a name up again while its address refuses connections.
-    func hasFailed(callBegunAt start: ContinuousClock.Instant) {
+    func hasFailed(callBegunAt start: ContinuousClock.Instant, isSilent: Bool) {
         redial { state in
             let since = state.failingSince ?? start
-            state.failingSince = since
+            (state.failingSince, state.isSilent) = (since, isSilent)
             guard let connected = state.link.connectedSince else {
                 return ContinuousClock.now - max(since, state.link.made) >= connectTimeout
             }

@@ -31,13 +31,16 @@ final class Endpoints: Sendable {
     /// Those that calls go to while all is well.
     var current: [Endpoint] { state.withLock { $0.members.isEmpty ? given : $0.members } }
 
+    var hasChoice: Bool { given.count > 1 || all.count > 1 }
+
     var all: [Endpoint] {
         let members = state.withLock { $0.members }
         return members + given.filter { own in !members.contains { $0 === own } }
     }
 
     /// The given ones stand in when no member answers: members may advertise addresses that a client cannot reach.
-    func next() -> Endpoint {
+    /// - Parameter avoidsSilent: while all are suspect, as in an election, prefers those that refuse to one that hangs.
+    func next(avoidsSilent: Bool) -> Endpoint {
         let (turn, members) = state.withLock { state in
             state.turn = (state.turn &+ 1) & .max
             return (state.turn, state.members)
@@ -45,6 +48,7 @@ final class Endpoints: Sendable {
         if members.isEmpty, given.count == 1 { return given[0] }
         var usable = members.filter { !$0.isSuspect }
         if usable.isEmpty { usable = given.filter { !$0.isSuspect } }
+        if usable.isEmpty, avoidsSilent { usable = all.filter(\.isResponsive) }
         if usable.isEmpty { usable = all }
         return usable[turn % usable.count]
     }

@@ -55,6 +55,9 @@ package struct FrameFilter {
 
     package var hasCalls: Bool { !open.isEmpty }
 
+    /// The rest of a frame has yet to arrive.
+    var isInsideFrame: Bool { incoming.readableBytes > 0 }
+
     package mutating func sent(_ bytes: ByteBuffer) {
         var bytes = bytes
         while bytes.readableBytes > 0 {

@@ -11,7 +11,7 @@ final class Keepalive: ChannelDuplexHandler {
     typealias OutboundIn = IOData
     typealias OutboundOut = IOData
 
-    enum Event { case established, goingAway, closed }
+    enum Event { case established, receiving, goingAway, closed }
 
     struct Silence: Error, CustomStringConvertible {
         var description: String { "the member does not answer on its connection" }
@@ -60,6 +60,7 @@ final class Keepalive: ChannelDuplexHandler {
                 awaitSilence(context)
             }
             if isFirst { report(.established) }
+            if filter.isInsideFrame { report(.receiving) }
             if filter.hasReceivedGoAway, !wasGoingAway { report(.goingAway) }
         }
         waitingAnswerBytes = context.channel.isWritable ? 0 : waitingAnswerBytes + answers.readableBytes

@@ -15,6 +15,8 @@ final class Link: Sendable {
             var connections: Int = 0
             var connected: ContinuousClock.Instant = .now
             var goAways: Int = 0
+            /// When a read last ended inside a frame.
+            var receiving: ContinuousClock.Instant?
             var isRetired: Bool = false
         }
 
@@ -49,6 +51,7 @@ final class Link: Sendable {
                     let isLost = record.state.withLock { state in
                         switch event {
                         case .established: (state.connections, state.connected) = (state.connections + 1, .now)
+                        case .receiving: state.receiving = .now
                         case .goingAway: state.goAways += 1
                         case .closed: state.connections -= 1
                         }
@@ -86,8 +89,13 @@ final class Link: Sendable {
     /// How often a server has sent new calls to another connection.
     var goAways: Int { record.state.withLock { $0.goAways } }
 
+    /// Whether responses have lately arrived in pieces, as large ones do.
+    func isReceiving(within time: Duration) -> Bool {
+        record.state.withLock { $0.receiving }.map { .now - $0 < time } ?? false
+    }
+
     /// Until it is retired. NIO opens a socket on the thread that asks for it, which is to be the event loop's.
-    func run() async { await withTaskExecutorPreference(executor) { try? await grpc.runConnections() } }
+    func run() async { await withTaskExecutorPreference(executor.urgent) { try? await grpc.runConnections() } }
 
     func retire() {
         record.state.withLock { $0.isRetired = true }

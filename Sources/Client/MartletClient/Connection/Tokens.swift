@@ -44,6 +44,9 @@ final class Tokens: Sendable {
         }
     }
 
+    /// Without a log-in.
+    var newest: Token? { state.withLock { $0.token } }
+
     func wasRefused(_ token: Token?) { state.withLock { if $0.token?.issued == token?.issued { $0.token = nil } } }
 
     /// A member does not refuse a token from before a restore: it waits for the token's index, which may never come.

@@ -4,10 +4,16 @@ internal import GRPCCore
 package enum CallKind: Sendable {
     /// Repeated only if it is known not to have been applied.
     case change
-    /// A read, or a change that has the same effect twice.
+    /// A change that has the same effect twice.
+    case idempotent
+    /// A read.
     case repeatable
     /// The same, and a member without a leader can serve it.
     case local
+    /// Like `local`, and it may keep its member from serving, so it does not move on to a second one.
+    case maintenance
+
+    var needsLeader: Bool { self != .local && self != .maintenance }
 }
 
 /// What a failed attempt means. Servers tell their errors apart by text only.
@@ -18,6 +24,8 @@ struct Verdict {
         case newToken
     }
 
+    /// The text of an attempt that `Monitor` has ended.
+    fileprivate static let overtaken: String = "no response, while another member answers"
     private static let staleTokens: [String] = [
         "invalid auth token", "revision of auth store is old", "user name is empty",
     ]
@@ -43,6 +51,8 @@ struct Verdict {
     let remedy: Remedy
     /// Whether a request that was sent has certainly changed nothing.
     let isUnapplied: Bool
+    /// The member has taken the call, and has let it wait.
+    let isSilent: Bool
 
     init(_ status: RPCError, from endpoint: String) {
         let text: String = innermostCause(of: status)
@@ -56,6 +66,8 @@ struct Verdict {
             } else if text.contains("database space exceeded") {
                 // etcd applies the change that crosses its quota, and then answers with this.
                 (.noSpace, .none, false)
+            } else if text.contains("the disk of this member is full") {
+                (.refused, .anotherMember, true)
             } else if Self.passing.contains(where: text.contains) {
                 (.unavailable, .anotherMember, false)
             } else if Self.refusals.contains(status.code) || text.contains("received message larger than max") {
@@ -74,6 +86,7 @@ struct Verdict {
             default: text
             }
         (error, self.remedy, self.isUnapplied) = (ClientError(code, message), remedy, isUnapplied)
+        isSilent = code == .timedOut || text == Self.overtaken || text.contains("request timed out")
     }
 }
 
@@ -82,6 +95,7 @@ extension RPCError {
     init?(ofCall error: any Error) {
         switch error {
         case let status as RPCError: self = status
+        case is Monitor.Move: self.init(code: .unavailable, message: Verdict.overtaken)
         // The endpoint is that of a member which has left the cluster.
         case let error as RuntimeError: self.init(code: .unavailable, message: error.message)
         default: return nil

@@ -1,7 +1,7 @@
 internal import CoreMetrics
-internal import Logging
 package import MartletEtcdProto
 internal import SwiftProtobuf
+internal import Synchronization
 
 /// A lease that the client keeps alive.
 public struct Lease: Sendable, Hashable {
@@ -42,7 +42,7 @@ extension EtcdClient {
         let seconds: Int64 = timeToLive.components.seconds + (timeToLive.components.attoseconds > 0 ? 1 : 0)
         // A lease whose grant got no response has no keys, and expires.
         let response: Etcdserverpb_LeaseGrantResponse = try await call(
-            "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = seconds }, as: .repeatable)
+            "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = seconds }, as: .idempotent)
         return Lease(
             id: LeaseID(rawValue: response.id), timeToLive: .seconds(response.ttl), revision: response.header.revision)
     }
@@ -69,7 +69,7 @@ extension EtcdClient {
     public func revoke(_ lease: LeaseID) async throws {
         do {
             let _: Etcdserverpb_LeaseRevokeResponse = try await call(
-                "Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.with { $0.id = lease.rawValue }, as: .repeatable)
+                "Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.with { $0.id = lease.rawValue }, as: .idempotent)
         } catch let error as ClientError where error.code == .leaseNotFound {}
     }
 
@@ -103,13 +103,20 @@ extension EtcdClient {
         let result: Swift.Result<Result, any Error>
         do {
             // The grant may have waited for a leader.
-            if ContinuousClock.now > tenure.nextRenewal { try await renew(tenure, within: timeout) }
+            if ContinuousClock.now > tenure.nextRenewal {
+                try await renew([tenure], within: timeout) { _, _ in }
+                guard tenure.hasBeenRenewed else { throw Self.leaseNotFound }
+            }
             let race = Race()
             tenure.setAlarm(on: connections.endpoints.all[0].executor.loop, for: race)
-            defer { tenure.endAlarm() }
+            connections.renewals.add(tenure, of: self, for: race)
+            defer {
+                tenure.endAlarm()
+                connections.renewals.remove(tenure)
+            }
             result = .success(
                 try await race.run(
-                    { try await body(lease) }, against: { try await keep(tenure) }, tenure.expire,
+                    { try await body(lease) }, against: tenure.expire,
                     connections.lifetime.awaitStopping))
         } catch {
             if (error as? ClientError)?.code == .lost { connections.telemetry.lostLeases.increment() }
@@ -126,33 +133,26 @@ extension EtcdClient {
         for _ in 0..<2 where (try? await client.revoke(lease.id)) != nil { return }
     }
 
-    private func keep(_ tenure: Tenure) async throws -> Never {
-        while true {
-            try await Task.sleep(until: tenure.nextRenewal)
-            do {
-                try await renew(tenure, within: max(tenure.end - .now, tenure.lease.timeToLive / 5))
-            } catch let error as ClientError where error.code == .leaseNotFound {
-                throw ClientError(.lost, "lease \(tenure.lease.id) has been revoked, or has expired")
-            } catch let error as ClientError where error.code != .stopped {
-                connections.logger.debug("cannot renew a lease", metadata: ["error": "\(error)"])
-                try await Task.sleep(for: error.isPassing ? .milliseconds(20) : tenure.lease.timeToLive / 10)
-            }
-        }
-    }
-
     /// The member first shows that it keeps up. A former leader whose disk hangs confirms renewals of a lease that its
     /// successor lets expire (as in etcd 3.5.1); a follower would keep one alive who cannot see that its turn has come.
-    private func renew(_ tenure: Tenure, within limit: Duration) async throws {
-        let request = Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = tenure.lease.id.rawValue }
+    /// - Parameter report: gets each lease's answer as soon as it comes.
+    func renew(
+        _ tenures: [Tenure], within limit: Duration, report: @escaping @Sendable (LeaseID, _ exists: Bool) -> Void
+    ) async throws {
+        let open: Mutex<[Int64: Tenure]> = Mutex(Dictionary(tenures.map { ($0.lease.id.rawValue, $0) }) { $1 })
+        let readable: ByteString? = tenures.lazy.compactMap(\.readable).first
         try await connections.telemetry.observing(Attempt.renewal) {
             try await connections.attempting(
-                .repeatable, within: limit, at: pinned, firstLimit: tenure.patience
+                .repeatable, within: limit, at: pinned, firstLimit: tenures.map(\.patience).max(), isUrgent: true
             ) { attempt in
-                try await connections.catchUp(attempt, reading: tenure.readable)
-                let response: Etcdserverpb_LeaseKeepAliveResponse = try await Attempt(following: attempt)
-                    .unary(Attempt.renewal, request)
-                guard response.ttl > 0 else { throw Self.leaseNotFound }
-                tenure.wasRenewed(asOf: attempt.start)
+                try await connections.catchUp(attempt, reading: readable)
+                let leases: Set<Int64> = open.withLock { Set($0.keys) }
+                if leases.isEmpty { return }
+                try await Attempt(following: attempt).renew(leases) { response in
+                    guard let tenure = open.withLock({ $0.removeValue(forKey: response.id) }) else { return }
+                    if response.ttl > 0 { tenure.wasRenewed(asOf: attempt.start) }
+                    report(tenure.lease.id, response.ttl > 0)
+                }
             }
         }
     }

@@ -26,8 +26,11 @@ extension EtcdClient {
         try await entering(queue, timeToLive: timeToLive) { own in
             while case let (keys, point) = try await ahead(of: own, in: queue), keys.count >= queue.permits {
                 // While the nearest ones all exist, it does not matter who else leaves.
-                let watched = keys.count == 1 ? KeyRange.key(keys[0]) : .prefix(queue.rivals)
-                try await awaitDeletion(ofOneOf: Set(keys), in: watched, after: point)
+                if keys.count == 1 {
+                    try await awaitDeletion(of: keys[0], after: point)
+                } else {
+                    try await awaitDeletion(ofOneOf: keys, under: queue.rivals, after: point)
+                }
             }
             return try await body(own)
         }
@@ -41,14 +44,14 @@ extension EtcdClient {
             let key = queue.own + "\(lease.id)"
             let entry = Transaction().when(.isMissing(key)).then(.put(key, queue.value, lease: lease.id))
                 .otherwise(.get(.key(key)))
-            let entered = try await persisting { try await commit(entry, as: .repeatable) }
+            let entered = try await persisting { try await commit(entry, as: .idempotent) }
             let created = entered.entries.first?.first?.createRevision ?? entered.revision
             return try await Race().run {
                 try await body(Ownership(key: key, lease: lease, fencingRevision: created))
             } against: {
                 var revision = entered.revision
                 while true {
-                    try await awaitDeletion(ofOneOf: [key], in: .key(key), after: .init(revision: revision))
+                    try await awaitDeletion(of: key, after: .init(revision: revision))
                     let now = try await persisting { try await page(.key(key), limit: 1) }
                     guard now.entries.first?.createRevision == created else { throw Self.lost(key) }
                     revision = now.revision
@@ -81,24 +84,17 @@ extension EtcdClient {
     }
 
     /// Also returns if a deletion may have been missed.
-    private func awaitDeletion(ofOneOf keys: Set<ByteString>, in range: KeyRange, after point: WatchTable.Point)
+    private func awaitDeletion(of key: ByteString, after point: WatchTable.Point) async throws {
+        var reader = WatchReader(subscribe(.key(key), from: point.revision + 1, seen: point), in: namespace)
+        while try await reader.nextDeletions()?.isEmpty == true {}
+    }
+
+    private func awaitDeletion(ofOneOf keys: [ByteString], under prefix: ByteString, after point: WatchTable.Point)
         async throws
     {
-        var reader = WatchReader(subscribe(range, from: point.revision + 1, seen: point), in: namespace)
-        do {
-            while true {
-                switch try await reader.next() {
-                case .changes(let changes):
-                    for case .delete(let key, _) in changes.map(\.event) where keys.contains(key) { return }
-                case .lostContact: continue
-                // The cluster may have been restored meanwhile.
-                case .resumed: return
-                }
-            }
-        } catch let error as ClientError where error.code == .compacted || error.code == .refused {
-            // Another watch of its stream may have had too large a response.
-            try await Task.sleep(for: .milliseconds(error.code == .refused ? 500 : 0))
-        }
+        try await watches.departures.awaitDeletion(
+            ofOneOf: Set(keys.map { namespace + $0 }), under: namespace + prefix, after: point.revision
+        ) { subscribe(.prefix(prefix), from: point.revision + 1, seen: point, onlyDeletions: true) }
     }
 
     /// Outlasts a time without a leader; the lease limits it.

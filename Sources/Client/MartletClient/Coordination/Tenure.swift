@@ -8,6 +8,7 @@ final class Tenure: Sendable {
         var renewed: ContinuousClock.Instant
         /// How long that took; at first twice the grant's time, since a renewal has two round trips.
         var took: Duration
+        var hasBeenRenewed: Bool = false
         var alarm: Scheduled<Void>?
         var isOver: Bool = false
     }
@@ -23,6 +24,7 @@ final class Tenure: Sendable {
         state = Mutex(State(renewed: renewed, took: (.now - renewed) * 2))
     }
 
+    var hasBeenRenewed: Bool { state.withLock { $0.hasBeenRenewed } }
     var nextRenewal: ContinuousClock.Instant { state.withLock { $0.renewed + lease.timeToLive / 4 } }
     var end: ContinuousClock.Instant { state.withLock { $0.renewed + lease.timeToLive * 0.9 } }
     /// What one member gets for a renewal: little, so that one that hangs leaves time for another.
@@ -30,7 +32,7 @@ final class Tenure: Sendable {
     private var loss: ClientError { ClientError(.lost, "lease \(lease.id) could not be renewed in time") }
 
     func wasRenewed(asOf sent: ContinuousClock.Instant) {
-        state.withLock { ($0.renewed, $0.took) = (sent, .now - sent) }
+        state.withLock { ($0.renewed, $0.took, $0.hasBeenRenewed) = (sent, .now - sent, true) }
     }
 
     /// On a clock that goes on while the machine sleeps.

@@ -87,12 +87,16 @@ extension EtcdClient {
         return WatchTable.Point(cluster: response.header.clusterID, revision: response.header.revision)
     }
 
-    func subscribe(_ keys: KeyRange, from revision: Int64, seen: WatchTable.Point, _ withPreviousValues: Bool = false)
+    func subscribe(
+        _ keys: KeyRange, from revision: Int64, seen: WatchTable.Point, _ withPreviousValues: Bool = false,
+        onlyDeletions: Bool = false
+    )
         -> Subscription
     {
         var create = Etcdserverpb_WatchCreateRequest()
         (create.key, create.rangeEnd) = keys.bounds(in: namespace)
         (create.startRevision, create.prevKv) = (revision, withPreviousValues)
+        create.filters = onlyDeletions ? [.noput] : []
         // They keep a quiet watch ahead of compactions.
         create.progressNotify = true
         // A watch that has paused gets up to 1,000 revisions at once from etcd.

@@ -19,6 +19,10 @@ final class SharedWatches: Sendable {
     /// Keeps a member that ends each stream at once from being asked in a tight loop.
     private static let shortestStream: Duration = .milliseconds(100)
 
+    /// A member ends a stream three election timeouts after the loss of its leader, and tells its progress until then.
+    private static let progressInterval: Duration = .seconds(1)
+
+    let departures: Departures = Departures()
     private let connections: Connections
     private let pinned: Endpoint?
     private let state: Mutex<State>
@@ -92,6 +96,7 @@ final class SharedWatches: Sendable {
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     group.addTask { try await self.exchange(stream, requests, Attempt(following: attempt)) }
                     group.addTask { try await self.check(stream, of: attempt, reading: key) }
+                    group.addTask { try await self.followProgress(stream, of: attempt) }
                     defer { group.cancelAll() }
                     try await group.next()
                 }
@@ -112,9 +117,13 @@ final class SharedWatches: Sendable {
     }
 
     private func exchange(_ stream: StreamID, _ requests: Requests, _ attempt: Attempt) async throws {
-        try await attempt.stream("Watch/Watch", isTimed: false) { write in
-            for await request in requests { try await write(request) }
+        try await attempt.stream("Watch/Watch", isTimed: false, isResumable: true) { write in
+            for await request in requests {
+                if case .createRequest = request.requestUnion { attempt.expectResponse(true) }
+                try await write(request)
+            }
         } receive: { [self] (response: Etcdserverpb_WatchResponse) in
+            if response.created { attempt.expectResponse(false) }
             let hadContact = try change { state in
                 try state.table.received(response, on: stream)
                 defer { state.hasContact = true }
@@ -124,6 +133,29 @@ final class SharedWatches: Sendable {
                 connections.logger.info(
                     "watches have contact again", metadata: ["endpoint": "\(attempt.endpoint.name)"])
             }
+        }
+    }
+
+    /// Keeps quiet watches ahead of compactions, so that they can resume.
+    private func followProgress(_ stream: StreamID, of opening: Attempt) async throws {
+        var isExact: Bool? = connections.configuration.keepaliveInterval == nil ? false : nil
+        while isExact != false {
+            try await Task.sleep(for: Self.progressInterval)
+            if isExact == nil { isExact = await hasExactProgress(opening.endpoint) }
+            if isExact == true { change { $0.table.advanceQuietWatches(on: stream) } }
+        }
+        try await Latch().wait()
+    }
+
+    /// - Returns: nil if the member does not answer for now.
+    private func hasExactProgress(_ endpoint: Endpoint) async -> Bool? {
+        do {
+            let status: Etcdserverpb_StatusResponse = try await connections.attempting(
+                .local, within: connections.backgroundTimeout, at: endpoint
+            ) { try await $0.unary("Maintenance/Status", Etcdserverpb_StatusRequest()) }
+            return WatchTable.hasExactProgress(version: status.version)
+        } catch {
+            return (error as? ClientError)?.isPassing == true ? nil : false
         }
     }
 

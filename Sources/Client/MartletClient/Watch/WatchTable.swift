@@ -61,12 +61,20 @@ package struct WatchTable {
         var joinedLate: Bool = false
         var staleTokens: Int = 0
         var wasCreated: Bool = false
+        /// At its creation: the member's revision, and how many requests for progress the stream had sent.
+        var creation: (revision: Int64, progressRequests: Int) = (0, 0)
         var hasContact: Bool = true
         var notices: CircularBuffer<WatchNotice> = CircularBuffer(initialCapacity: 1)
         var bytes: Int = 0
         /// The events of a response whose last fragment has not come.
         var fragments: [Mvccpb_Event] = []
         var failure: ClientError?
+
+        /// It has had all changes up to this revision.
+        mutating func advance(to reached: Int64, before nextStream: StreamID) {
+            create.startRevision = max(create.startRevision, reached + 1)
+            if reached > seen.revision { (seen.revision, seenBefore) = (reached, nextStream) }
+        }
     }
 
     private struct Stream {
@@ -77,12 +85,26 @@ package struct WatchTable {
         var queue: CircularBuffer<WatchID> = []
         var creating: WatchID?
         var created: [Int64: WatchID] = [:]
-        var wantsProgress: Bool = false
+        var progress: Progress = Progress()
         var reached: Point = Point()
         /// Those that have found the open request.
         var checks: Int = 0
         /// Nothing has come since the last of them.
         var isQuiet: Bool = false
+    }
+
+    /// A stream's requests for progress. etcd leaves them unanswered while a watch is behind it, or ahead of it.
+    private struct Progress {
+        /// The readers want one to be sent.
+        var isWanted: Bool = false
+        /// The answers that the readers are to get.
+        var owed: Int = 0
+        var requests: Int = 0
+        var answers: Int = 0
+        /// The member answers only behind the events.
+        var isExact: Bool = false
+        /// etcd's proxy logs an error for each.
+        var isUnsupported: Bool = false
     }
 
     /// What a watch holds for its reader before it is paused.
@@ -136,7 +158,7 @@ package struct WatchTable {
     /// All watches get the answer.
     package mutating func requestProgress() {
         for stream in streams.keys.sorted() {
-            streams[stream]?.wantsProgress = true
+            streams[stream]?.progress.isWanted = true
             sendNext(on: stream)
         }
     }
@@ -147,6 +169,20 @@ package struct WatchTable {
         streams[stream]?.start = start
         streams[stream]?.reached = start
         sendNext(on: stream)
+    }
+
+    /// Older versions of etcd may answer a request for progress ahead of the events.
+    package static func hasExactProgress(version: String) -> Bool {
+        let numbers: [Int] = version.split { $0 == "." || $0 == "-" }.prefix(3).compactMap { Int($0) }
+        guard numbers.count == 3 else { return false }
+        return !numbers.lexicographicallyPrecedes(numbers[1] == 4 ? [3, 4, 31] : [3, 5, 13])
+    }
+
+    /// Asks a member with exact progress how far it is. The watches will resume from there; their readers see nothing.
+    package mutating func advanceQuietWatches(on stream: StreamID) {
+        streams[stream]?.progress.isExact = true
+        guard streams[stream].map({ $0.creating == nil && !$0.progress.isUnsupported }) == true else { return }
+        sendProgressRequest(on: stream)
     }
 
     /// Its watches go on elsewhere.
@@ -194,8 +230,7 @@ package struct WatchTable {
             }
             sendNext(on: stream)
         } else if response.watchID == -1 {
-            // It moves no watch on: etcd up to 3.5.7 answers a request for progress ahead of the events.
-            for id in streams[stream]?.created.values.sorted() ?? [] { deliver(response, to: id) }
+            progressed(response, on: stream)
         } else if let id = streams[stream]?.created[response.watchID] {
             guard !response.fragment else { return change(id) { $0.fragments += response.events } }
             var response = response
@@ -214,14 +249,35 @@ package struct WatchTable {
         Verdict(RPCError(code: .failedPrecondition, message: cancellation.cancelReason), from: "watch")
     }
 
+    private mutating func progressed(_ response: Etcdserverpb_WatchResponse, on stream: StreamID) {
+        streams[stream]?.progress.answers += 1
+        guard let (progress, ids) = streams[stream].map({ ($0.progress, $0.created.values) }) else { return }
+        let (reached, nextStream): (Int64, StreamID) = (response.header.revision, nextStream)
+        for id in ids where progress.isExact {
+            change(id) { watch in
+                // In etcd the confirmation of a watch can overtake an answer from before its creation.
+                guard progress.answers > watch.creation.progressRequests || reached > watch.creation.revision,
+                    watch.fragments.isEmpty
+                else { return }
+                watch.advance(to: reached, before: nextStream)
+            }
+        }
+        guard progress.owed > 0 else { return }
+        streams[stream]?.progress.owed -= 1
+        for id in ids.sorted() { deliver(response, to: id) }
+    }
+
     private mutating func created(_ id: WatchID, _ response: Etcdserverpb_WatchResponse, _ stream: StreamID) {
+        // etcd's proxy chooses numbers of its own, from 0.
+        if response.watchID == 0 { streams[stream]?.progress.isUnsupported = true }
         guard let watch = watches[id], watch.stream == stream else { return cancel(response.watchID, on: stream) }
-        // etcd's proxy chooses numbers of its own.
         streams[stream]?.created[response.watchID] = id
         if watch.wasCreated || !watch.hasContact { tell(id, .resumed(after: max(watch.create.startRevision - 1, 0))) }
         let (reached, nextStream) = (reached(by: stream), nextStream)
+        let progressRequests: Int = streams[stream]?.progress.requests ?? 0
         change(id) { watch in
             watch.fragments = []
+            watch.creation = (response.header.revision, progressRequests)
             if reached.revision > watch.seen.revision {
                 (watch.seen.revision, watch.seenBefore) = (reached.revision, nextStream)
             }
@@ -263,10 +319,7 @@ package struct WatchTable {
             reached = last.kv.modRevision
         }
         let nextStream = nextStream
-        change(id) { watch in
-            watch.create.startRevision = max(next, reached + 1)
-            if reached > watch.seen.revision { (watch.seen.revision, watch.seenBefore) = (reached, nextStream) }
-        }
+        change(id) { $0.advance(to: reached, before: nextStream) }
         deliver(response, to: id)
     }
 
@@ -362,8 +415,14 @@ package struct WatchTable {
             streams[stream]?.creating = id
             return actions.append(.send(stream, request))
         }
-        guard streams[stream]?.wantsProgress == true else { return }
-        streams[stream]?.wantsProgress = false
+        guard streams[stream]?.progress.isWanted == true else { return }
+        streams[stream]?.progress.isWanted = false
+        streams[stream]?.progress.owed += 1
+        sendProgressRequest(on: stream)
+    }
+
+    private mutating func sendProgressRequest(on stream: StreamID) {
+        streams[stream]?.progress.requests += 1
         actions.append(.send(stream, .with { $0.progressRequest = Etcdserverpb_WatchProgressRequest() }))
     }
 }

@@ -1,0 +1,42 @@
+internal import GRPCCore
+internal import MartletEtcdProto
+internal import SwiftProtobuf
+
+extension Connections {
+    /// Asks a member for what a client would: a linearizable read, and the members, which it holds back, like new
+    /// watches, while it installs a snapshot.
+    @Sendable func probe(_ endpoint: Endpoint) async -> Monitor.Answer {
+        var metadata: Metadata = ["hasleader": "true"]
+        // Martlet refuses a call without a user at once, and one without a permission after it has caught up.
+        let token: String? = if case .token(let text) = configuration.credentials { text } else { tokens.newest?.text }
+        if let token { metadata.addString(token, forKey: "token") }
+        let first: Attempt = Attempt(
+            at: endpoint, metadata, until: .now + max(configuration.keepaliveTimeout.bounded, .seconds(1)),
+            configuration, isUrgent: true)
+        do {
+            let _: Etcdserverpb_RangeResponse? = try await answer(
+                to: "KV/Range",
+                Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (ByteString("health").data, true) }, first)
+            let list: Etcdserverpb_MemberListResponse? = try await answer(
+                to: "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true },
+                Attempt(following: first))
+            endpoint.hasServed()
+            return .serves(term: list?.header.raftTerm ?? 0)
+        } catch {
+            guard let status = RPCError(ofCall: error) else { return .fails }
+            let verdict: Verdict = Verdict(status, from: endpoint.name)
+            endpoint.hasFailed(callBegunAt: first.start, isSilent: verdict.isSilent)
+            return verdict.isUnapplied ? .refuses : .fails
+        }
+    }
+
+    /// - Returns: nil for a refusal that any member would give.
+    private func answer<Response: Message>(to method: String, _ request: some Message, _ attempt: Attempt) async throws
+        -> Response?
+    {
+        do { return try await attempt.unary(method, request) } catch let status as RPCError {
+            guard Verdict(status, from: "").remedy != .anotherMember else { throw status }
+            return nil
+        }
+    }
+}

@@ -1,0 +1,106 @@
+internal import NIOCore
+internal import Synchronization
+
+/// The deletions in the queues of semaphores. The waiters of a client share one watch for each queue.
+final class Departures: Sendable {
+    private typealias Signal = AsyncThrowingStream<Never, any Error>
+
+    private struct Feed {
+        let number: Int
+        let task: Task<Void, Never>
+        /// All deletions after this revision are in `recent`, or have yet to come.
+        var start: Int64
+        var recent: CircularBuffer<(key: ByteString, revision: Int64)> = CircularBuffer()
+        var waiters: [Int: (keys: Set<ByteString>, signal: Signal.Continuation)] = [:]
+    }
+
+    /// For a waiter whose read of the queue is older than the watch's last events.
+    private static let maxRecent: Int = 256
+
+    private let feeds: Mutex<[ByteString: Feed]> = Mutex([:])
+    private let count: Atomic<Int> = Atomic(0)
+
+    /// Also returns if a deletion may have been missed. The keys include their namespace.
+    /// - Parameter subscribe: makes a watch of the prefix that begins behind the revision.
+    func awaitDeletion(
+        ofOneOf keys: Set<ByteString>, under prefix: ByteString, after revision: Int64,
+        subscribe: @escaping @Sendable () -> Subscription
+    ) async throws {
+        let (signal, sink): (Signal, Signal.Continuation) = Signal.makeStream()
+        let number: Int = count.wrappingAdd(1, ordering: .relaxed).newValue
+        let waits: Bool = feeds.withLock { feeds in
+            if let feed = feeds[prefix] {
+                guard feed.start <= revision,
+                    !feed.recent.contains(where: { $0.revision > revision && keys.contains($0.key) })
+                else { return false }
+            } else {
+                let task: Task<Void, Never> = Task.detached { await self.follow(subscribe(), prefix, as: number) }
+                feeds[prefix] = Feed(number: number, task: task, start: revision)
+            }
+            feeds[prefix]?.waiters[number] = (keys, sink)
+            return true
+        }
+        guard waits else { return }
+        defer {
+            feeds.withLock { feeds in
+                feeds[prefix]?.waiters[number] = nil
+                return feeds[prefix]?.waiters.isEmpty == true ? feeds.removeValue(forKey: prefix) : nil
+            }?.task.cancel()
+        }
+        for try await _ in signal {}
+        try Task.checkCancellation()
+    }
+
+    private func follow(_ subscription: Subscription, _ prefix: ByteString, as number: Int) async {
+        var reader: WatchReader = WatchReader(subscription, in: "")
+        var failure: (any Error)?
+        do {
+            while let deletions = try await reader.nextDeletions() {
+                let woken: [Signal.Continuation] = feeds.withLock { feeds in
+                    guard let index = feeds.index(forKey: prefix), feeds.values[index].number == number else {
+                        return []
+                    }
+                    return Self.record(deletions, in: &feeds.values[index])
+                }
+                for signal in woken { signal.finish() }
+            }
+        } catch {
+            failure = error
+        }
+        let ended: Feed? = feeds.withLock { $0[prefix]?.number == number ? $0.removeValue(forKey: prefix) : nil }
+        for waiter in (ended?.waiters ?? [:]).values { waiter.signal.finish(throwing: failure) }
+    }
+
+    /// - Returns: the waiters that they concern.
+    private static func record(_ deletions: [(key: ByteString, revision: Int64)], in feed: inout Feed) -> [Signal
+        .Continuation]
+    {
+        for deletion in deletions { feed.recent.append(deletion) }
+        while feed.recent.count > maxRecent { feed.start = feed.recent.removeFirst().revision }
+        return feed.waiters.values.filter { waiter in deletions.contains { waiter.keys.contains($0.key) } }.map(
+            \.signal)
+    }
+}
+
+extension WatchReader {
+    /// - Returns: those of the next revision; nil if some may have been missed.
+    mutating func nextDeletions() async throws -> [(key: ByteString, revision: Int64)]? {
+        do {
+            while true {
+                switch try await next() {
+                case .changes(let changes):
+                    return changes.compactMap {
+                        if case .delete(let key, let revision) = $0.event { (key, revision) } else { nil }
+                    }
+                case .lostContact: continue
+                // The cluster may have been restored meanwhile.
+                case .resumed: return nil
+                }
+            }
+        } catch let error as ClientError where error.code == .compacted || error.code == .refused {
+            // Another watch of its stream may have had too large a response.
+            try await Task.sleep(for: .milliseconds(error.code == .refused ? 500 : 0))
+            return nil
+        }
+    }
+}

@@ -35,6 +35,10 @@ class Release:
             kubectl create namespace {self.namespace}
             kubectl label namespace {self.namespace} pod-security.kubernetes.io/enforce=restricted
             kubectl config set-context --current --namespace {self.namespace}""")
+        # Without a request, a member gets no processor time while the control plane on its node is busy.
+        limits = {"limits": [{"type": "Container", "defaultRequest": {"cpu": "200m"}}]}
+        manifest = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "cpu"}, "spec": limits}
+        cluster.run(f"kubectl apply --namespace {self.namespace} -f -", json.dumps(manifest))
         wait_for("the service account", lambda: self.get("serviceaccount default"))
         for node in cluster.nodes:
             cluster.add_volumes(node, 12)

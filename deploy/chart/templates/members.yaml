@@ -132,10 +132,17 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
+          {{- if semverCompare ">= 1.30.0-0" .Capabilities.KubeVersion.Version }}
+          # Until the nodes have taken the pod out of the service: a connection to an address that is gone hangs.
+          lifecycle:
+            preStop: {sleep: {seconds: 3}}
+          {{- end }}
           # A new pod has a new address. Until it reaches all members that are alive, no other pod may be taken away.
           # It may wait long for its turn to join, and a restart after a day does no harm.
           startupProbe:
             httpGet: {path: "/readyz?include=peer_connections", port: metrics}
+            # Longer than the pods of a cluster that this one replaces take to stop.
+            initialDelaySeconds: 5
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 43200

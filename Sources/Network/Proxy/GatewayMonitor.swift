@@ -7,8 +7,8 @@ internal import Synchronization
 
 /// Probes a gateway's members while it has clients without TLS. With TLS it has no certificate to do so.
 ///
-/// A member that fails while another one serves is tried last. If that happens twice in a row, and the other one is
-/// much quicker, its connections are closed.
+/// A member that fails while another one serves is tried last. If that happens twice in a row, its connections are
+/// closed. Slowness counts for that only beside a member that is much quicker: all may be slow.
 final class GatewayMonitor: Sendable {
     private struct State {
         /// By the member's index: the sockets to it, and to its clients.
@@ -20,7 +20,7 @@ final class GatewayMonitor: Sendable {
     /// The connections of the probes. Used on one event loop.
     private final class Rounds {
         var probes: [Int: MemberProbe] = [:]
-        /// Those that have failed in the last round while another one served quickly.
+        /// Those that have failed in the last round, in a way that counts.
         var outdone: Set<Int> = []
     }
 
@@ -53,7 +53,7 @@ final class GatewayMonitor: Sendable {
 
     private func run(_ rounds: Rounds, on loop: any EventLoop) {
         let start: NIODeadline = .now()
-        var faults: [Int: String] = [:]
+        var faults: [Int: GRPCStatus] = [:]
         var (answers, hasQuickMember): (Int, Bool) = (0, false)
         for index in urls.indices {
             probe(index, rounds, on: loop) { [self] fault in
@@ -73,15 +73,15 @@ final class GatewayMonitor: Sendable {
         }
     }
 
-    private func judge(_ faults: [Int: String], hasQuickMember: Bool, _ rounds: Rounds) {
+    private func judge(_ faults: [Int: GRPCStatus], hasQuickMember: Bool, _ rounds: Rounds) {
         let failed: Set<Int> = Set(faults.keys)
         let before: Set<Int> = state.withLock { exchange(&$0.unfit, with: failed) }
         for index in failed.subtracting(before).sorted() {
             logger.warning(
                 "an endpoint does not serve",
-                metadata: ["address": "\(urls[index].address)", "error": "\(faults[index] ?? "")"])
+                metadata: ["address": "\(urls[index].address)", "error": "\(faults[index]?.message ?? "")"])
         }
-        let outdone: Set<Int> = hasQuickMember ? failed : []
+        let outdone: Set<Int> = failed.filter { hasQuickMember || faults[$0]?.code != GRPCStatus.deadlineExceeded }
         for index in exchange(&rounds.outdone, with: outdone).intersection(outdone).sorted() {
             let channels: [any Channel] = state.withLock { Array($0.channels[index].values) }
             if !channels.isEmpty {
@@ -92,12 +92,14 @@ final class GatewayMonitor: Sendable {
     }
 
     /// - Parameter finish: gets nil if the member serves.
-    private func probe(_ index: Int, _ rounds: Rounds, on loop: any EventLoop, _ finish: @escaping (String?) -> Void) {
+    private func probe(
+        _ index: Int, _ rounds: Rounds, on loop: any EventLoop, _ finish: @escaping (GRPCStatus?) -> Void
+    ) {
         func read(_ probe: MemberProbe) {
             probe.read(within: Self.probeTime) { fault in
                 // The network may have lost this connection alone.
                 if fault?.code == GRPCStatus.deadlineExceeded { rounds.probes.removeValue(forKey: index)?.close() }
-                finish(fault?.message)
+                finish(fault)
             }
         }
         if let probe = rounds.probes[index], probe.connection.takesCalls { return read(probe) }
@@ -108,7 +110,7 @@ final class GatewayMonitor: Sendable {
         GRPCClientConnection.connect(host: url.host, port: url.port, group: loop, configuration: settings)
             .assumeIsolated().whenComplete { result in
                 switch result {
-                case .failure(let error): finish(NetworkErrorText.text(error))
+                case .failure(let error): finish(.retryable(NetworkErrorText.text(error)))
                 case .success(let connection):
                     let probe: MemberProbe = MemberProbe(url, connection)
                     rounds.probes[index] = probe

@@ -68,6 +68,12 @@ package final class TestNetwork: Sendable {
         [Self.program("ip") ?? "ip", "netns", "exec", namespace(i + 1)]
     }
 
+    /// The address of the clients, whom no cut separates from a member.
+    package static let clientHost: String = address(hub)
+
+    /// The command prefix that runs a program as a client.
+    package var clientWrapper: [String] { wrapper(Self.hub - 1) }
+
     private func namespace(_ number: Int) -> String { number == Self.hub ? "\(name)-hub" : "\(name)-m\(number)" }
     private static func address(_ number: Int) -> String { "10.77.0.\(number)" }
     private static func link(_ number: Int) -> String { "02:00:00:00:00:" + Hex.text([UInt8(number)]) }

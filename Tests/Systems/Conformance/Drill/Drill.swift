@@ -89,7 +89,7 @@ struct Drill {
         return hasReference ? Programs.etcd37(for: "the drill") : Programs.etcd35(for: "the drill")
     }
 
-    static var names: [String] { (0..<3).map { "IP:\(TestNetwork.host($0))" } }
+    static var names: [String] { ((0..<3).map(TestNetwork.host) + [TestNetwork.clientHost]).map { "IP:\($0)" } }
 
     private func enableAuthentication() async throws {
         let root = try await AuthClient.connect(to: try #require(cluster.members[0].server))
@@ -101,14 +101,16 @@ struct Drill {
     }
 
     private func run(seed: UInt64) async throws -> String {
+        let fronts: DrillFronts? = row.isEtcd ? nil : try await DrillFronts(self)
         let programs = try await DrillClients(
             row, endpoints: cluster.members.compactMap(\.server?.endpoint), security,
-            fronts: row.isEtcd ? nil : DrillFronts(self), on: NetworkLoops.loop(in: faulty.network))
+            fronts: fronts, on: NetworkLoops.loop(in: faulty.network))
         let backups = row.isEtcd ? nil : try await DrillBackups(self)
         let figures = try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { await programs.run(seed: seed) }
             defer { group.cancelAll() }
             try await cluster.wait("the Swift clients to begin") { programs.areMirrorsCurrent }
+            try fronts?.openOtherMembers()
             if row.fault == .restored { try await restore(under: programs) }
             try await cluster.moveLeadership(to: row.leader)
             try await backups?.awaitHealth()
@@ -118,6 +120,7 @@ struct Drill {
             let figures = row.isEtcd ? try await runAtEtcd() : try await runUnderLoad(seed: seed)
             try await cluster.wait("the mirrors to catch up", atMost: .seconds(30)) { programs.areMirrorsCurrent }
             try await backups?.writeDue()
+            try fronts?.judge()
             let isCutOff = [.frozen, .silent].contains(row.fault) || row.isEtcd && row.fault == .hangingDisk
             return figures + (try programs.judge(during: start..<start + .seconds(row.seconds), isCutOff: isCutOff))
         }

@@ -7,8 +7,8 @@ import Synchronization
 import TestSupport
 
 /// Programs on `MartletClient` with its default times: holders of a lock, candidates of an election, and mirrors. One
-/// of each knows the sick member alone, and the others know all three. One more of each is behind the gateway, and
-/// one behind the proxy.
+/// of each knows the sick member alone, and the others know all three. One more of each is behind each gateway and
+/// each proxy.
 final class DrillClients: Sendable {
     private typealias Instant = ContinuousClock.Instant
 
@@ -52,7 +52,7 @@ final class DrillClients: Sendable {
             settings.tls = .init(
                 trustedAuthoritiesFile: security.authority, certificateFile: security.client.certificate,
                 keyFile: security.client.key)
-            if endpoints.first == fronts?.proxy {
+            if fronts?.proxies.contains(endpoints[0]) == true {
                 (settings.tls, settings.credentials) = (nil, .password(user: "root", password: "root"))
             }
             settings.eventLoops = loop
@@ -62,7 +62,7 @@ final class DrillClients: Sendable {
         let sick = endpoints[Drill.victim]
         clients =
             try (0..<Self.mirrors).map { try client($0 == 0 ? [sick] : endpoints) }
-            + (fronts.map { try [client([$0.gateway]), client([$0.proxy])] } ?? [])
+            + (fronts.map { try ($0.gateways + $0.proxies).map { try client([$0]) } } ?? [])
         writer = try client(endpoints.filter { $0 != sick })
     }
 
@@ -115,8 +115,10 @@ final class DrillClients: Sendable {
                         continue
                     }
                     if mirror?.lostContact == nil { state.silence = max(state.silence, .now - missed.time) }
-                    // A connection through the gateway stays at a member that refuses its calls.
-                    let isBound = number == 0 || number == Self.mirrors && row.outcome == .refused
+                    // A connection with TLS through a gateway stays at a member that refuses its calls.
+                    let isBound =
+                        number == 0 || number == Self.mirrors && row.outcome == .refused
+                        || number == Self.mirrors + 1 && row.fault == .silent && fronts != nil
                     if !isBound { state.lag = max(state.lag, .now - missed.time) }
                 }
             }

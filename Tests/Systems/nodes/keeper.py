@@ -87,13 +87,17 @@ def run(folder: Path, is_kept: bool) -> None:
     hierarchies = cgroups.hierarchies()
     namespaces = ["unshare", "--net", "--pid", "--fork", "--kill-child"]
     child = subprocess.Popen([*namespaces, *(["sleep", "infinity"] if is_kept else ["cat"])])
-    with suppress(Failure):
+    try:
         switch = wait_for("the switch", lambda: descendant(child.pid, 1), 30)
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
             signal.signal(number, lambda *_: switch.kill() if child.poll() is None else None)
         if keeper := Process.find(os.getpid()):
             keeper.save(folder / "keeper")
         switch.save(folder / "switch")
+    except BaseException:
+        # Without its record nothing could end a kept switch.
+        child.kill()
+        raise
     child.wait()
     remove(folder, hierarchies)
 

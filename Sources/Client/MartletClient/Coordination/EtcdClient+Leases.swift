@@ -102,18 +102,16 @@ extension EtcdClient {
         let tenure: Tenure = Tenure(lease, renewed: asked, readable: readable.map { namespace + $0 })
         let result: Swift.Result<Result, any Error>
         do {
-            // The grant may have waited for a leader.
+            let race = Race()
+            connections.renewals.add(tenure, of: self, for: race)
+            defer { connections.renewals.remove(tenure) }
+            // The grant may have waited for a leader, or behind many others.
             if ContinuousClock.now > tenure.nextRenewal {
-                try await renew([tenure], within: timeout) { _, _ in }
+                try await tenure.awaitAnswer(within: timeout)
                 guard tenure.hasBeenRenewed else { throw Self.leaseNotFound }
             }
-            let race = Race()
             tenure.setAlarm(on: connections.endpoints.all[0].executor.loop, for: race)
-            connections.renewals.add(tenure, of: self, for: race)
-            defer {
-                tenure.endAlarm()
-                connections.renewals.remove(tenure)
-            }
+            defer { tenure.endAlarm() }
             result = .success(
                 try await race.run(
                     { try await body(lease) }, against: tenure.expire,
@@ -151,6 +149,7 @@ extension EtcdClient {
                 try await Attempt(following: attempt).renew(leases) { response in
                     guard let tenure = open.withLock({ $0.removeValue(forKey: response.id) }) else { return }
                     if response.ttl > 0 { tenure.wasRenewed(asOf: attempt.start) }
+                    tenure.answered.open()
                     report(tenure.lease.id, response.ttl > 0)
                 }
             }

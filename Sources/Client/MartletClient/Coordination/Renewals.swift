@@ -38,7 +38,8 @@ final class Renewals: Sendable {
     /// - Parameter race: is lost if the lease has ended.
     func add(_ tenure: Tenure, of client: EtcdClient, for race: Race) {
         state.withLock { $0.entries[ObjectIdentifier(tenure)] = Entry(tenure: tenure, race: race, client: client) }
-        schedule(tenure, at: tenure.nextRenewal)
+        // One that is due already waits a moment for others.
+        schedule(tenure, at: max(tenure.nextRenewal, .now + tenure.lease.timeToLive / 100))
     }
 
     func remove(_ tenure: Tenure) {
@@ -92,7 +93,9 @@ final class Renewals: Sendable {
     private func renew(_ batch: [Entry]) async {
         let (client, timeToLive): (EtcdClient, Duration) = (batch[0].client, batch[0].tenure.lease.timeToLive)
         let open: Mutex<[LeaseID: Entry]> = Mutex(Dictionary(batch.map { ($0.tenure.lease.id, $0) }) { $1 })
-        let limit: Duration = batch.reduce(timeToLive / 5) { max($0, $1.tenure.end - .now) }
+        let limit: Duration = batch.reduce(timeToLive / 5) { limit, entry in
+            max(limit, entry.tenure.hasBeenRenewed ? entry.tenure.end - .now : entry.client.timeout)
+        }
         do {
             try await client.renew(batch.map(\.tenure), within: limit) { id, exists in
                 guard let entry = open.withLock({ $0.removeValue(forKey: id) }) else { return }

@@ -16,6 +16,8 @@ final class Tenure: Sendable {
     let lease: Lease
     /// A key that the user may read.
     let readable: ByteString?
+    /// Opens with the first answer to a renewal.
+    let answered: Latch = Latch()
     private let state: Mutex<State>
 
     init(_ lease: Lease, renewed: ContinuousClock.Instant, readable: ByteString?) {
@@ -33,6 +35,18 @@ final class Tenure: Sendable {
 
     func wasRenewed(asOf sent: ContinuousClock.Instant) {
         state.withLock { ($0.renewed, $0.took, $0.hasBeenRenewed) = (sent, .now - sent, true) }
+    }
+
+    func awaitAnswer(within limit: Duration) async throws {
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            group.addTask { try await self.answered.wait() }
+            group.addTask { [lease] in
+                try await Task.sleep(for: limit.bounded)
+                throw ClientError(.timedOut, "context deadline exceeded while renewing lease \(lease.id)")
+            }
+            defer { group.cancelAll() }
+            try await group.next()
+        }
     }
 
     /// On a clock that goes on while the machine sleeps.

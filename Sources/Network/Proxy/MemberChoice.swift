@@ -26,6 +26,8 @@ final class MemberChoice {
     private var current: MemberLink?
     /// Like a change that has failed since the last probe.
     private var doubted: TrialChange?
+    /// For each call of ``connect(_:)`` to an endpoint; longer after a failure.
+    private var connectTime: TimeAmount = MemberChoice.patience
     /// New calls go to another member from now on.
     var didMove: () -> Void = {}
 
@@ -46,21 +48,22 @@ final class MemberChoice {
     func connect(_ finish: @escaping (GRPCStatus?) -> Void) {
         let ending: (Result<MemberSearch.Found, GRPCStatus>) -> Void = { [self] result in
             if case .success(let found) = result { adopt(found.probe) }
+            connectTime = result.failure == nil ? Self.patience : min(connectTime * 2, Self.longestPatience)
             finish(result.failure)
         }
         guard let current, current.isOpen else {
             let all: [ServerURL] = endpoints.all
             return search.find(
-                all.count > 1 ? .read : .answer, among: all, within: Self.patience, orAtLeast: .answers, ending)
+                all.count > 1 ? .read : .answer, among: all, within: connectTime, orAtLeast: .answers, ending)
         }
         awaitAnswer(from: current)
         // It may serve the connections that it has, and take no further one.
-        search.find(.answer, among: current.isFull ? [] : [current.url], within: Self.patience) { [self] result in
+        search.find(.answer, among: current.isFull ? [] : [current.url], within: connectTime) { [self] result in
             let rest: [ServerURL] = others(than: current).filter { url in
                 !links.contains { $0.url == url && $0.isFull }
             }
             guard case .failure = result, !rest.isEmpty else { return ending(result) }
-            search.find(.read, among: rest, within: Self.patience, ending)
+            search.find(.read, among: rest, within: connectTime, ending)
         }
     }
 

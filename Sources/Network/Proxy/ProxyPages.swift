@@ -45,6 +45,9 @@ final class ProxyCounters: Sendable {
 final class ProxyPages: ChannelInboundHandler {
     typealias InboundIn = HTTPServerRequestPart
 
+    /// How long `/health` waits for a member that serves. A search among members that all hang takes longer.
+    private static let healthTime: TimeAmount = .seconds(5)
+
     private let upstream: Upstream
     private let counters: ProxyCounters
     private var hasRequest: Bool = false
@@ -73,7 +76,9 @@ final class ProxyPages: ChannelInboundHandler {
         case "/metrics", "/proxy/metrics": respond(.ok, "text/plain; version=0.0.4", counters.page)
         case "/health", "/proxy/health":
             let refusesClients: Bool = counters.files.contains(where: \.refusesConnections)
-            upstream.awaitService(for: .zero) { fault in
+            var hasAnswered: Bool = false
+            let answer: (GRPCStatus?) -> Void = { fault in
+                if exchange(&hasAnswered, with: true) { return }
                 let reason: String =
                     fault.map { "GET ERROR:\($0.message)" }
                     ?? (refusesClients ? "--client-crl-file cannot be read" : "")
@@ -82,6 +87,8 @@ final class ProxyPages: ChannelInboundHandler {
                 ])
                 respond(reason.isEmpty ? .ok : .serviceUnavailable, "application/json", body.text)
             }
+            upstream.awaitService(for: .zero, answer)
+            upstream.loop.assumeIsolated().scheduleTask(in: Self.healthTime) { answer(.deadlinePassed) }
         default: respond(.notFound, "text/plain", "404 page not found\n")
         }
     }

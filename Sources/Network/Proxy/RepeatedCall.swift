@@ -68,7 +68,9 @@ final class RepeatedCall {
                 if fault == nil { retry(after: status) } else { complete(.failure(status)) }
             }
         }
-        if status.isPassing { retry(after: status) } else { complete(.failure(status)) }
+        // No other attempt mends these: the client or the operator has to.
+        let lasts: Bool = status.isOverQuota || GRPCStatus.namesStaleToken(status.message)
+        if status.isPassing, !lasts { retry(after: status) } else { complete(.failure(status)) }
     }
 
     private func retry(after status: GRPCStatus) {

@@ -194,6 +194,13 @@ extension GRPCStatus {
     var isLackOfLeader: Bool { message == "etcdserver: no leader" }
     var isRefusalOfLearner: Bool { message == "etcdserver: rpc not supported for learner" }
     var isTooLarge: Bool { message.contains("larger than max") }
+    var isOverQuota: Bool { message.hasSuffix("database space exceeded") }
+
+    /// Whether it is a refusal after which a client with a password logs in again.
+    static func namesStaleToken(_ text: String) -> Bool {
+        ["invalid auth token", "auth store is old", "revision in header is old", "user name is empty"]
+            .contains(where: text.contains)
+    }
 
     /// Whether the member or the connection is at fault, and not the request or its user.
     var isPassing: Bool { Self.passingCodes.contains(code) && !isTooLarge }

@@ -88,9 +88,6 @@ final class WatchFeeds {
 
 /// One watch at the member, for all watchers of its subject that need nothing before `next`.
 final class WatchFeed {
-    /// Refusals after which a client with a password logs in again.
-    private static let staleTokens: [String] = ["invalid auth token", "auth store is old", "user name is empty"]
-
     private let subject: Watcher.Subject
     private unowned let all: WatchFeeds
     private(set) var next: Int64
@@ -218,7 +215,7 @@ final class WatchFeed {
     }
 
     private func cancelled(_ response: Etcdserverpb_WatchResponse) {
-        if Self.staleTokens.contains(where: response.cancelReason.contains) { return endStreams(Self.stale) }
+        if GRPCStatus.namesStaleToken(response.cancelReason) { return endStreams(Self.stale) }
         dissolve(as: response, keepingFrom: response.compactRevision == 0 ? nil : response.compactRevision)
     }
 

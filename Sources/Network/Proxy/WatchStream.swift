@@ -82,23 +82,34 @@ final class WatchStream: ProxiedCall {
             request.key.isEmpty ? Data([0]) : request.key, request.rangeEnd)
         if request.key.isEmpty, !feeds.namespace.prefix.isEmpty { subject.request.key = feeds.namespace.prefix }
         (subject.request.filters, subject.request.prevKv) = (request.filters, request.prevKv)
-        let step: Etcdserverpb_RequestOp = .with {
-            ($0.requestRange.key, $0.requestRange.rangeEnd) = (subject.request.key, subject.request.rangeEnd)
-            $0.requestRange.serializable = true
+        let range: Etcdserverpb_RangeRequest = .with {
+            ($0.key, $0.rangeEnd) = (subject.request.key, subject.request.rangeEnd)
+            ($0.serializable, $0.countOnly) = (true, true)
         }
-        check = RepeatedCall(
-            "KV/Txn", Etcdserverpb_TxnRequest.with { $0.failure = [step] }, as: downstream.caller, at: feeds.upstream
-        ) {
+        let txn: Etcdserverpb_TxnRequest = .with { $0.failure = [.with { $0.requestRange = range }] }
+        check = RepeatedCall("KV/Txn", txn, as: downstream.caller, at: feeds.upstream) {
             [self] (result: Result<Etcdserverpb_TxnResponse, GRPCStatus>) in
-            check = nil
-            switch result {
-            case .success(let response): created(request, subject, response.header)
-            // The client has asked for this end.
-            case .failure(let status) where status.isLackOfLeader: return downstream.end(status)
-            case .failure(let status): refuse(status.cancelReason, Etcdserverpb_ResponseHeader())
+            guard result.failure?.isOverQuota == true else { return checked(request, subject, result.map(\.header)) }
+            // Old releases of etcd refuse every transaction then.
+            check = RepeatedCall("KV/Range", range, as: downstream.caller, at: feeds.upstream) {
+                [self] (counted: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
+                checked(request, subject, counted.map(\.header))
             }
-            work()
         }
+    }
+
+    private func checked(
+        _ request: Etcdserverpb_WatchCreateRequest, _ subject: Watcher.Subject,
+        _ result: Result<Etcdserverpb_ResponseHeader, GRPCStatus>
+    ) {
+        check = nil
+        switch result {
+        case .success(let header): created(request, subject, header)
+        // The client has asked for this end.
+        case .failure(let status) where status.isLackOfLeader: return downstream.end(status)
+        case .failure(let status): refuse(status.cancelReason, Etcdserverpb_ResponseHeader())
+        }
+        work()
     }
 
     private func created(
@@ -196,10 +207,12 @@ final class WatchStream: ProxiedCall {
             sources[ObjectIdentifier(feed)] = feed
         }
         var headers: [Etcdserverpb_ResponseHeader] = []
+        let known: Set<ObjectIdentifier> = Set(sources.keys)
         for feed in sources.values {
-            feed.requestProgress(for: self) { [weak self, count = sources.count, known = Set(sources.keys)] header in
+            feed.requestProgress(for: self) { [weak self] header in
                 headers.append(header)
-                guard let self, headers.count == count, let oldest = headers.min(by: { $0.revision < $1.revision }),
+                guard let self, headers.count == known.count,
+                    let oldest = headers.min(by: { $0.revision < $1.revision }),
                     watchers.values.allSatisfy({ watcher in
                         watcher.feed.map { known.contains(ObjectIdentifier($0)) } == true
                             && watcher.next <= oldest.revision + 1

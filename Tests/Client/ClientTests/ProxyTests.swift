@@ -344,8 +344,8 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
                 }
                 #expect(ids.count == 3)
                 #expect(try await front.page("/version").contains("etcdserver"))
-                // Both sockets of a connection are closed when its client has left. There remain the listener, the first
-                // client's connection, and a probe of each member that runs.
+                // Both sockets of a connection are closed when its client has left. There remain the listener, the
+                // first client's connection, and a probe of each member that runs.
                 try await eventually {
                     try FileManager.default.contentsOfDirectory(atPath: "/proc/\(front.pid)/fd").count {
                         (try? FileManager.default.destinationOfSymbolicLink(

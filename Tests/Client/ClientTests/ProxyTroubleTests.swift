@@ -124,6 +124,30 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
         }
     }
 
+    /// That etcd refuses the transaction by which the proxy checks a watch.
+    @Test func aWatchIsCreatedAtAnOldEtcdOverItsQuota() async throws {
+        try await withCluster(.etcd35, arguments: ["--quota-backend-bytes=1"]) { members, _ in
+            try await Front.run("grpc-proxy", before: members) { front, _ in
+                let watches: Watches = try await Watches("Watch/Watch", at: front)
+                try watches.watch("k")
+                try await watches.wait(for: 1)
+                #expect(watches.responses.value[0].created && !watches.responses.value[0].canceled)
+            }
+        }
+    }
+
+    @Test func itConnectsToAMemberThatTakesSecondsToAnswer() async throws {
+        try await withCluster(.martlet) { members, _ in
+            let relay: Relay = try await Relay(to: members[0])
+            defer { relay.cut() }
+            relay.state.change { $0.delay = .milliseconds(1200) }
+            try await Front.run("grpc-proxy", before: [], ["--endpoints=\(relay.endpoint)"]) { _, client in
+                let revision: Int64 = try await client.put("k", "")
+                #expect(revision == 2)
+            }
+        }
+    }
+
     /// Two clusters of one stand for members with and without space.
     @Test func changesGoToAMemberThatTakesThem() async throws {
         try await withCluster(.martlet, arguments: ["--quota-backend-bytes=1"]) { full, _ in

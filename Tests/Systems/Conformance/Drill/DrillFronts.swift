@@ -2,8 +2,8 @@ import TestSupport
 
 /// `martlet gateway` and `martlet grpc-proxy` before all members, on the machine of a healthy one.
 ///
-/// A silent member is cut off from that machine, too. So those rows have a second pair beside the clients, which reaches
-/// the member, and begins at it.
+/// A silent member is cut off from that machine, too. So those rows have a second pair beside the clients, which
+/// reaches the member, and begins at it.
 final class DrillFronts: Sendable {
     /// It passes TLS through.
     let gateways: [String]

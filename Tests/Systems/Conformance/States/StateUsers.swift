@@ -10,8 +10,8 @@ import TestSupport
 
 /// A backup, and Swift clients that are direct, behind a gateway and behind a proxy. All begin at the first member.
 ///
-/// Each client watches one key, and must see each of its versions once. The Swift client would hide the end of a stream,
-/// so there are also bare streams at the proxy.
+/// Each client watches one key, and must see each of its versions once. The Swift client would hide the end of a
+/// stream, so there are also bare streams at the proxy.
 final class StateUsers: Sendable {
     private typealias Failed = ClusterUnderTest.Failed
 

@@ -17,6 +17,7 @@ joinOnly: false
 # An upgrade is refused while a member is not ready, because it would restart a ready one.
 allowUnready: false
 # In an upgrade, the time between a pod's getting ready and the restart of the next: as long as DNS caches an address.
+# Kubernetes before 1.34 does not wait for it.
 minReadySeconds: 30
 clusterDomain: cluster.local
 # Further flags of the server, such as --auto-compaction-retention=24h. --wal-dir and --config-file are refused.

@@ -37,6 +37,16 @@ import Testing
         }
     }
 
+    @Test func theHookRefusesARollbackToAnotherCluster() async throws {
+        let result: Subprocess.Result = try await Subprocess.run(
+            "/usr/bin/env",
+            [
+                "MARTLET_STATEFUL_SET=db-r1", tool("martletctl"), "kubernetes", "shrink", "--pod=db-0", "--replicas=3",
+                "--domain=.invalid",
+            ])
+        #expect(result.status == 1 && result.errorText.contains("--no-hooks"))
+    }
+
     @Test func aFounderGetsItsFirstFlagsAgain() async throws {
         try await withStoppedMember { directory in
             #expect(try await !run(directory + "/old", replicas: 1).succeeded().contains("--initial-cluster"))

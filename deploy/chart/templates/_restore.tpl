@@ -50,7 +50,7 @@
 {{- $labels := .metadata.labels | default dict }}
 {{- $number := get $labels "app.kubernetes.io/component" | regexFind "^member-r[0-9]+$" | trimPrefix "member-r" }}
 {{- if and (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (gt (atoi $number) (atoi $generation)) }}
-{{- fail (printf "the claim %s is of restore %s: set restores.%s.done=true to use its data, or delete its claims"
+{{- fail (printf "the claim %s is of restore %s: if that has succeeded, set restores.%s.done=true; else delete it"
     .metadata.name $number $number) }}
 {{- end }}
 {{- end }}

@@ -1,6 +1,9 @@
 {{- $name := include "martlet.name" . }}
 {{- $scheme := include "martlet.scheme" . }}
 {{- if not (has (int .Values.replicas) (untilStep 1 100 1)) }}{{ fail "replicas must be from 1 to 99" }}{{ end }}
+{{- if not (regexMatch "^[0-9]+$" (dig "minReadySeconds" 30 .Values.AsMap | toString)) }}
+{{- fail "minReadySeconds must be a whole number" }}
+{{- end }}
 {{- $set := include "martlet.set" . }}
 {{- $generation := include "martlet.generation" . }}
 {{- $fixed := dict "tls" .Values.tls.enabled "clusterDomain" .Values.clusterDomain "storage" .Values.storage }}

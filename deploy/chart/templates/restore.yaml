@@ -13,8 +13,8 @@
 {{- if include "martlet.hasClaim" (list $ .) }}{{ $hasRun = true }}{{ end }}
 {{- end }}
 {{- if $restore.done }}
-{{- if not (or $isBlind $hasFirst $hasRun) }}
-{{- fail (printf "restore %s is not done: it has no claims" $generation) }}
+{{- if not (or $isBlind $hasRun (and $hasFirst (eq (int .Values.replicas) 1))) }}
+{{- fail (printf "restore %s is not done: its cluster has never run" $generation) }}
 {{- end }}
 {{- else if $hasRun }}
 {{- fail (printf "restore %s has claims: give a new restore the number %d, or set restores.%s.done=true to use them"

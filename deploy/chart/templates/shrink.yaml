@@ -43,8 +43,11 @@ metadata:
   annotations:
     helm.sh/hook: {{ join "," $events }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   activeDeadlineSeconds: 240
+  # The command tries again by itself, so a failure is a refusal.
+  backoffLimit: 1
   template:
     metadata:
       labels:

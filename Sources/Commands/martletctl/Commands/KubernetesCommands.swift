@@ -48,9 +48,11 @@ struct KubernetesCommands: ParsableCommand {
 
         func run(_ session: Session) async throws {
             let pod: StatefulSetPod = try place.read()
-            // Before a rollback across a restore, the pods of this cluster do not exist.
+            // The other cluster's volumes may be gone, or its restore may have failed. Helm does not ask.
             if let set = ProcessInfo.processInfo.environment["MARTLET_STATEFUL_SET"], pod.name != "\(set)-0" {
-                return Terminal.note("The release runs another cluster, \(set). No member is removed.")
+                throw CommandFailure(
+                    .failed,
+                    "this rollback would replace the cluster \(set) by another; if you mean that, add --no-hooks")
             }
             guard let client = try session.client(of: pod, Array(0..<pod.replicas)) else { return }
             try await untilSignal {
@@ -94,6 +96,7 @@ extension Session {
 
     /// Whether the other pods prove that the cluster has removed this member. They may need it for a quorum, so only a
     /// pod that has a leader and does not know the member is waited for.
+    /// - Throws: if that pod is of another cluster. Both would serve behind one service.
     func isRemoved(_ stored: StoredIdentity, from pod: StatefulSetPod) async throws -> Bool {
         var brief: EtcdClient.Configuration = try settings
         brief.timeout = .seconds(1)
@@ -111,7 +114,13 @@ extension Session {
         do {
             let list: Etcdserverpb_MemberListResponse = try await client.call(
                 "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true }, as: .repeatable)
-            return list.header.clusterID == stored.cluster && !list.members.contains { $0.id == stored.member }
+            guard list.header.clusterID == stored.cluster else {
+                throw CommandFailure(
+                    .failed,
+                    "other pods run another cluster than this volume's: delete the claims and pods of the wrong one"
+                )
+            }
+            return !list.members.contains { $0.id == stored.member }
         } catch let error as ClientError {
             Terminal.note("The data stay: the other pods do not say who is a member: \(error)")
             return false

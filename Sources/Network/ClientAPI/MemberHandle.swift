@@ -22,8 +22,3 @@ public protocol MemberHandle: Sendable {
     /// The member's state after its last iteration. Does not wait for the member.
     var currentState: MemberState { get }
 }
-
-extension MemberHandle {
-    /// A voter that has a leader.
-    public var currentState: MemberState { .serving }
-}

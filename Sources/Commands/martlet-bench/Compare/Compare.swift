@@ -86,7 +86,9 @@ extension MartletBench {
             var comparison: Comparison = Comparison(servers: try ["Martlet"] + peer.map(Self.title), method: method)
             var groups: [[Workload]] = []
             for workload in workloads {
-                if groups.last?[0].setting != workload.setting { groups.append([]) }
+                if groups.last?[0].setting != workload.setting || groups.last?[0].name == Capacity.workload.name {
+                    groups.append([])
+                }
                 groups[groups.count - 1].append(workload)
             }
             for round in 1...rounds {

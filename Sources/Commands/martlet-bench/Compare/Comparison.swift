@@ -5,12 +5,15 @@ struct Comparison: Encodable {
     struct Row: Encodable {
         let name: String
         let unit: String
+        let better: Sample.Better
         /// By server, then by round.
         var values: [[Double]]
 
-        /// How many times the server's figure is the first server's, in each round, ascending.
+        /// The first server's lead over this one in each round, ascending.
         func ratios(of server: Int) -> [Double] {
-            zip(values[server], values[0]).filter { $1 > 0 }.map { $0 / $1 }.sorted()
+            (better == .more ? zip(values[0], values[server]) : zip(values[server], values[0])).filter { $1 > 0 }.map {
+                $0 / $1
+            }.sorted()
         }
     }
 
@@ -26,7 +29,10 @@ struct Comparison: Encodable {
 
     mutating func record(_ sample: Sample, of server: Int) {
         let row: Int = rows.firstIndex { $0.name == sample.name && $0.unit == sample.unit } ?? rows.count
-        if row == rows.count { rows.append(Row(name: sample.name, unit: sample.unit, values: servers.map { _ in [] })) }
+        if row == rows.count {
+            rows.append(
+                Row(name: sample.name, unit: sample.unit, better: sample.better, values: servers.map { _ in [] }))
+        }
         rows[row].values[server].append(sample.value)
     }
 
@@ -48,6 +54,7 @@ struct Comparison: Encodable {
             let others: [String] = peers.flatMap { peer -> [String] in
                 let ratios: [Double] = row.ratios(of: peer)
                 let figure: String = Self.text(Self.median(row.values[peer]))
+                if row.better == .neither { return [figure, ""] }
                 guard let low = ratios.first, let high = ratios.last else { return [figure, "too short to tell"] }
                 return [figure, "\(Self.text(Self.median(ratios)))× (\(Self.text(low))–\(Self.text(high)))"]
             }

@@ -46,9 +46,14 @@ struct Request: Sendable {
         return Request(path: "/etcdserverpb.KV/Txn", message: message)
     }
 
-    static func compact(at revision: Int64) -> Request {
+    static func delete(_ key: [UInt8], to end: [UInt8]) -> Request {
+        Request(path: "/etcdserverpb.KV/DeleteRange", message: range(key, to: end).message)
+    }
+
+    static func compact(at revision: Int64, isPhysical: Bool = false) -> Request {
         var message: [UInt8] = []
         Wire.appendVarintField(1, UInt64(revision), to: &message)
+        if isPhysical { Wire.appendVarintField(2, 1, to: &message) }
         return Request(path: "/etcdserverpb.KV/Compact", message: message)
     }
 }

@@ -11,13 +11,16 @@ final class Watchers: Sendable {
         var end: [UInt8] = []
         var revision: Int64
         var hasPrevious: Bool = false
+        /// The fixed rate at which its changes are due, if there is one.
+        var eventsPerSecond: Double?
 
-        fileprivate var request: [UInt8] {
+        fileprivate func request(id: Int) -> [UInt8] {
             var create: [UInt8] = []
             Wire.appendBytesField(1, key, to: &create)
             if !end.isEmpty { Wire.appendBytesField(2, end, to: &create) }
             Wire.appendVarintField(3, UInt64(revision), to: &create)
             if hasPrevious { Wire.appendVarintField(6, 1, to: &create) }
+            Wire.appendVarintField(7, UInt64(id), to: &create)
             var message: [UInt8] = []
             Wire.appendBytesField(1, create, to: &message)
             return message
@@ -26,6 +29,9 @@ final class Watchers: Sendable {
 
     private struct State {
         var events: Int = 0
+        /// By the watch's ID, for those with a rate.
+        var paced: [Int: (eventsPerSecond: Double, events: Int)] = [:]
+        var longestLag: Duration = .zero
         var failure: String?
     }
 
@@ -33,13 +39,20 @@ final class Watchers: Sendable {
     private static let patience: Duration = .seconds(120)
 
     private let state: Mutex<State> = Mutex(State())
+    private let began: ContinuousClock.Instant = .now
+
+    /// The longest time from when a change was due, counted from the creation of the watches, until it arrived.
+    var longestLag: Duration { state.withLock { $0.longestLag } }
 
     /// Spreads the watches over the connections, with one stream on each.
     init(_ subjects: [Subject], on connections: [GRPCClientConnection]) {
         let streams: [GRPCClientStream] = connections.map { connection in
             connection.open(path: "/etcdserverpb.Watch/Watch") { [weak self] in self?.receive($0) }
         }
-        for (number, subject) in subjects.enumerated() { streams[number % streams.count].send(subject.request) }
+        for (number, subject) in subjects.enumerated() {
+            if let rate = subject.eventsPerSecond { state.withLock { $0.paced[number + 1] = (rate, 0) } }
+            streams[number % streams.count].send(subject.request(id: number + 1))
+        }
     }
 
     private func receive(_ event: GRPCClientStream.Event) {
@@ -49,7 +62,11 @@ final class Watchers: Sendable {
             do throws(WireError) {
                 let response: WireMessage = try WireMessage(bytes)
                 if try response.bool(4) { state.failure = "the server has cancelled a watch" }
-                state.events += try response.contents(11).count
+                let (id, count): (Int, Int) = (Int(try response.signed(2)), try response.contents(11).count)
+                state.events += count
+                guard count > 0, let (rate, earlier) = state.paced[id] else { return }
+                state.longestLag = max(state.longestLag, .now - began - .seconds(Double(earlier) / rate))
+                state.paced[id]?.events += count
             } catch {
                 state.failure = "the server has sent no WatchResponse: \(error)"
             }

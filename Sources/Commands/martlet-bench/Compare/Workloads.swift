@@ -1,11 +1,15 @@
 internal import MartletEtcdProto
 internal import MartletHTTP2
 
-/// A figure of one server in one round. Less is better.
+/// A figure of one server in one round.
 struct Sample: Sendable {
     let name: String
     let unit: String
     let value: Double
+    var better: Better = .less
+
+    /// Which way a server leads; `neither` for a figure that only explains another.
+    enum Better: String, Encodable { case less, more, neither }
 }
 
 /// Work on a cluster, and what it measures.
@@ -45,6 +49,7 @@ struct Workload: Sendable {
 
     /// Reads come first, because writes change the values' sizes.
     static let all: [Workload] = [
+        Capacity.workload,
         Everyday(rate: 0).workload,
         Everyday(rate: 10).workload,
         Everyday(rate: 100).workload,
@@ -65,7 +70,7 @@ struct Workload: Sendable {
             .init(key: pods.namespace(of: $0), end: pods.namespace(of: $0) + [0xff], revision: 2)
         },
         closedLoop("three members, put 256 B", 10, 10, on: Setting(members: 3), smallPuts),
-        Workload(name: "three members, Kubernetes' mix", setting: Setting(members: 3, isFilled: true), run: mix),
+        KubernetesMix.workload,
         closedLoop("2 ms syncs, put 256 B", 1, 1, on: Setting(syncDelay: 2), smallPuts),
         closedLoop("2 ms syncs, put 256 B", 10, 10, on: Setting(syncDelay: 2), smallPuts),
     ]
@@ -107,7 +112,7 @@ struct Workload: Sendable {
         return [tail("puts beside lists", outcomes[0])]
     }
 
-    private static func tail(_ name: String, _ outcome: Traffic.Outcome) -> Sample {
+    static func tail(_ name: String, _ outcome: Traffic.Outcome) -> Sample {
         Sample(name: name, unit: "ms latency, 99 %", value: Double(outcome.latencies.microseconds(at: 0.99)) / 1000)
     }
 
@@ -135,40 +140,5 @@ struct Workload: Sendable {
                 Sample(name: name, unit: "s elapsed", value: elapsed / .seconds(1)),
             ]
         }
-    }
-
-    /// What three API servers bring with 5,000 nodes: renewals of node leases, updates of objects, reads, lists,
-    /// watches with previous values, and compactions.
-    @Sendable
-    private static func mix(_ cluster: RunningCluster, _ size: Size) async throws -> [Sample] {
-        let name: String = "three members, Kubernetes' mix"
-        let (leases, objects): (Resource, Resource) = (Resource("leases"), Resource("deployments"))
-        let traffic: [Traffic] = [
-            Traffic(Updates(resource: leases, keys: 5000, bytes: 500...500), .openLoop(perSecond: 500)),
-            Traffic(Updates(resource: objects, keys: 300, bytes: 1024...20480), .openLoop(perSecond: 200)),
-            Traffic(Reads(resource: pods, keys: size.keys), .openLoop(perSecond: 300)),
-            Traffic(Pages(resource: pods, keys: size.keys), .openLoop(perSecond: 5)),
-            Traffic(Compactions(), .openLoop(perSecond: 0.5)),
-        ]
-        let next: Int64 = try await cluster.call(.range([1])).revision + 1
-        let servers: Int = 3
-        let subjects: [Watchers.Subject] = [leases, objects, pods].flatMap {
-            repeatElement(.init(key: $0.prefix, end: $0.end, revision: next, hasPrevious: true), count: servers)
-        }
-        let (seconds, outcomes): (Double, [Traffic.Outcome]) = try await cluster.processorTime {
-            try await cluster.withConnections(servers) { connections in
-                let watchers: Watchers = Watchers(subjects, on: connections)
-                let outcomes: [Traffic.Outcome] = try await cluster.run(
-                    traffic, until: .after(seconds: 4 * size.seconds))
-                try await watchers.wait(for: servers * (outcomes[0].requests + outcomes[1].requests))
-                return outcomes
-            }
-        }
-        let usage: [ProcessUsage] = try cluster.usage()
-        return [
-            Sample(name: name, unit: "cores", value: seconds / (4 * size.seconds)),
-            tail(name, outcomes[0]),
-            Sample(name: name, unit: "MiB at the peak", value: Double(usage.map(\.peakBytes).max() ?? 0) / 1_048_576),
-        ]
     }
 }

@@ -23,6 +23,8 @@ package enum MemberEvent: Sendable {
     case installed(InstalledSnapshot)
     /// The backend thread has replaced the member's database by another member's, or has refused to.
     case replaced(ReplacedDatabase)
+    /// The rows of the last ``RowFetch`` are in memory.
+    case rowsFetched
     /// The process is shutting down: leadership is transferred first.
     case leave
     case statistics(@Sendable (MemberStatistics) -> Void)

@@ -24,6 +24,8 @@ package struct MemberOutput {
     package var replace: FetchedDatabase?
     /// For the backend thread: databases of other members to remove.
     package var unwantedDatabases: [String] = []
+    /// For the thread that reads ahead.
+    package var fetch: RowFetch?
     /// For the sinks, one batch each.
     package var responses: [(sink: SinkID, batch: ResponseBatch)] = []
     package var statistics: [(reply: @Sendable (MemberStatistics) -> Void, value: MemberStatistics)] = []

@@ -17,6 +17,7 @@ final class MemberDriver {
     private let logger: Logger
     let logThread: FlatCombiner<WALWriter, WALWork>
     private let backendThread: WorkerThread<BackendWriter.Work>
+    private let fetchThread: WorkerThread<RowFetch>
     private let backendFile: BackendSlot
     private let network: (any PeerNetwork)?
     private let serving: ServingFlag
@@ -62,6 +63,13 @@ final class MemberDriver {
                 pipeline: writer.pipeline, clock: platform.clock),
             platform, inbox)
         backendThread = backend
+        fetchThread = try WorkerThread(named: "fetch", threads: platform.threads, clock: platform.clock) { fetches in
+            for fetch in fetches {
+                fetch.perform()
+                inbox.post(.member(.rowsFetched), at: .thread)
+            }
+            return nil
+        }
         logThread = try Self.startLogThread(writer, platform, inbox) { backend.post(.prepareSegment) }
         backend.post(.prepareSegment)
     }
@@ -160,6 +168,7 @@ final class MemberDriver {
         if let snapshot = effects.install { backendThread.post(.install(snapshot)) }
         if let fetched = effects.replace { backendThread.post(.replace(fetched)) }
         for path in effects.unwantedDatabases { backendThread.post(.remove(path)) }
+        if let fetch = effects.fetch { fetchThread.post(fetch) }
         for (sink, response) in effects.responses { sinks[sink].deliver(response) }
         for (reply, value) in effects.statistics { reply(value) }
         for line in effects.lines { logger.write(line) }
@@ -187,6 +196,7 @@ final class MemberDriver {
         hasStoppedThreads = true
         logThread.catchUp()
         backendThread.stop()
+        fetchThread.stop()
     }
 
     /// Writes everything that is not yet in the log and the backend file, and closes them.

@@ -29,6 +29,8 @@ package final class SimulatedMember {
     /// What waits for the backend's thread, in order.
     private var backendWork: [BackendWriter.Work] = []
     private var backend: BackendWriter
+    /// The backend's thread plays the one that fetches rows, too.
+    private var fetch: RowFetch?
     /// Output for the peers that has not been sent.
     package var outgoing: [PeerWork] = []
     package private(set) var hasLeft = false
@@ -121,6 +123,7 @@ package final class SimulatedMember {
         if let snapshot = effects.install { backendWork.append(.install(snapshot)) }
         if let fetched = effects.replace { backendWork.append(.replace(fetched)) }
         for path in effects.unwantedDatabases { backendWork.append(.remove(path)) }
+        if let wanted = effects.fetch { fetch = wanted }
         if !effects.peers.isEmpty { outgoing.append(effects.peers) }
         hasLeft = hasLeft || effects.hasLeft
         isRemoved = isRemoved || effects.isRemoved
@@ -186,6 +189,10 @@ package final class SimulatedMember {
 
     /// The backend's thread does what waits for it.
     package func writeBackend() {
+        if let fetch = fetch.take() {
+            fetch.perform()
+            events.append(.rowsFetched)
+        }
         let batch = backendWork
         backendWork = []
         _ = backend.perform(batch) { events.append($0) }
@@ -270,7 +277,7 @@ package final class SimulatedMember {
     var logWorkSyncs: Bool {
         logWork.contains { if case .append(_, _, _, let sync) = $0 { sync } else { true } }
     }
-    package var hasBackendWork: Bool { !backendWork.isEmpty }
+    package var hasBackendWork: Bool { !backendWork.isEmpty || fetch != nil }
     /// Whether a thread waits for space on the disk.
     package var waitsForSpace: Bool { writer.isWaiting || backend.waitsForSpace }
     package var waitsForBackend: Bool {

@@ -60,6 +60,16 @@ public struct StoredVersion: Sendable {
         }
     }
 
+    /// Whether a row can be read without waiting for the disk.
+    package func isResident(_ row: Revision) -> Bool {
+        buckets[BackendBucket.key.rawValue]?.isResident(RowKey(row).encoded) ?? true
+    }
+
+    /// Brings rows into memory, and waits for that. Of each group it takes the first ones, up to about `limit` bytes.
+    package func load(_ groups: [[Revision]], limit: Int) {
+        buckets[BackendBucket.key.rawValue]?.load(groups.map { $0.map { RowKey($0).encoded } }, limit: limit)
+    }
+
     /// The items of a bucket from `start` on, in key order, until `body` returns false.
     func forEach(
         in bucket: BackendBucket, from start: [UInt8], _ body: (Span<UInt8>, Span<UInt8>) throws(BackendError) -> Bool

@@ -186,6 +186,20 @@ extension PageSource {
         // SAFETY: nothing is read, and the processor ignores an unmapped address, so `id` may be wrong.
         martlet_prefetch(UnsafeRawPointer(bitPattern: address))
     }
+
+    func isResident(_ id: UInt64, pages: Int) -> Bool { mapping.isResident(range(id, pages)) }
+
+    /// Begins to read the pages from the disk.
+    func request(_ id: UInt64, pages: Int) { mapping.prefetch(range(id, pages)) }
+
+    /// Returns when the pages, which lie inside the file, are in memory.
+    func touch(_ id: UInt64, pages: Int) {
+        let view: PageBytes = bytes(id, pages: pages)
+        // SAFETY: each offset is inside the view.
+        for offset in stride(from: 0, to: view.count, by: 4096) { martlet_touch(view.base + offset) }
+    }
+
+    private func range(_ id: UInt64, _ pages: Int) -> Range<Int> { Int(id) * pageSize..<(Int(id) + pages) * pageSize }
 }
 
 /// An append-only buffer; its address is stable until the next append.

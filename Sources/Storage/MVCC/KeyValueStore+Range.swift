@@ -44,7 +44,7 @@ extension RangeCommand {
         sortOrder == .none && !hasFilter && resultLimit < .max
     }
 
-    fileprivate func admits(modified: Int64, created: Int64) -> Bool {
+    func admits(modified: Int64, created: Int64) -> Bool {
         (maxModRevision == 0 || modified <= maxModRevision) && (minModRevision == 0 || modified >= minModRevision)
             && (maxCreateRevision == 0 || created <= maxCreateRevision)
             && (minCreateRevision == 0 || created >= minCreateRevision)

@@ -130,6 +130,23 @@ public final class ReadRun {
         return false
     }
 
+    func addRows(to ahead: inout RowsAhead) {
+        if undecided != nil { return ahead.add(txn: request) }
+        var begun: RangeWalk? = walk
+        for part in response.parts.dropFirst(response.ends.count) {
+            switch part {
+            case .range(let command, let sees, _):
+                ahead.add(command, in: request, from: begun.take() ?? RangeWalk(command, at: sees))
+            case .deleteRange(let command, _, let sees, _) where command.returnsPrevious:
+                var range: RangeCommand = RangeCommand()
+                (range.key, range.rangeEnd) = (command.key, command.rangeEnd)
+                ahead.add(range, in: request, from: begun.take() ?? RangeWalk(range, at: sees))
+            case .put(let previous?, _): ahead.add(row: previous)
+            case .txn, .put, .deleteRange, .empty: break
+            }
+        }
+    }
+
     /// The emptied memory of a finished run, for reuse.
     func takeMemory(retaining retained: Int) -> ResponseParts {
         var memory = ResponseParts()

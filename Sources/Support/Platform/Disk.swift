@@ -105,6 +105,15 @@ public protocol DiskMapping: AnyObject, Sendable {
     var base: UnsafeRawPointer { get }
     /// Bytes of address space reserved from `base`.
     var capacity: Int { get }
+    /// Whether these bytes of the file can be read without waiting for the disk. Does not wait itself.
+    func isResident(_ range: Range<Int>) -> Bool
+    /// Begins to read these bytes of the file from the disk, and none around them.
+    func prefetch(_ range: Range<Int>)
+}
+
+extension DiskMapping {
+    public func isResident(_ range: Range<Int>) -> Bool { true }
+    public func prefetch(_ range: Range<Int>) {}
 }
 
 /// A disk call that failed.

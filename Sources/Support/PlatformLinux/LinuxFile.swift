@@ -229,17 +229,3 @@ private func wholeFile(_ type: Int32) -> flock {
     range.l_whence = Int16(SEEK_SET)
     return range
 }
-
-/// A shared mapping of a file; unmapped by deinitialisation.
-final class LinuxMapping: DiskMapping, @unchecked Sendable {
-    // SAFETY: both are constants; the memory is read-only and stays mapped for the life of this object.
-    let base: UnsafeRawPointer
-    let capacity: Int
-
-    init(base: UnsafeRawPointer, capacity: Int) {
-        self.base = base
-        self.capacity = capacity
-    }
-
-    deinit { munmap(UnsafeMutableRawPointer(mutating: base), capacity) }
-}

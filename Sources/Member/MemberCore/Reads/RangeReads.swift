@@ -10,6 +10,7 @@ struct RangeReads {
     private static let pause: Duration = .microseconds(50)
 
     private let sliceUnits: Int
+    private var cold: ColdRows
     private var queue = ReadQueue()
     private let queueLimit: Int
     private var pinnedRevisions = RevisionPins()
@@ -26,10 +27,11 @@ struct RangeReads {
         queueLimit = configuration.queuedReads
         plannedRows = configuration.plannedRangeRows
         nextSlice = now
+        cold = ColdRows(now: now)
     }
 
     /// When the next slice is due; nil while nothing waits.
-    var due: Instant? { queue.isEmpty ? nil : nextSlice }
+    var due: Instant? { queue.hasNext(holding: MemberLimits.heldResponseBytes) ? nextSlice : nil }
 
     mutating func beginIteration() { budget = ReadBudget(units: MemberLimits.readsPerIteration) }
 
@@ -42,40 +44,55 @@ struct RangeReads {
         _ context: MemberContext
     ) {
         func read() -> AwaitedRead { AwaitedRead(address: address, deadline: deadline, age: age, body: body) }
-        switch body {
-        case .range(let bytes):
-            do throws(EtcdError) {
-                let command = try context.decode { () throws(WireError) in try RangeCommand(bytes) }
-                answerRange(command, in: bytes, to: address, until: deadline, age, context)
-            } catch {
-                context.responses.refuse(address, error)
-            }
-        case .rangeStream(let bytes):
-            answerStream(read(), context) { store throws(StoreError) in try store.beginStream(bytes) }
-        case .rangePart(let cursor): answerPart(read(), from: cursor, context)
-        case .txn(let bytes, _):
-            if budget.isSpent { return append(read(), context) }
-            begin(.init(address: address, deadline: deadline, age: age), body, context) {
-                store, header, budget, out throws(StoreError) in
-                try store.beginReadOnlyTxn(bytes, header: header, &budget, into: &out)
-            }
-        default: preconditionFailure("\(body) reads no keys")
-        }
+        if budget.isSpent || cold.mustFetch(for: read(), context) { return append(read(), context) }
+        begin(read(), context)
     }
 
+    /// The same for a range that has been decoded.
     mutating func answerRange(
         _ command: RangeCommand, in request: [UInt8], to address: RequestToken, until deadline: Instant,
         _ age: StateAge?, _ context: MemberContext
     ) {
-        if budget.isSpent {
-            return append(.init(address: address, deadline: deadline, age: age, body: .range(request)), context)
+        let read: AwaitedRead = AwaitedRead(address: address, deadline: deadline, age: age, body: .range(request))
+        if budget.isSpent || cold.mustFetch(for: read, context) { return append(read, context) }
+        beginRange(read, command, in: request, context)
+    }
+
+    private mutating func begin(_ read: AwaitedRead, _ context: MemberContext) {
+        switch read.body {
+        case .range(let bytes)?:
+            do throws(EtcdError) {
+                let command = try context.decode { () throws(WireError) in try RangeCommand(bytes) }
+                beginRange(read, command, in: bytes, context)
+            } catch {
+                context.responses.refuse(read.address, error)
+            }
+        case .rangeStream(let bytes)?:
+            answerStream(read, context) { store throws(StoreError) in try store.beginStream(bytes) }
+        case .rangePart(let cursor)?: answerPart(read, from: cursor, context)
+        case .txn(let bytes, _)?:
+            begin(read, context) { store, header, budget, out throws(StoreError) in
+                try store.beginReadOnlyTxn(bytes, header: header, &budget, into: &out)
+            }
+        default: preconditionFailure("a read of no keys")
         }
+    }
+
+    private mutating func beginRange(
+        _ read: AwaitedRead, _ command: RangeCommand, in request: [UInt8], _ context: MemberContext
+    ) {
         // The wait for a thread would count against a bound on the age.
-        if !command.rangeEnd.isEmpty, age == nil, answerWithPlan(command, in: request, to: address, context) { return }
-        begin(.init(address: address, deadline: deadline, age: age), .range(request), context) {
-            store, header, budget, out throws(StoreError) in
+        if !command.rangeEnd.isEmpty, read.age == nil, answerWithPlan(command, in: request, to: read.address, context) {
+            return
+        }
+        begin(read, context) { store, header, budget, out throws(StoreError) in
             try store.beginRange(command, in: request, header: header, &budget, into: &out)
         }
+    }
+
+    /// A slice of one read.
+    private func slice(at now: Instant) -> ReadBudget {
+        ReadBudget(units: cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits)
     }
 
     /// Leaves the reading of the rows to the sink.
@@ -83,7 +100,9 @@ struct RangeReads {
     private mutating func answerWithPlan(
         _ command: RangeCommand, in request: [UInt8], to address: RequestToken, _ context: MemberContext
     ) -> Bool {
-        guard let plannedRows, plans.count < MemberLimits.rangePlans else { return false }
+        guard let plannedRows, !cold.isCold(at: context.now), plans.count < MemberLimits.rangePlans else {
+            return false
+        }
         var slice: ReadBudget = ReadBudget(units: sliceUnits)
         let plan: RangePlan? = context.applier.store.planRange(
             command, in: request, header: context.header, rows: plannedRows, &slice)
@@ -98,8 +117,7 @@ struct RangeReads {
     private mutating func answerPart(_ read: AwaitedRead, from cursor: RangeCursor, _ context: MemberContext) {
         if cursor.isBeginning {
             let isHeld: Bool = plans.contains(cursor.pin)
-            if budget.isSpent { return append(read, context) }
-            return begin(read, .rangePart(cursor), context) { store, header, _, _ throws(StoreError) in
+            return begin(read, context) { store, header, _, _ throws(StoreError) in
                 try store.beginRange(at: cursor, isHeld: isHeld, header: header)
             }
         }
@@ -126,8 +144,7 @@ struct RangeReads {
         _ read: AwaitedRead, _ context: MemberContext,
         _ append: (inout ReadBudget, inout [UInt8]) throws(StoreError) -> RangeCursor?
     ) {
-        if budget.isSpent { return self.append(read, context) }
-        var slice = ReadBudget(units: sliceUnits)
+        var slice = self.slice(at: context.now)
         var next: RangeCursor?
         context.responses.answer(read.address) { out throws(EtcdError) in
             do throws(StoreError) { next = try append(&slice, &out) } catch { throw context.clientError(error) }
@@ -139,11 +156,11 @@ struct RangeReads {
 
     /// Reads the first slice. A longer read continues in later iterations.
     private mutating func begin(
-        _ read: AwaitedRead, _ body: @autoclosure () -> ClientRequest.Body, _ context: MemberContext,
+        _ read: AwaitedRead, _ context: MemberContext,
         _ first: (KeyValueStore, ResponseHeader, inout ReadBudget, inout [UInt8]) throws(StoreError) -> ReadRun?
     ) {
         assert(!budget.isSpent, "a read begins beyond the budget of the iteration")
-        var slice = ReadBudget(units: sliceUnits)
+        var slice = self.slice(at: context.now)
         var run: ReadRun?
         context.responses.offer(read.address) { out throws(EtcdError) in
             do throws(StoreError) { run = try first(context.applier.store, context.header, &slice, &out) } catch {
@@ -155,7 +172,6 @@ struct RangeReads {
         if let run {
             assert(run.revision <= context.applier.store.currentRevision, "a read of a future revision has begun")
             var read = read
-            read.body = body()
             read.run = run
             append(read, context)
         } else if let age = read.age {
@@ -203,12 +219,14 @@ struct RangeReads {
     private mutating func step(_ read: inout AwaitedRead, _ context: MemberContext) {
         if queue.takeCancellation(of: read.address) { return context.responses.refuse(read.address, .canceled) }
         guard context.now < read.deadline else { return context.responses.refuse(read.address, .timeout) }
-        guard let run = read.run.take() else {
-            guard let body = read.body else { preconditionFailure("a queued read has neither a request nor a run") }
-            return answer(body, to: read.address, until: read.deadline, read.age, context)
+        if read.rows != .fetched, cold.mustFetch(for: read, context) {
+            read.rows = .missing
+            return queue.putBack(read)
         }
+        read.rows = .unchecked
+        guard let run = read.run.take() else { return begin(read, context) }
         do throws(StoreError) {
-            guard try run.step(in: context.applier.store, &budget, keeping: MemberLimits.keptRangeBytes) else {
+            guard try step(run, context) else {
                 read.run = run
                 return queue.putBack(read)
             }
@@ -225,6 +243,24 @@ struct RangeReads {
             context.responses.refuse(read.address, context.clientError(error))
         }
     }
+
+    /// - Returns: whether the response is complete.
+    private mutating func step(_ run: ReadRun, _ context: MemberContext) throws(StoreError) -> Bool {
+        let store: KeyValueStore = context.applier.store
+        guard cold.isCold(at: context.now) else {
+            return try run.step(in: store, &budget, keeping: MemberLimits.keptRangeBytes)
+        }
+        var slice: ReadBudget = self.slice(at: context.now)
+        defer { budget.use(slice) }
+        return try run.step(in: store, &slice, keeping: MemberLimits.keptRangeBytes)
+    }
+
+    /// The rows that reads wait for, unless others are being fetched.
+    mutating func takeFetch(_ context: MemberContext) -> RowFetch? {
+        queue.isEmpty ? nil : cold.beginFetch(for: &queue, context)
+    }
+
+    mutating func rowsFetched() { cold.endFetch(for: &queue) }
 
     // MARK: End
 

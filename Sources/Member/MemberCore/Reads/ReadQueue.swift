@@ -14,6 +14,12 @@ struct AwaitedRead {
     var run: ReadRun?
     /// Whether the request is inside another one in the log: see ``NestedTxn``.
     var isNested = false
+    var rows: Rows = .unchecked
+
+    /// Whether the rows of its next slice are in memory; see ``ColdRows``.
+    enum Rows { case unchecked, missing, requested, fetched }
+
+    fileprivate var waitsForRows: Bool { rows == .missing || rows == .requested }
 }
 
 /// Reads that take more than one slice. The slices are distributed round-robin among the clients, however many reads
@@ -43,6 +49,8 @@ struct ReadQueue {
         let client = read.address.client
         if waiting[client] == nil, hasPlace(for: client) { return putBack(read) }
         if waiting[client] == nil { waitingClients.append(client) }
+        var read: AwaitedRead = read
+        read.rows = .unchecked
         waiting[client, default: FIFO()].append(read)
         waitingCount += 1
         checkInvariants()
@@ -52,15 +60,25 @@ struct ReadQueue {
         active.count { $0.address.client == client } < Self.underWay - active.count
     }
 
+    /// The position in `active` of the read that gets the next slice.
+    private func next(holding limit: Int) -> Int? {
+        func size(_ position: Int) -> Int { active[position].run?.byteCount ?? 0 }
+        if active.indices.reduce(0, { $0 + size($1) }) > limit {
+            return active.indices.max { size($0) < size($1) }.flatMap { active[$0].waitsForRows ? nil : $0 }
+        }
+        guard active.contains(where: { !$0.waitsForRows }) else { return nil }
+        for client in roundRobin {
+            if let next = active.firstIndex(where: { $0.address.client == client && !$0.waitsForRows }) { return next }
+        }
+        return nil
+    }
+
+    func hasNext(holding limit: Int) -> Bool { !active.isEmpty && next(holding: limit) != nil }
+
     /// Removes and returns the read that gets the next slice.
     /// - Parameter limit: bytes of unfinished responses in memory, above which the longest one is finished first.
     mutating func takeNext(holding limit: Int) -> AwaitedRead? {
-        let sizes = active.map { $0.run?.byteCount ?? 0 }
-        let isOver = sizes.reduce(0, +) > limit
-        let next =
-            isOver
-            ? sizes.indices.max { sizes[$0] < sizes[$1] } : active.firstIndex { $0.address.client == roundRobin.first }
-        guard let next else { return nil }
+        guard let next = next(holding: limit) else { return nil }
         let read = active.remove(at: next)
         let client = read.address.client
         roundRobin.removeAll { $0 == client }
@@ -74,6 +92,16 @@ struct ReadQueue {
         active.append(read)
         if !roundRobin.contains(read.address.client) { roundRobin.append(read.address.client) }
         checkInvariants()
+    }
+
+    /// - Returns: the active reads whose state it has changed.
+    mutating func advance(from former: AwaitedRead.Rows, to state: AwaitedRead.Rows) -> [AwaitedRead] {
+        var changed: [AwaitedRead] = []
+        for position in active.indices where active[position].rows == former {
+            active[position].rows = state
+            changed.append(active[position])
+        }
+        return changed
     }
 
     /// Gives the places of finished reads to waiting ones.

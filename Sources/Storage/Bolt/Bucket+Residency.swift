@@ -1,0 +1,56 @@
+// Which pages of a bucket are in memory. Damage ends these searches silently: the read that follows reports it.
+extension Bucket {
+    /// Whether a lookup of `key` finds all its pages in memory. Does not wait for the disk.
+    package func isResident(_ key: [UInt8]) -> Bool {
+        let version: DatabaseVersion = transaction.version
+        var id: UInt64 = rootPage
+        for _ in 0..<Layout.maxDepth where contains(page: id) {
+            guard version.source.isResident(id, pages: 1) else { return false }
+            guard let page = try? version.page(id) else { break }
+            if page.overflow > 0, !version.source.isResident(id + 1, pages: page.overflow) { return false }
+            guard let child = page.child(for: key) else { break }
+            id = child
+        }
+        return true
+    }
+
+    /// Brings the pages of keys into memory, and waits for that. All pages of a level of the tree are requested
+    /// together, and no others: a page fault would wait for each in turn, and read far around it.
+    /// - Parameter limit: bytes of leaves after which the remaining keys of a group are left out.
+    package func load(_ groups: [[[UInt8]]], limit: Int) {
+        let version: DatabaseVersion = transaction.version
+        var searches: [(key: [UInt8], group: Int, page: UInt64)] = groups.enumerated().flatMap { group, keys in
+            keys.map { ($0, group, rootPage) }
+        }
+        var loaded: [Int] = groups.map { _ in 0 }
+        for _ in 0..<Layout.maxDepth where !searches.isEmpty {
+            searches.removeAll { !contains(page: $0.page) }
+            for id in Set(searches.map(\.page)).sorted() { version.source.request(id, pages: 1) }
+            var pages: [UInt64: Page] = [:]
+            for search in searches where pages[search.page] == nil && loaded[search.group] < limit {
+                guard let page = try? version.page(search.page) else { continue }
+                pages[page.id] = page
+                if page.overflow > 0 { version.source.request(page.id + 1, pages: page.overflow) }
+                if page.isLeaf { loaded[search.group] += page.bytes.count }
+            }
+            for page in pages.values { version.source.touch(page.id, pages: page.overflow + 1) }
+            searches = searches.compactMap { search in
+                pages[search.page]?.child(for: search.key).map { (search.key, search.group, $0) }
+            }
+        }
+        withExtendedLifetime(transaction) {}
+    }
+
+    /// False for the root of an inline bucket, and once the transaction has ended.
+    private func contains(page id: UInt64) -> Bool {
+        id >= Layout.firstPage && id < transaction.version.meta.pageCount && (try? transaction.checkOpen()) != nil
+    }
+}
+
+extension Page {
+    /// Nil for a leaf.
+    fileprivate func child(for key: [UInt8]) -> UInt64? {
+        if isLeaf { return nil }
+        return try? withBytes(key) { (key) throws(BoltError) in try branchElement(try childIndex(for: key)).child }
+    }
+}

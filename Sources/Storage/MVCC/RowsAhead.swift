@@ -1,0 +1,79 @@
+package import Base
+internal import MartletBackend
+internal import MartletEtcdProto
+
+/// The rows in the backend's file that the next slice of a read is likely to need, in its order. They are found in the
+/// index alone, so that they can be brought into memory first. Nothing but speed depends on their being right.
+package struct RowsAhead {
+    package private(set) var rows: [Revision] = []
+    private let store: KeyValueStore
+    private let firstBuffered: Revision
+    private var budget: ReadBudget
+
+    /// - Parameter units: of the slice.
+    package init(in store: KeyValueStore, units: Int) {
+        self.store = store
+        firstBuffered = store.backend.firstBufferedRow ?? .end(of: .max)
+        budget = ReadBudget(units: units)
+    }
+
+    /// - Parameter request: a `RangeRequest`.
+    package mutating func add(range request: [UInt8]) {
+        if let command = try? RangeCommand(request) { add(command, in: request) }
+    }
+
+    /// - Parameter request: a `TxnRequest`. Both branches count.
+    package mutating func add(txn request: [UInt8]) {
+        guard let command = try? TxnCommand(request) else { return }
+        for compare in command.compares where compare.target == .value || compare.target == .lease {
+            var range: RangeCommand = RangeCommand()
+            (range.key, range.rangeEnd) = (compare.key, compare.rangeEnd)
+            add(range, in: request)
+        }
+        for case .range(let range) in command.operations { add(range, in: request) }
+    }
+
+    package mutating func add(_ cursor: RangeCursor) { add(cursor.command, in: cursor.request, from: cursor.walk) }
+
+    package mutating func add(_ run: ReadRun) { run.addRows(to: &self) }
+
+    mutating func add(row: Revision) {
+        if row < firstBuffered, !budget.isSpent { rows.append(row) }
+        budget.read(0)
+    }
+
+    private mutating func add(_ command: RangeCommand, in request: [UInt8]) {
+        guard let revision = try? store.resolve(command.revision) else { return }
+        add(command, in: request, from: RangeWalk(command, at: revision))
+    }
+
+    mutating func add(_ command: RangeCommand, in request: [UInt8], from walk: RangeWalk) {
+        if let sorter = walk.sorter, walk.hasSeenAll {
+            for item in sorter.items[sorter.sent...] {
+                if budget.isSpent { return }
+                add(row: item.modified)
+            }
+            return
+        }
+        if walk.onlyCounts || budget.isSpent { return }
+        let isSorted: Bool = walk.sorter != nil
+        // A sort with a limit returns few of the keys that it visits.
+        let needsValues: Bool =
+            isSorted ? command.sortTarget == .value || command.resultLimit == .max : !command.keysOnly
+        var results: Int = isSorted ? .max : command.resultLimit - walk.admitted
+        let index: KeyIndex = store.index
+        let start: [UInt8] = walk.next ?? Array(request[command.key])
+        index.forEachRun(from: start.span.bytes, to: request.span.bytes.extracting(command.rangeEnd)) { leaf, slots in
+            for slot in slots {
+                guard results > 0, !budget.isSpent else { return false }
+                budget.visit()
+                guard let key = index.visible(index.leaves[leaf].records[slot], at: walk.revision),
+                    !key.isNewest || command.admits(modified: key.modified.main, created: key.created)
+                else { continue }
+                if needsValues || !key.isNewest { add(row: key.modified) }
+                results -= 1
+            }
+            return true
+        }
+    }
+}

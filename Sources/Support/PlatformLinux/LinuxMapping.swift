@@ -1,0 +1,46 @@
+internal import Glibc
+internal import Platform
+
+/// A shared mapping of a file; unmapped by deinitialisation.
+///
+/// The mapping as a whole gets no advice. Scans need the kernel's read-ahead, and since Linux 6.3 reads through a
+/// mapping with `MADV_RANDOM` no longer keep their pages in the cache.
+final class LinuxMapping: DiskMapping, @unchecked Sendable {
+    private static let pageSize: Int = sysconf(Int32(_SC_PAGESIZE))
+    /// The kernel cuts a longer request to the device's read-ahead, of which this is the default.
+    private static let longestPrefetch: Int = 128 << 10
+
+    // SAFETY: both are constants; the memory is read-only and stays mapped for the life of this object.
+    let base: UnsafeRawPointer
+    let capacity: Int
+
+    init(base: UnsafeRawPointer, capacity: Int) {
+        self.base = base
+        self.capacity = capacity
+    }
+
+    deinit { munmap(UnsafeMutableRawPointer(mutating: base), capacity) }
+
+    func isResident(_ range: Range<Int>) -> Bool {
+        let (start, count): (Int, Int) = aligned(range)
+        var pages: [UInt8] = [UInt8](repeating: 0, count: (count + Self.pageSize - 1) / Self.pageSize)
+        // SAFETY: the range is within the mapping, and the kernel writes one byte for each of its pages.
+        guard mincore(UnsafeMutableRawPointer(mutating: base + start), count, &pages) == 0 else { return true }
+        return pages.allSatisfy { $0 & 1 == 1 }
+    }
+
+    func prefetch(_ range: Range<Int>) {
+        let (start, count): (Int, Int) = aligned(range)
+        for offset in stride(from: 0, to: count, by: Self.longestPrefetch) {
+            // SAFETY: the range is within the mapping, and the advice changes none of it.
+            let address: UnsafeMutableRawPointer = UnsafeMutableRawPointer(mutating: base + start + offset)
+            madvise(address, min(Self.longestPrefetch, count - offset), MADV_WILLNEED)
+        }
+    }
+
+    private func aligned(_ range: Range<Int>) -> (start: Int, count: Int) {
+        precondition(range.lowerBound >= 0 && range.upperBound <= capacity)
+        let start: Int = range.lowerBound / Self.pageSize * Self.pageSize
+        return (start, range.upperBound - start)
+    }
+}

@@ -189,7 +189,6 @@ package struct Scenario: Codable, Sendable {
         configuration.checkpointBytes = any([2_000, configuration.checkpointBytes])
         guard workloads[.bulk] != nil || workloads[.compactions] != nil else { return }
         configuration.fetchesAllRows = any([true, false, false])
-        configuration.smallestWindow = any([1, configuration.smallestWindow, configuration.smallestWindow])
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {

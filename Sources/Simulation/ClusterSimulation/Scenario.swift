@@ -187,8 +187,7 @@ package struct Scenario: Codable, Sendable {
         configuration.logBacklogBytes = any([20_000, configuration.logBacklogBytes])
         configuration.checkpointAge = any([.zero, .seconds(1), configuration.checkpointAge])
         configuration.checkpointBytes = any([2_000, configuration.checkpointBytes])
-        guard workloads[.bulk] != nil || workloads[.compactions] != nil else { return }
-        configuration.fetchesAllRows = any([true, false, false])
+        if workloads[.bulk] != nil { configuration.fetchesAllRows = any([true, false]) }
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {

@@ -26,6 +26,9 @@ struct PendingTable: Sendable {
 
 /// Everything that one commit writes.
 struct BackendChanges: Sendable {
+    /// Maximum capacity, in bytes, that an emptied row buffer keeps for reuse.
+    static let retainedBytes = 16 << 20
+
     var rows = RowBuffer()
     /// Rows to delete that are in the file or in the batch that is being written. Ascending.
     private(set) var removedRows: [RowKey] = []
@@ -38,7 +41,7 @@ struct BackendChanges: Sendable {
     private(set) var hasSettings: Bool = false
 
     var isEmpty: Bool { operations == 0 }
-    var byteCount: Int { rows.byteCount + tableBytes + removedRows.count * MemoryLayout<RowKey>.stride }
+    var byteCount: Int { rows.bytes.count + tableBytes + removedRows.count * MemoryLayout<RowKey>.stride }
 
     mutating func set(_ change: PendingTable.Change, for key: [UInt8], in bucket: BackendBucket) {
         assert(bucket != .key, "rows of bucket key have no table")

@@ -181,8 +181,8 @@ public final class BackendFile: Sendable {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)
                 }
                 // New rows lie behind all others.
-                for run in extent(.key) == .all ? changes.rows.runs : [] {
-                    try transaction.putSorted(run, in: BackendBucket.key.nameBytes)
+                if !changes.rows.isEmpty, extent(.key) == .all {
+                    try transaction.putSorted(changes.rows.run, in: BackendBucket.key.nameBytes)
                 }
                 for bucket in BackendBucket.allCases where bucket != .key {
                     let table = changes.tables[bucket.rawValue]
@@ -215,19 +215,19 @@ public final class BackendFile: Sendable {
 
 extension RowBuffer {
     /// The rows in the form that `putSorted` requires, without a copy of their bytes.
-    fileprivate var runs: [SortedRun] {
-        var items: [[SortedRun.Item]] = blocks.map { _ in [] }
+    fileprivate var run: SortedRun {
+        var items: [SortedRun.Item] = []
+        items.reserveCapacity(rows.count)
         for position in rows.indices where !rows[position].isRemoved {
-            let block: Int = Int(rows[position].block)
             let key = keyRange(at: position)
             let value = valueRange(at: position)
-            assert(Array(blocks[block][key]) == rows[position].key.encoded, "row key at \(key)")
-            items[block].append(
+            assert(RowKey(bytes.span.bytes.extracting(key)) == rows[position].key, "row key at \(key.lowerBound)")
+            items.append(
                 SortedRun.Item(
                     keyStart: key.lowerBound, keyCount: key.count, valueStart: value.lowerBound,
                     valueCount: value.count))
         }
-        return zip(blocks, items).map { SortedRun(bytes: $0, items: $1) }
+        return SortedRun(bytes: bytes, items: items)
     }
 }
 

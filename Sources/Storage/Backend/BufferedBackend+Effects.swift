@@ -8,7 +8,7 @@ extension BufferedBackend {
         precondition(!recordsEffects, "entry \(index) begins before the previous one has ended")
         precondition(index > consistentIndex, "entry \(index) is applied again, after \(consistentIndex)")
         if effects.endsBefore(index) { effects.close(before: index, state: state()) }
-        effectsStart = pending.rows.count
+        effectsStart = pending.rows.bytes.count
         recordsEffects = true
     }
 
@@ -16,8 +16,10 @@ extension BufferedBackend {
     public func endEffects() {
         precondition(recordsEffects, "no entry has begun")
         recordsEffects = false
-        let rows: RowBuffer = pending.rows
-        precondition(rows.count >= effectsStart, "rows of the entry were committed before it ended")
-        rows.forEachStretch(from: effectsStart) { effects.add($0) }
+        let bytes = pending.rows.bytes
+        precondition(bytes.count >= effectsStart, "rows of the entry were committed before it ended")
+        guard bytes.count > effectsStart else { return }
+        let span = bytes.span
+        effects.add(span.extracting(effectsStart..<bytes.count).bytes)
     }
 }

@@ -32,10 +32,16 @@ extension BufferedBackend {
         if !pending.rows.remove(key.revision) { pending.removeStored(key) }
     }
 
-    /// The value of a row that is not in the file.
-    private func buffered(_ revision: Revision) -> ArraySlice<UInt8>? {
-        if let position = pending.rows.position(of: revision) { return pending.rows.value(at: position) }
-        return frozen.rows.position(of: revision).map { frozen.rows.value(at: $0) }
+    /// Where the row of a revision is, if it is not in the file.
+    private enum BufferedRow {
+        case pending(Range<Int>)
+        case frozen(Range<Int>)
+    }
+
+    private func buffered(_ revision: Revision) -> BufferedRow? {
+        if let position = pending.rows.position(of: revision) { return .pending(pending.rows.valueRange(at: position)) }
+        if let position = frozen.rows.position(of: revision) { return .frozen(frozen.rows.valueRange(at: position)) }
+        return nil
     }
 
     /// Appends the value of a row to `out`, as a length-delimited field if `field` is given.
@@ -45,13 +51,19 @@ extension BufferedBackend {
     @discardableResult
     package func appendRow(_ revision: Revision, field: Int? = nil, to out: inout [UInt8]) throws(BackendError) -> Bool
     {
-        guard let value = buffered(revision) else {
+        switch buffered(revision) {
+        case .pending(let range):
+            if let field { Wire.appendBytesHeader(field, count: range.count, to: &out) }
+            out.append(contentsOf: pending.rows.bytes[range])
+            return true
+        case .frozen(let range):
+            if let field { Wire.appendBytesHeader(field, count: range.count, to: &out) }
+            out.append(contentsOf: frozen.rows.bytes[range])
+            return true
+        case nil:
             assert(!pending.removesStored(revision), "a read of row \(revision), which a compaction has removed")
             return try stored.appendRow(revision, field: field, to: &out)
         }
-        if let field { Wire.appendBytesHeader(field, count: value.count, to: &out) }
-        out.append(contentsOf: value)
-        return true
     }
 
     /// Rows from `start` through main revision `end`, ascending, until `body` returns false. Removed rows are left out.
@@ -99,8 +111,7 @@ extension BufferedBackend {
                 let row = buffer.rows[position]
                 guard row.main <= end else { return }
                 if !row.isRemoved, !isRemoved(row.revision) {
-                    let value: ArraySlice<UInt8> = buffer.value(at: position)
-                    goOn = try body(row.key, value.span)
+                    goOn = try body(row.key, buffer.bytes.span.extracting(buffer.valueRange(at: position)))
                 }
                 position += 1
             }

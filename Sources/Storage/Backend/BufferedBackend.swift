@@ -29,6 +29,9 @@ public final class BufferedBackend {
     /// Changes being written; empty when no commit runs.
     var frozen = BackendChanges()
     var pending = BackendChanges()
+    /// The rows of the last commit, for their memory. The writer may still hold them when it reports, and emptying
+    /// them then would allocate anew.
+    private var spareRows: RowBuffer = RowBuffer()
     public private(set) var isCommitting = false
     /// Index and term of the last entry whose effects the backend holds; zero before the first one.
     public private(set) var consistentIndex: LogIndex
@@ -159,6 +162,8 @@ public final class BufferedBackend {
             }
         }
         swap(&pending, &frozen)
+        swap(&pending.rows, &spareRows)
+        pending.rows.removeAll()
         precondition(pending.isEmpty && pending.byteCount == 0, "the buffer of the batch before was not emptied")
         isCommitting = true
         frozenIndex = consistentIndex
@@ -173,7 +178,8 @@ public final class BufferedBackend {
     }
 
     /// Adopts the version that the commit of the frozen batch has produced.
-    public func committed(_ result: consuming CommitResult) {
+    /// - Parameter keepsMemory: whether the batch's memory is kept for a later one, which pays if that follows soon.
+    public func committed(_ result: consuming CommitResult, keepsMemory: Bool = true) {
         precondition(isCommitting, "no commit is running")
         precondition(
             committedIndex <= frozenIndex && frozenIndex <= consistentIndex,
@@ -184,6 +190,7 @@ public final class BufferedBackend {
         committedIndex = frozenIndex
         commits += 1
         isCommitting = false
+        if keepsMemory, frozen.rows.capacity <= BackendChanges.retainedBytes { spareRows = frozen.rows }
         frozen.removeAll()
     }
 }

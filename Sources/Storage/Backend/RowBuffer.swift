@@ -1,15 +1,14 @@
 internal import Base
 
-/// New rows of bucket `key` that are not in the file yet, in revision order. Row keys and values alternate in
-/// blocks: one array for all would be copied as it grows, into memory that the kernel has to provide anew each time.
+/// New rows of bucket `key` that are not in the file yet, in revision order. Row keys and values alternate in one
+/// array.
 ///
 /// Invariants: rows ascend strictly by revision; no main revision between the first and the last is missing, because
 /// every revision of the store changes at least one key.
 struct RowBuffer: Sendable {
     struct Row: Sendable {
         var main: Int64
-        var block: UInt32
-        /// Where the row key starts; the row ends where the next one starts, or with its block.
+        /// Where the row key starts; the row ends where the next one starts.
         var start: UInt32
         private var subAndFlags: UInt32
 
@@ -17,10 +16,9 @@ struct RowBuffer: Sendable {
         private static let removedFlag: UInt32 = 1 << 30
         private static let subMask: UInt32 = removedFlag - 1
 
-        init(_ key: RowKey, block: Int, start: Int) {
+        init(_ key: RowKey, start: Int) {
             precondition(key.revision.sub <= Int64(Row.subMask), "sub revision \(key.revision) is out of range")
             main = key.revision.main
-            self.block = UInt32(block)
             self.start = UInt32(start)
             subAndFlags = UInt32(key.revision.sub) | (key.isTombstone ? Row.tombstoneFlag : 0)
         }
@@ -37,64 +35,37 @@ struct RowBuffer: Sendable {
         var keySize: Int { isTombstone ? RowKey.size + 1 : RowKey.size }
     }
 
-    /// Below the size from which the allocator maps memory for each request (`StartSettings`). A longer row gets a
-    /// block of its own.
-    static let blockBytes: Int = 2 << 20
-
-    private(set) var blocks: [[UInt8]] = []
+    private(set) var bytes: [UInt8] = []
     private(set) var rows: [Row] = []
-    private(set) var byteCount: Int = 0
 
     var isEmpty: Bool { rows.isEmpty }
     var count: Int { rows.count }
+    /// The bytes allocated for the larger of the two arrays.
+    var capacity: Int { max(bytes.capacity, rows.capacity * MemoryLayout<Row>.stride) }
 
     mutating func append(
         _ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>
     ) {
-        append(RowKey(revision), row, key: key, value: value)
+        begin(RowKey(revision))
+        row.append(key: key, value: value, to: &bytes)
     }
 
     mutating func appendTombstone(_ revision: Revision, key: ArraySlice<UInt8>) {
-        let row: StoredKeyValue = StoredKeyValue(createRevision: 0, modRevision: 0, version: 0, lease: 0)
-        append(RowKey(revision, isTombstone: true), row, key: key, value: [])
+        begin(RowKey(revision, isTombstone: true))
+        StoredKeyValue(createRevision: 0, modRevision: 0, version: 0, lease: 0).append(key: key, value: [], to: &bytes)
     }
 
-    private mutating func append(
-        _ rowKey: RowKey, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>
-    ) {
+    private mutating func begin(_ key: RowKey) {
+        precondition(bytes.count <= Int(UInt32.max), "a batch of \(bytes.count) bytes is too large for its offsets")
         if let last = rows.last {
-            precondition(last.revision < rowKey.revision, "row \(rowKey.revision) after \(last.revision)")
+            precondition(last.revision < key.revision, "row \(key.revision) after \(last.revision)")
         }
-        let size: Int = rowKey.encodedSize + row.encodedSize(keyCount: key.count, valueCount: value.count)
-        if blocks.isEmpty || blocks[blocks.count - 1].count + size > Self.blockBytes { blocks.append([]) }
-        let last: Int = blocks.count - 1
-        let needed: Int = blocks[last].count + size
-        if needed > blocks[last].capacity {
-            // Most commits have few rows, so a block begins small until much has gathered.
-            blocks[last].reserveCapacity(max(needed, min(Self.blockBytes, 4 * (byteCount + size))))
-        }
-        rows.append(Row(rowKey, block: last, start: blocks[last].count))
-        rowKey.append(to: &blocks[last])
-        row.append(key: key, value: value, to: &blocks[last])
-        byteCount += size
+        rows.append(Row(key, start: bytes.count))
+        key.append(to: &bytes)
     }
 
     private func end(of position: Int) -> Int {
-        let block: UInt32 = rows[position].block
-        let isFollowed: Bool = position + 1 < rows.count && rows[position + 1].block == block
-        return isFollowed ? Int(rows[position + 1].start) : blocks[Int(block)].count
-    }
-
-    func value(at position: Int) -> ArraySlice<UInt8> { blocks[Int(rows[position].block)][valueRange(at: position)] }
-
-    /// Passes the bytes of all rows from `position` on to `body`, in one piece for each block.
-    func forEachStretch(from position: Int, _ body: (RawSpan) -> Void) {
-        guard position < rows.count else { return }
-        var start: Int = Int(rows[position].start)
-        for block in blocks[Int(rows[position].block)...] {
-            body(block.span.bytes.extracting(start..<block.count))
-            start = 0
-        }
+        position + 1 < rows.count ? Int(rows[position + 1].start) : bytes.count
     }
 
     func keyRange(at position: Int) -> Range<Int> {
@@ -139,5 +110,11 @@ struct RowBuffer: Sendable {
         guard let position = position(of: revision) else { return false }
         rows[position].isRemoved = true
         return true
+    }
+
+    /// Removes all rows, and keeps their memory.
+    mutating func removeAll() {
+        bytes.removeAll(keepingCapacity: true)
+        rows.removeAll(keepingCapacity: true)
     }
 }

@@ -35,11 +35,15 @@ package struct BackendCompletion: Sendable {
 
 /// When the applied state is committed to the backend file, and the copies of that file that clients wait for.
 struct BackendCommits {
+    /// Between commits that are further apart, a second buffer would lie idle and save next to nothing.
+    private static let reuseInterval: Duration = .seconds(5)
+
     private var copies: [BackendCopyOrder] = []
     /// Copies requested from the backend thread.
     private var copiesUnderWay = 0
     var schedule: CheckpointSchedule
     private var nextReaderReport: Instant
+    private var lastCommit: Instant
     /// A batch that waits until the log has its entries: the backend file must not be ahead of the log.
     private var held: (batch: CommitBatch, sequence: UInt64)?
     /// The file is to be copied for peers, behind that batch if there is one.
@@ -50,6 +54,7 @@ struct BackendCommits {
     init(_ configuration: MemberConfiguration, now: Instant) {
         schedule = CheckpointSchedule(configuration)
         nextReaderReport = now
+        lastCommit = now
     }
 
     /// Whether the schedule demands a commit.
@@ -114,7 +119,8 @@ struct BackendCommits {
         assert(completion.longReaders.count <= completion.openReaders, "a reader that has closed the file holds pages")
         context.metrics.backendCommit.observe(completion.seconds)
         context.metrics.openReadTransactions = completion.openReaders
-        context.applier.backend.committed(completion.result)
+        context.applier.backend.committed(completion.result, keepsMemory: context.now - lastCommit < Self.reuseInterval)
+        lastCommit = context.now
         guard !completion.longReaders.isEmpty, context.now >= nextReaderReport else { return }
         nextReaderReport = context.now + MemberLimits.readerReportInterval
         for reader in completion.longReaders {

@@ -25,6 +25,8 @@ package final class Member {
     var watches = EventFeed()
     var quietSinks = QuietSinks()
     var held = HeldRequests()
+    var window: ChangeWindow
+    var waiting: WaitingChanges = WaitingChanges()
     var awaitingTokens = RequestsAwaitingTokens()
     var reconfiguration = Reconfiguration()
     var transfers = LeadershipTransfers()
@@ -47,6 +49,7 @@ package final class Member {
     {
         context = MemberContext(restored, configuration, now: now, unixMilliseconds: unixMilliseconds)
         ranges = RangeReads(configuration, now: now)
+        window = ChangeWindow(smallest: configuration.smallestWindow)
         leases = Leases(configuration)
         versions = VersionAgreement(assumed: restored.assumedVersion, now: now)
         snapshots = SnapshotCoordinator(configuration, index: restored.snapshotIndex)
@@ -83,6 +86,7 @@ package final class Member {
             campaignEarly()
             versions.update(context)
             // 3. Proposals.
+            releaseChanges()
             messages.heldProposals.submit(context)
             context.proposeQueued()
             reconfiguration.submitWaiting(context)
@@ -185,6 +189,7 @@ package final class Member {
         }
         context.limitProposalsOfFormerTerms()
         expireProposals()
+        expireChanges()
         context.proposals.dropAbandoned()
         reconfiguration.expire(context)
         // The read index that confirms leadership serves all of them.
@@ -261,6 +266,7 @@ package final class Member {
         let hasWork =
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests
             || awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
+            || !waiting.isEmpty && isWindowOpen
         if hasWork { return context.now }
         var next = min(ticks.timer, commits.nextCommit(after: context.now) ?? ticks.timer)
         for due in [messages.due, compaction.due(context), ranges.due, rounds.nextDeadline, integrity.hashes.due] {
@@ -384,6 +390,7 @@ package final class Member {
         commits.refuseAll(error, context)
         ranges.refuseAll(error, context)
         refuseAwaitingTokens(error)
+        refuseChanges(error)
         for address in context.proposals.pending.removeClients() { context.responses.refuse(address, error) }
         for waiter in leases.removeWaiters() { context.responses.refuse(waiter.address, error) }
         rounds.refuseAll(error, context)

@@ -69,6 +69,8 @@ public struct MemberConfiguration: Sendable {
     package var plannedRangeRows: Int?
     /// Whether no row counts as being in memory. For tests, whose disks are in memory.
     package var fetchesAllRows: Bool = false
+    /// The fewest bytes of changes that may be under way; see ``ChangeWindow``. Tests make it smaller.
+    package var smallestWindow: Int = 256 << 10
     /// `--max-wals`, `--max-snapshots`: files kept; 0 for all.
     public var maxWALs = 5
     public var maxSnapshots = 5

@@ -187,7 +187,9 @@ package struct Scenario: Codable, Sendable {
         configuration.logBacklogBytes = any([20_000, configuration.logBacklogBytes])
         configuration.checkpointAge = any([.zero, .seconds(1), configuration.checkpointAge])
         configuration.checkpointBytes = any([2_000, configuration.checkpointBytes])
-        if workloads[.bulk] != nil { configuration.fetchesAllRows = any([true, false]) }
+        guard workloads[.bulk] != nil else { return }
+        configuration.fetchesAllRows = any([true, false])
+        configuration.smallestWindow = any([1, configuration.smallestWindow])
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {

@@ -26,6 +26,13 @@ extension Member {
         return backend.isCommitting ? max(backend.pendingBytes, entries.bytesSinceFreeze) : 0
     }
 
+    /// A flood has to wait for the backend's commit, or it would reach the bound, at which all clients wait. A commit
+    /// that hangs is for the ``HealthPolicy`` to judge.
+    var isBackendBehind: Bool {
+        backendBacklogBytes >= context.configuration.backendBacklogBytes / 4
+            && commits.stall(at: context.now) < context.configuration.electionTimeout * 2
+    }
+
     /// No entry is applied until the backend's commit has ended.
     var isBackendAtBound: Bool {
         backendBacklogBytes >= context.configuration.backendBacklogBytes

@@ -31,12 +31,19 @@ extension Member {
         for request in requests { admit(request, from: sink, in: state) }
     }
 
-    /// - Parameter limit: when a request that was held before stops waiting.
+    /// - Parameters:
+    ///   - limit: when a request that was held before stops waiting.
+    ///   - hasTurn: whether it is a change that has waited for the window.
     private func admit(
-        _ request: consuming ClientRequest, from sink: SinkID, in state: MemberState, heldUntil limit: Instant? = nil
+        _ request: consuming ClientRequest, from sink: SinkID, in state: MemberState, heldUntil limit: Instant? = nil,
+        hasTurn: Bool = false
     ) {
         switch state == .serving ? .serve : state.admission(of: request) {
-        case .serve: accept(request, from: sink)
+        case .serve:
+            if !hasTurn, !waiting.isEmpty || !isWindowOpen, let cost = costOfWaiting(copy request, from: sink) {
+                return awaitTurn(request, cost, from: sink)
+            }
+            accept(request, from: sink)
         case .refuse(let error): turnAway(request, error, from: sink)
         case .hold:
             guard held.count < MemberLimits.pendingRequests else {
@@ -65,6 +72,55 @@ extension Member {
 
     func refuseHeld(_ error: EtcdError) {
         for each in held.takeAll() { turnAway(each.request, error, from: each.sink) }
+    }
+
+    /// - Returns: nil unless the request is a change of keys that has to wait for the window.
+    private func costOfWaiting(_ request: ClientRequest, from sink: SinkID) -> Int? {
+        switch request.body {
+        case .put(let message), .deleteRange(let message), .txn(let message, .write):
+            let cost: Int = ChangeWindow.cost(of: message.count)
+            let client: ClientKey = ClientKey(sink: sink, client: request.client)
+            return window.isSmall(cost) && !waiting.contains(client) ? nil : cost
+        default: return nil
+        }
+    }
+
+    private func awaitTurn(_ request: consuming ClientRequest, _ cost: Int, from sink: SinkID) {
+        guard waiting.count + context.proposals.pending.count < MemberLimits.pendingRequests else {
+            return turnAway(request, .tooManyRequests, from: sink)
+        }
+        let deadline: Instant = min(request.deadline ?? context.requestLimit, context.requestLimit)
+        waiting.append(WaitingChanges.Change(request: request, sink: sink, deadline: deadline), cost: cost)
+    }
+
+    var isWindowOpen: Bool { window.isOpen && !isBackendBehind }
+
+    /// Lets the changes go on that the window has room for. The member's state judges them again.
+    func releaseChanges() {
+        if waiting.isEmpty { return }
+        let state: MemberState = state
+        releaseHeld(in: state)
+        // A member that sends clients away does so at once.
+        while isWindowOpen || !state.servesClients, let change = waiting.takeNext() {
+            guard change.deadline > context.now else {
+                context.responses.refuse(change.address, .timeout)
+                continue
+            }
+            var request: ClientRequest = change.request
+            request.deadline = change.deadline
+            admit(request, from: change.sink, in: state, hasTurn: true)
+        }
+    }
+
+    func expireChanges() {
+        for change in waiting.takeExpired(at: context.now) { context.responses.refuse(change.address, .timeout) }
+        window.expire(after: context.configuration.electionTimeout, at: context.now) {
+            context.proposals.pending.contains($0)
+        }
+    }
+
+    func refuseChanges(_ error: EtcdError) {
+        while let change = waiting.takeNext() { context.responses.refuse(change.address, error) }
     }
 
     /// Fails a call, or ends the stream of a watch.

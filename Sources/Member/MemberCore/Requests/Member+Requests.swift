@@ -251,6 +251,7 @@ extension Member {
         let entry = kind.entry(message, requestID: id, identity: identity)
         guard entry.count <= context.configuration.maxRequestBytes else { throw .requestTooLarge }
         context.proposals.queue(entry, id)
+        window.begin(id, bytes: entry.count, at: context.now)
         context.proposals.pending.insert(
             id, isNested ? .nestedTxn(address) : .client(address), since: context.now, deadline: deadline)
     }

@@ -51,10 +51,9 @@ package final class CallService<Connection: CallConnection> {
         var mayBePostponed = false
         var origin = CallOrigin()
 
-        /// Memory for the request while it is in progress: a change is in the WAL's buffer, in the backend's batch, in
-        /// the events for watchers and in the messages to the peers. The constant covers the call's stream, its entries
-        /// in several tables, and its response.
-        fileprivate var memory: Int { 4 * requestBytes + bytesOfEachCall }
+        /// Memory for the request while it is in progress. The constant covers the call's stream, its entries in
+        /// several tables, and its response. The member copies only the changes within its `ChangeWindow`.
+        fileprivate var memory: Int { requestBytes + bytesOfEachCall }
     }
 
     /// The parsed metadata of a call.

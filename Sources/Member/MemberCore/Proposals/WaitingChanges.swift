@@ -1,0 +1,76 @@
+internal import Base
+internal import Platform
+
+/// Changes that wait for the ``ChangeWindow``. Their clients take turns by bytes (self-clocked fair queueing, Golestani
+/// 1994), and the changes of one client keep their order.
+struct WaitingChanges {
+    struct Change {
+        var request: ClientRequest
+        var sink: SinkID
+        var deadline: Instant
+
+        var address: RequestToken { RequestToken(sink: sink, callID: request.callID, client: request.client) }
+    }
+
+    private struct Turn: Comparable, Sendable {
+        /// The bytes that each waiting client has had when this change has left.
+        var finish: Int
+        var arrival: Int
+
+        static func < (a: Turn, b: Turn) -> Bool { (a.finish, a.arrival) < (b.finish, b.arrival) }
+    }
+
+    private var slots: [Change?] = []
+    private var freeSlots: [Int] = []
+    private var turns: IndexedPriorityQueue<Turn> = IndexedPriorityQueue()
+    private var clients: [ClientKey: (changes: Int, lastFinish: Int)] = [:]
+    /// The finish of the change that has left last.
+    private var served: Int = 0
+    private var arrivals: Int = 0
+    /// A lower bound of all deadlines.
+    private var earliestDeadline: Instant = Instant(nanoseconds: .max)
+
+    var isEmpty: Bool { turns.isEmpty }
+    var count: Int { turns.count }
+
+    func contains(_ client: ClientKey) -> Bool { !isEmpty && clients[client] != nil }
+
+    /// O(log n).
+    mutating func append(_ change: Change, cost: Int) {
+        let client: ClientKey = change.address.client
+        let former: (changes: Int, lastFinish: Int) = clients[client] ?? (0, served)
+        let finish: Int = max(served, former.lastFinish) + cost
+        clients[client] = (former.changes + 1, finish)
+        let slot: Int = freeSlots.popLast() ?? slots.count
+        if slot == slots.count { slots.append(change) } else { slots[slot] = change }
+        arrivals += 1
+        turns.set(slot, Turn(finish: finish, arrival: arrivals))
+        earliestDeadline = min(earliestDeadline, change.deadline)
+    }
+
+    /// O(log n).
+    mutating func takeNext() -> Change? {
+        guard let (slot, turn) = turns.first else { return nil }
+        served = turn.finish
+        return remove(slot)
+    }
+
+    /// O(1) while none has expired.
+    mutating func takeExpired(at now: Instant) -> [Change] {
+        guard earliestDeadline <= now else { return [] }
+        let due: [Int] = slots.indices.filter { slots[$0].map { $0.deadline <= now } ?? false }
+        let expired: [Change] = due.map { remove($0) }
+        earliestDeadline = slots.lazy.compactMap { $0?.deadline }.min() ?? Instant(nanoseconds: .max)
+        return expired
+    }
+
+    private mutating func remove(_ slot: Int) -> Change {
+        guard let change = slots[slot].take() else { preconditionFailure("a turn without a change") }
+        turns.remove(slot)
+        freeSlots.append(slot)
+        let client: ClientKey = change.address.client
+        if clients[client]?.changes == 1 { clients[client] = nil } else { clients[client]?.changes -= 1 }
+        if isEmpty { (slots, freeSlots) = ([], []) }
+        return change
+    }
+}

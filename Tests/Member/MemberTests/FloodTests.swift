@@ -1,0 +1,99 @@
+import Base
+import ClusterSimulation
+import MartletEtcdProto
+import MartletMemberCore
+import Platform
+import RaftCore
+import SwiftProtobuf
+import Testing
+
+@Suite("A flood of changes") struct FloodTests {
+    private func cluster() throws -> SimulatedCluster {
+        let cluster = try SimulatedCluster.ready { $0.smallestWindow = 1024 }
+        for i in 0..<3 { try put("first", "v", at: i, cluster) }
+        return cluster
+    }
+
+    private func flood(_ member: SimulatedMember, calls: Range<UInt64>, client: (UInt64) -> UInt32 = { _ in 1 }) throws
+    {
+        let body = try KV.put("flood", String(repeating: "v", count: 5000))
+        member.post(calls.map { ClientRequest(callID: $0, client: client($0), body: body) })
+    }
+
+    private func revision(of call: UInt64, at member: SimulatedMember) throws -> Int64 {
+        try Etcdserverpb_PutResponse(serializedBytes: try #require(member.responses[call]).get()).header.revision
+    }
+
+    @Test("delays only its sender", arguments: [true, false], [1, 100] as [UInt64])
+    func quietClient(isAtLeader: Bool, connections: UInt64) throws {
+        let cluster = try cluster()
+        let leader = try #require(cluster.leader)
+        let member = cluster[isAtLeader ? leader : (leader + 1) % 3]
+        try flood(member, calls: 100..<300) { UInt32($0 % connections) }
+        try cluster.step()
+        member.post([ClientRequest(callID: 1, client: 1000, body: try KV.put("lease", "v"))])
+        #expect(try cluster.run { _ in member.answered == 201 })
+        let revisions = try (100..<300).map { try revision(of: $0, at: member) }
+        let quiet = try revision(of: 1, at: member)
+        #expect(revisions.count { $0 < quiet } < 40)
+        if connections == 1 { #expect(revisions == revisions.sorted()) }
+    }
+
+    @Test("waits for a slow commit of the backend, before the quiet client would have to")
+    func slowBackend() throws {
+        let cluster = try SimulatedCluster.ready { ($0.smallestWindow, $0.logBacklogBytes) = (1024, 200_000) }
+        let leader = try #require(cluster.leader)
+        try put("first", "v", at: leader, cluster)
+        cluster.busyBackends = [0, 1, 2]
+        try flood(cluster[leader], calls: 100..<400)
+        try cluster.pass(.milliseconds(1500))
+        cluster[leader].post([ClientRequest(callID: 1, client: 2, body: try KV.put("lease", "v"))])
+        #expect(try cluster.run(upTo: .milliseconds(200)) { $0[leader].responses[1] != nil })
+        cluster.busyBackends = []
+        #expect(try cluster.run { $0[leader].answered == 301 })
+        #expect(cluster[leader].responses.values.allSatisfy { (try? $0.get()) != nil })
+    }
+
+    @Test("goes on when what was under way is lost")
+    func lostProposals() throws {
+        let cluster = try cluster()
+        let leader = try #require(cluster.leader)
+        let follower = cluster[(leader + 1) % 3]
+        var loses = true
+        cluster.transport = { transmission in
+            if loses, case .message(let message) = transmission.content, message.type == .propose { return }
+            try transmission.arrive()
+        }
+        try flood(follower, calls: 100..<200)
+        try cluster.pass(.milliseconds(100))
+        loses = false
+        #expect(try cluster.run(upTo: .seconds(3)) { _ in follower.responses[199] != nil })
+        #expect(try revision(of: 199, at: follower) > 50)
+    }
+
+    @Test("ends every call in time when no disk answers, and proposes few of them")
+    func hangingCluster() throws {
+        let cluster = try cluster()
+        let leader = cluster[try #require(cluster.leader)]
+        let before = leader.core.revision
+        cluster.stalled = [0, 1, 2]
+        try flood(leader, calls: 100..<400)
+        #expect(try cluster.run(upTo: .seconds(8)) { _ in leader.answered == 300 })
+        #expect(leader.responses.values.allSatisfy { (try? $0.get()) == nil })
+        cluster.stalled = []
+        try cluster.pass(.seconds(5))
+        #expect(leader.core.revision - before < 150)
+    }
+
+    @Test("loses no waiting change to a transfer of leadership")
+    func transfer() throws {
+        let cluster = try cluster()
+        let leader = try #require(cluster.leader)
+        let follower = cluster[(leader + 1) % 3]
+        try flood(follower, calls: 100..<300)
+        try cluster.step()
+        _ = try ask(.moveLeader(to: cluster.id((leader + 2) % 3)), at: leader, cluster).get()
+        #expect(try cluster.run { _ in follower.answered == 200 })
+        #expect(follower.responses.values.allSatisfy { (try? $0.get()) != nil })
+    }
+}

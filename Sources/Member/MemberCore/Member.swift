@@ -207,6 +207,7 @@ package final class Member {
         checkLeaderOfWatches()
         releasePublications()
         compaction.proposeDue(context)
+        commits.releaseIdleMemory(context)
         if contact.takeDueComparison(context) { integrity.compareWithPeers(context) }
         // Another member's database is a little older than this one's state.
         let awaitsDatabase =

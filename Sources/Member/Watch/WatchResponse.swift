@@ -80,6 +80,8 @@ struct EventEncoder {
     /// The responses, complete except for the watch ID.
     consuming func finish(_ header: ResponseHeader) -> [[UInt8]] {
         parts.append(part)
+        // A second reference would make the header copy the events.
+        part = []
         for i in parts.indices {
             header.append(to: &parts[i])
             if i < parts.count - 1, !limits.has(.cutRevisions) { WatchResponse.appendFragmentMark(to: &parts[i]) }

@@ -6,6 +6,8 @@ package struct MessageReader {
     package static let prefixBytes = 5
     /// The most bytes reserved for an announced length before the data arrives.
     private static let maxReserve = 64 << 10
+    /// Beyond that, so many times what has arrived: each step copies the message so far.
+    private static let growth: Int = 8
 
     private var prefix: UInt64 = 0
     private var prefixCount = 0
@@ -47,12 +49,14 @@ package struct MessageReader {
             guard prefixCount == Self.prefixBytes else { return nil }
             length = Int(prefix & 0xffff_ffff)
             guard length <= limit else { return length }
-            bytes.reserveCapacity(min(length, max(chunk.endIndex - index, Self.maxReserve)))
+            bytes.reserveCapacity(min(length, max(Self.growth * (chunk.endIndex - index), Self.maxReserve)))
         }
         let count = min(length - bytes.count, chunk.endIndex - index)
         if count > 0 {
             // An array would double beyond the message's end.
-            if bytes.count + count > bytes.capacity { bytes.reserveCapacity(min(length, 2 * (bytes.count + count))) }
+            if bytes.count + count > bytes.capacity {
+                bytes.reserveCapacity(min(length, Self.growth * (bytes.count + count)))
+            }
             bytes.append(contentsOf: chunk[index..<index + count])
             index += count
         }

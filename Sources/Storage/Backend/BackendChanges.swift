@@ -26,9 +26,6 @@ struct PendingTable: Sendable {
 
 /// Everything that one commit writes.
 struct BackendChanges: Sendable {
-    /// Maximum capacity, in bytes, that an emptied row buffer keeps for reuse.
-    static let retainedBytes = 16 << 20
-
     var rows = RowBuffer()
     /// Rows to delete that are in the file or in the batch that is being written. Ascending.
     private(set) var removedRows: [RowKey] = []

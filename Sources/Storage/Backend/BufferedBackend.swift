@@ -29,8 +29,8 @@ public final class BufferedBackend {
     /// Changes being written; empty when no commit runs.
     var frozen = BackendChanges()
     var pending = BackendChanges()
-    /// The rows of the last commit, for their memory. The writer may still hold them when it reports, and emptying
-    /// them then would allocate anew.
+    /// The rows of the last commit, for their memory: new pages cost more than the copy into them. The writer may still
+    /// hold them when it reports, and emptying them then would allocate anew.
     private var spareRows: RowBuffer = RowBuffer()
     public private(set) var isCommitting = false
     /// Index and term of the last entry whose effects the backend holds; zero before the first one.
@@ -178,8 +178,7 @@ public final class BufferedBackend {
     }
 
     /// Adopts the version that the commit of the frozen batch has produced.
-    /// - Parameter keepsMemory: whether the batch's memory is kept for a later one, which pays if that follows soon.
-    public func committed(_ result: consuming CommitResult, keepsMemory: Bool = true) {
+    public func committed(_ result: consuming CommitResult) {
         precondition(isCommitting, "no commit is running")
         precondition(
             committedIndex <= frozenIndex && frozenIndex <= consistentIndex,
@@ -190,7 +189,19 @@ public final class BufferedBackend {
         committedIndex = frozenIndex
         commits += 1
         isCommitting = false
-        if keepsMemory, frozen.rows.capacity <= BackendChanges.retainedBytes { spareRows = frozen.rows }
+        spareRows = frozen.rows
         frozen.removeAll()
+    }
+
+    /// Bytes allocated for rows that wait, or for later ones.
+    package var rowCapacity: Int { pending.rows.capacity + frozen.rows.capacity + spareRows.capacity }
+
+    /// Whether the batch that is being written has a size for which that memory pays.
+    package var needsRowCapacity: Bool { frozen.rows.bytes.count >= rowCapacity / 8 }
+
+    /// Frees the memory that is kept for later rows.
+    package func releaseSpareMemory() {
+        spareRows = RowBuffer()
+        if pending.rows.isEmpty { pending.rows = RowBuffer() }
     }
 }

@@ -40,8 +40,8 @@ struct RowBuffer: Sendable {
 
     var isEmpty: Bool { rows.isEmpty }
     var count: Int { rows.count }
-    /// The bytes allocated for the larger of the two arrays.
-    var capacity: Int { max(bytes.capacity, rows.capacity * MemoryLayout<Row>.stride) }
+    /// The bytes allocated for keys and values.
+    var capacity: Int { bytes.capacity }
 
     mutating func append(
         _ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>

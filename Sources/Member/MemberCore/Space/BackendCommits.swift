@@ -43,7 +43,8 @@ struct BackendCommits {
     private var copiesUnderWay = 0
     var schedule: CheckpointSchedule
     private var nextReaderReport: Instant
-    private var lastCommit: Instant
+    /// The last one that needed the memory which the backend keeps for rows.
+    private var lastLargeCommit: Instant
     /// A batch that waits until the log has its entries: the backend file must not be ahead of the log.
     private var held: (batch: CommitBatch, sequence: UInt64)?
     /// The file is to be copied for peers, behind that batch if there is one.
@@ -54,7 +55,7 @@ struct BackendCommits {
     init(_ configuration: MemberConfiguration, now: Instant) {
         schedule = CheckpointSchedule(configuration)
         nextReaderReport = now
-        lastCommit = now
+        lastLargeCommit = now
     }
 
     /// Whether the schedule demands a commit.
@@ -119,8 +120,8 @@ struct BackendCommits {
         assert(completion.longReaders.count <= completion.openReaders, "a reader that has closed the file holds pages")
         context.metrics.backendCommit.observe(completion.seconds)
         context.metrics.openReadTransactions = completion.openReaders
-        context.applier.backend.committed(completion.result, keepsMemory: context.now - lastCommit < Self.reuseInterval)
-        lastCommit = context.now
+        if context.applier.backend.needsRowCapacity { lastLargeCommit = context.now }
+        context.applier.backend.committed(completion.result)
         guard !completion.longReaders.isEmpty, context.now >= nextReaderReport else { return }
         nextReaderReport = context.now + MemberLimits.readerReportInterval
         for reader in completion.longReaders {
@@ -131,6 +132,11 @@ struct BackendCommits {
                     "held-bytes": "\(reader.heldBytes)",
                 ])
         }
+    }
+
+    /// Once a tick.
+    func releaseIdleMemory(_ context: MemberContext) {
+        if context.now - lastLargeCommit >= Self.reuseInterval { context.applier.backend.releaseSpareMemory() }
     }
 
     // MARK: Copies

@@ -34,13 +34,9 @@ extension MartletBench {
                 throw ValidationError("--endpoints, --interval, --seconds and --gap must not be empty or zero")
             }
             let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-            let loop = group.next()
-            let settings = (interval, seconds, gap)
-            let result = try await loop.flatSubmit {
-                let run = OutageRun(addresses, loop: loop, interval: settings.0, seconds: settings.1, gap: settings.2)
-                run.start()
-                return run.done.futureResult
-            }.get()
+            let result = try await OutageRun.measure(
+                addresses, loop: group.next(), interval: interval, seconds: seconds, gap: gap
+            ).get()
             print("longest time without an acknowledged put: \(result.longest) ms; \(result.acknowledged) acknowledged")
             try await group.shutdownGracefully()
         }
@@ -48,7 +44,7 @@ extension MartletBench {
 }
 
 /// The state of a running measurement, confined to one event loop.
-private final class OutageRun {
+final class OutageRun {
     struct Result: Sendable {
         /// In milliseconds.
         var longest: Int64
@@ -59,7 +55,7 @@ private final class OutageRun {
     private static let settled = TimeAmount.milliseconds(500)
     private static let callTimeout = TimeAmount.seconds(1)
 
-    let done: EventLoopPromise<Result>
+    private let done: EventLoopPromise<Result>
     private let addresses: [(host: String, port: Int)]
     private let loop: any EventLoop
     private let interval: TimeAmount
@@ -73,7 +69,20 @@ private final class OutageRun {
     private var longest = TimeAmount.zero
     private var recovered: NIODeadline?
 
-    init(_ addresses: [(host: String, port: Int)], loop: any EventLoop, interval: Int, seconds: Int, gap: Int) {
+    /// - Parameters:
+    ///   - interval: milliseconds between two puts.
+    ///   - gap: milliseconds without an acknowledgement, after which the run ends early.
+    static func measure(
+        _ addresses: [(host: String, port: Int)], loop: any EventLoop, interval: Int, seconds: Int, gap: Int
+    ) -> EventLoopFuture<Result> {
+        loop.flatSubmit {
+            let run = OutageRun(addresses, loop: loop, interval: interval, seconds: seconds, gap: gap)
+            run.start()
+            return run.done.futureResult
+        }
+    }
+
+    private init(_ addresses: [(host: String, port: Int)], loop: any EventLoop, interval: Int, seconds: Int, gap: Int) {
         self.addresses = addresses
         self.loop = loop
         self.interval = .milliseconds(Int64(interval))
@@ -84,7 +93,7 @@ private final class OutageRun {
         done = loop.makePromise()
     }
 
-    func start() {
+    private func start() {
         for i in addresses.indices { connect(i) }
         tick()
     }
@@ -132,6 +141,7 @@ private final class OutageRun {
     private func finish(_ now: NIODeadline) {
         // An outage at the end of the run counts with its duration so far.
         if let last { longest = max(longest, now - last) }
+        for connection in connections { _ = connection?.close() }
         done.succeed(Result(longest: longest.nanoseconds / 1_000_000, acknowledged: acknowledged))
     }
 }

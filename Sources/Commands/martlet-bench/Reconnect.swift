@@ -47,7 +47,7 @@ extension MartletBench {
 }
 
 /// Clients that connect together, on one event loop.
-private struct Crowd: Sendable {
+struct Crowd: Sendable {
     var address: SocketAddress
     var secure: (@Sendable (any Channel) throws -> Void)?
     var limit: TimeAmount

@@ -45,14 +45,17 @@ enum Capacity {
         let seconds: Double = max(7, 4 * size.seconds)
         let before: Double = ProcessUsage(of: nil)?.processorSeconds ?? 0
         var outcome: KubernetesMix.Outcome?
+        var failure: String = ""
         // A wrong response is no GRPCStatus, and ends the run.
-        do { outcome = try await mix.run(on: cluster, size, seconds: seconds) } catch is GRPCStatus {}
+        do { outcome = try await mix.run(on: cluster, size, seconds: seconds) } catch let status as GRPCStatus {
+            failure = status.message
+        }
         let own: Double = (ProcessUsage(of: nil)?.processorSeconds ?? 0) - before
         try await clear([mix.leases, mix.objects], in: cluster)
         let latency: Int? = outcome?.renewals.latencies.microseconds(at: 0.99)
         let report: String =
             outcome.map { "\((latency ?? 0) / 1000) ms, watches \(Int($0.watchLag / .milliseconds(1))) ms behind" }
-            ?? "a call has failed"
+            ?? failure
         FileHandle.standardError.write(Data("\(Int(multiple * KubernetesMix.nodes)) nodes: \(report)\n".utf8))
         guard let outcome, let latency, latency < 100_000, outcome.watchLag < .seconds(1) else { return nil }
         return Level(multiple: multiple, cores: outcome.cores, generatorCores: own / seconds)

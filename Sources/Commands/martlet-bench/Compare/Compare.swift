@@ -86,9 +86,7 @@ extension MartletBench {
             var comparison: Comparison = Comparison(servers: try ["Martlet"] + peer.map(Self.title), method: method)
             var groups: [[Workload]] = []
             for workload in workloads {
-                if groups.last?[0].setting != workload.setting || groups.last?[0].name == Capacity.workload.name {
-                    groups.append([])
-                }
+                if groups.last?[0].setting != workload.setting || !workload.setting.isShared { groups.append([]) }
                 groups[groups.count - 1].append(workload)
             }
             for round in 1...rounds {
@@ -114,9 +112,10 @@ extension MartletBench {
         private func measure(_ group: [Workload], on program: String, _ record: (Sample) -> Void) async throws {
             let setting: Workload.Setting = group[0].setting
             let size: Workload.Size = Workload.Size(keys: keys, valueBytes: valueSize, seconds: seconds)
-            let cluster: RunningCluster = try RunningCluster(
+            let members: MemberProcesses = try MemberProcesses(
                 URL(filePath: program).path, setting, in: data, firstPort: port)
-            defer { cluster.stop() }
+            defer { members.stop() }
+            let cluster: RunningCluster = try RunningCluster(members)
             try await cluster.waitForLeader()
             if setting.isFilled { try await Workload.fill(cluster, size) }
             for workload in group {

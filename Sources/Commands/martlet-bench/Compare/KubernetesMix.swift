@@ -10,7 +10,7 @@ struct KubernetesMix {
     }
 
     static let nodes: Double = 5000
-    static let setting: Workload.Setting = Workload.Setting(members: 3, isFilled: true)
+    static let setting: Workload.Setting = Workload.Setting(members: 3, isFilled: true, isShared: false)
     private static let apiServers: Int = 3
 
     static let workload: Workload = Workload(name: "three members, Kubernetes' mix", setting: setting) {
@@ -32,6 +32,7 @@ struct KubernetesMix {
     func run(on cluster: RunningCluster, _ size: Workload.Size, seconds: Double) async throws -> Outcome {
         let pods: Resource = Workload.pods
         let (renewalRate, updateRate): (Double, Double) = (500 * multiple, 200 * multiple)
+        let next: Int64 = try await cluster.call(.range([1])).revision + 1
         let traffic: [Traffic] = [
             Traffic(
                 Updates(resource: leases, keys: Int(Self.nodes * multiple), bytes: 500...500),
@@ -41,9 +42,8 @@ struct KubernetesMix {
                 .openLoop(perSecond: updateRate)),
             Traffic(Reads(resource: pods, keys: size.keys), .openLoop(perSecond: 300 * multiple)),
             Traffic(Pages(resource: pods, keys: size.keys), .openLoop(perSecond: 5 * multiple)),
-            Traffic(Compactions(), .openLoop(perSecond: 0.5)),
+            Traffic(Compactions(lowest: next), .openLoop(perSecond: 0.5)),
         ]
-        let next: Int64 = try await cluster.call(.range([1])).revision + 1
         let subjects: [Watchers.Subject] = [(leases, renewalRate), (objects, updateRate), (pods, nil)].flatMap {
             (resource: Resource, rate: Double?) in
             let subject: Watchers.Subject = Watchers.Subject(

@@ -112,6 +112,8 @@ struct Pages: RequestSource {
 
 /// Reads the revision, and compacts at it with the next request.
 struct Compactions: RequestSource {
+    /// Earlier revisions may be compacted already. It must exist by the second request.
+    let lowest: Int64
     var revision: Int64?
 
     mutating func next() -> (request: Request, tag: Int) {
@@ -119,6 +121,6 @@ struct Compactions: RequestSource {
     }
 
     mutating func receive(_ response: WireMessage, tag: Int) throws {
-        if tag == 0 { revision = try response.revision }
+        if tag == 0 { revision = max(lowest, try response.revision) }
     }
 }

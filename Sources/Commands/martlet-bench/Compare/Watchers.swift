@@ -32,7 +32,7 @@ final class Watchers: Sendable {
         /// By the watch's ID, for those with a rate.
         var paced: [Int: (eventsPerSecond: Double, events: Int)] = [:]
         var longestLag: Duration = .zero
-        var failure: String?
+        var failure: (any Error)?
     }
 
     /// Without an event for this long, the rest counts as lost.
@@ -57,18 +57,23 @@ final class Watchers: Sendable {
 
     private func receive(_ event: GRPCClientStream.Event) {
         state.withLock { state in
-            if case .ended(let status) = event { state.failure = "a stream of watches has ended: \(status)" }
+            if case .ended(let status) = event { state.failure = status }
             guard case .message(let bytes) = event else { return }
             do throws(WireError) {
                 let response: WireMessage = try WireMessage(bytes)
-                if try response.bool(4) { state.failure = "the server has cancelled a watch" }
+                if try response.bool(4) {
+                    state.failure =
+                        try response.signed(5) > 0
+                        ? GRPCStatus(code: GRPCCode.outOfRange.rawValue, message: "a compaction has overtaken a watch")
+                        : LoadFailure(description: "the server has cancelled a watch")
+                }
                 let (id, count): (Int, Int) = (Int(try response.signed(2)), try response.contents(11).count)
                 state.events += count
                 guard count > 0, let (rate, earlier) = state.paced[id] else { return }
                 state.longestLag = max(state.longestLag, .now - began - .seconds(Double(earlier) / rate))
                 state.paced[id]?.events += count
             } catch {
-                state.failure = "the server has sent no WatchResponse: \(error)"
+                state.failure = LoadFailure(description: "the server has sent no WatchResponse: \(error)")
             }
         }
     }
@@ -78,7 +83,7 @@ final class Watchers: Sendable {
         var progress: (events: Int, at: ContinuousClock.Instant) = (0, .now)
         while true {
             let now: State = state.withLock { $0 }
-            if let failure = now.failure { throw LoadFailure(description: failure) }
+            if let failure = now.failure { throw failure }
             if now.events == count { return }
             if now.events > progress.events { progress = (now.events, .now) }
             guard now.events < count, .now - progress.at < Self.patience else {

@@ -14,7 +14,7 @@ struct Sample: Sendable {
 
 /// Work on a cluster, and what it measures.
 struct Workload: Sendable {
-    /// What the cluster is like. Consecutive workloads of one kind share it.
+    /// What the cluster is like.
     struct Setting: Sendable, Equatable {
         var members: Int = 1
         /// Milliseconds.
@@ -23,6 +23,8 @@ struct Workload: Sendable {
         var isFilled: Bool = false
         /// Mutual TLS with clients and between the members.
         var isSecure: Bool = false
+        /// Whether consecutive workloads with this setting use one cluster.
+        var isShared: Bool = true
     }
 
     struct Size: Sendable {
@@ -73,6 +75,12 @@ struct Workload: Sendable {
         KubernetesMix.workload,
         closedLoop("2 ms syncs, put 256 B", 1, 1, on: Setting(syncDelay: 2), smallPuts),
         closedLoop("2 ms syncs, put 256 B", 10, 10, on: Setting(syncDelay: 2), smallPuts),
+        Recovery.failover,
+        Recovery.reconnection(isSecure: false),
+        Recovery.reconnection(isSecure: true),
+        Recovery.start(isCold: false),
+        Recovery.start(isCold: true),
+        Recovery.newMember,
     ]
 
     @Sendable

@@ -22,7 +22,7 @@ CHECKED := --scratch-path .build/checked
 SIMULATOR := -c release --scratch-path .build/sim -Xswiftc -DDEBUG -Xswiftc -enforce-exclusivity=unchecked \
     -Xswiftc -assert-config -Xswiftc Debug -Xswiftc -cross-module-optimization --static-swift-stdlib
 # Targets that the format check covers; the generated messages carry a mark that excludes them.
-FORMATTED := Package.swift Sources Tests Examples $(wildcard Benchmarks/*/*.swift)
+FORMATTED := Package.swift Sources Tests Examples Benchmarks/Modules
 
 .PHONY: help
 help: ## This list
@@ -80,8 +80,8 @@ loads: server
 
 .PHONY: allocations
 allocations: loads ## Count the allocations of raft's core, and a request's allocations and system calls (needs strace)
-	Benchmarks/RaftBenchmark/allocations
-	Benchmarks/requests/counts
+	Benchmarks/Budgets/raft
+	Benchmarks/Budgets/requests
 
 .PHONY: package
 package: build ## A Debian package and an archive in .build/package, for machines without Swift

@@ -179,7 +179,7 @@ var targets: [Target] = [
         name: "embedded-members", dependencies: ["MartletServer", logging], path: "Examples/EmbeddedMembers",
         swiftSettings: strict),
     .executableTarget(
-        name: "HTTP2Echo", dependencies: ["MartletHTTP2", nioCore, nioPosix], path: "Benchmarks/HTTP2Echo",
+        name: "HTTP2Echo", dependencies: ["MartletHTTP2", nioCore, nioPosix], path: "Benchmarks/Modules/HTTP2Echo",
         swiftSettings: strict),
     .executableTarget(
         name: "martlet-bench",
@@ -302,18 +302,18 @@ var targets: [Target] = [
         path: "Sources/Commands/martlet-sim",
         swiftSettings: strict),
     .executableTarget(
-        name: "RaftBenchmark", dependencies: ["Base", "RaftCore"], path: "Benchmarks/RaftBenchmark",
-        exclude: ["count.c", "allocations"], swiftSettings: strict),
+        name: "RaftBenchmark", dependencies: ["Base", "RaftCore"], path: "Benchmarks/Modules/RaftBenchmark",
+        swiftSettings: strict),
     .executableTarget(
         name: "StoreBenchmark",
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletBolt", "MartletBackend", "MartletMVCC",
             "MartletEtcdProto",
         ],
-        path: "Benchmarks/StoreBenchmark", exclude: ["compare"], swiftSettings: strict),
+        path: "Benchmarks/Modules/StoreBenchmark", swiftSettings: strict),
     .executableTarget(
         name: "HandshakeBenchmark", dependencies: ["MartletPlatformLinux", "MartletTLS", nioCore, nioPosix, logging],
-        path: "Benchmarks/HandshakeBenchmark", exclude: ["run"], swiftSettings: strict),
+        path: "Benchmarks/Modules/HandshakeBenchmark", swiftSettings: strict),
     .executableTarget(
         name: "martlet-transcripts", dependencies: ["TestSupport", "RaftTestSupport"],
         path: "Tests/Helpers/martlet-transcripts", swiftSettings: strict),

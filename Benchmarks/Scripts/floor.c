@@ -1,6 +1,6 @@
 // The least processor time that three members can take for the everyday load of `martlet-bench compare`.
 //
-//     cc -O2 -o floor Benchmarks/floor.c -lm && ./floor DIRECTORY WRITES_A_SECOND SECONDS
+//     cc -O2 -o floor Benchmarks/Scripts/floor.c -lm && ./floor DIRECTORY WRITES_A_SECOND SECONDS
 //
 // Each member is one thread that makes only the calls that the protocol needs: the messages of a put, a read and a
 // heartbeat over TCP, and a direct write and a sync for each entry. There is no HTTP/2, TLS, store or backend. A member

@@ -1,4 +1,4 @@
-// One side of TLS handshakes, for `Benchmarks/HandshakeBenchmark/run`, which starts both and reads from the system what
+// One side of TLS handshakes, for `Benchmarks/Scripts/handshakes`, which starts both and reads from the system what
 // the server has used:
 //
 //     HandshakeBenchmark serve CERTIFICATE KEY [AUTHORITIES|system]    prints its port; verifies clients with the last
@@ -13,7 +13,7 @@ import NIOCore
 import NIOPosix
 
 struct Usage: Error, CustomStringConvertible {
-    var description: String { "wrong arguments; Benchmarks/HandshakeBenchmark/run starts this program" }
+    var description: String { "wrong arguments; Benchmarks/Scripts/handshakes starts this program" }
 }
 
 /// Sends back what comes in.

@@ -1,4 +1,4 @@
-/* Counts a process's allocations and their bytes in the file that MARTLET_COUNTS names; preloaded by `counts`. */
+/* Counts a process's allocations and their bytes in the file that MARTLET_COUNTS names; preloaded by `requests`. */
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* Counts the calls of malloc of a process; preloaded by `allocations`. */
+/* Counts the calls of malloc of a process; preloaded by `raft`. */
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -40,17 +40,17 @@ enum Capacity {
     private static func trial(
         _ multiple: Double, on cluster: RunningCluster, _ size: Workload.Size
     ) async throws -> Level? {
+        // An overload may have moved the leadership.
+        try await cluster.waitForLeader()
         let mix: KubernetesMix = KubernetesMix(multiple: multiple)
         // Long enough for two compactions.
         let seconds: Double = max(7, 4 * size.seconds)
-        let before: Double = ProcessUsage(of: nil)?.processorSeconds ?? 0
         var outcome: KubernetesMix.Outcome?
         var failure: String = ""
         // A wrong response is no GRPCStatus, and ends the run.
         do { outcome = try await mix.run(on: cluster, size, seconds: seconds) } catch let status as GRPCStatus {
             failure = status.message
         }
-        let own: Double = (ProcessUsage(of: nil)?.processorSeconds ?? 0) - before
         try await clear([mix.leases, mix.objects], in: cluster)
         let latency: Int? = outcome?.renewals.latencies.microseconds(at: 0.99)
         let report: String =
@@ -58,7 +58,7 @@ enum Capacity {
             ?? failure
         FileHandle.standardError.write(Data("\(Int(multiple * KubernetesMix.nodes)) nodes: \(report)\n".utf8))
         guard let outcome, let latency, latency < 100_000, outcome.watchLag < .seconds(1) else { return nil }
-        return Level(multiple: multiple, cores: outcome.cores, generatorCores: own / seconds)
+        return Level(multiple: multiple, cores: outcome.cores, generatorCores: outcome.generatorCores)
     }
 
     /// Removes what a trial has written, with its history, once the cluster has caught up.

@@ -7,6 +7,8 @@ struct KubernetesMix {
         let watchLag: Duration
         /// The members' processor seconds for each second of the load.
         let cores: Double
+        /// The same for the load generator.
+        let generatorCores: Double
     }
 
     static let nodes: Double = 5000
@@ -32,14 +34,14 @@ struct KubernetesMix {
     func run(on cluster: RunningCluster, _ size: Workload.Size, seconds: Double) async throws -> Outcome {
         let pods: Resource = Workload.pods
         let (renewalRate, updateRate): (Double, Double) = (500 * multiple, 200 * multiple)
+        let renewals: any RequestSource = try await Self.created(
+            Updates(resource: leases, keys: Int(Self.nodes * multiple), bytes: 500...500), in: cluster)
+        let updates: any RequestSource = try await Self.created(
+            Updates(resource: objects, keys: Int(300 * multiple), bytes: 1024...20480), in: cluster)
+        try await Task.sleep(for: .seconds(1))
         let next: Int64 = try await cluster.call(.range([1])).revision + 1
         let traffic: [Traffic] = [
-            Traffic(
-                Updates(resource: leases, keys: Int(Self.nodes * multiple), bytes: 500...500),
-                .openLoop(perSecond: renewalRate)),
-            Traffic(
-                Updates(resource: objects, keys: Int(300 * multiple), bytes: 1024...20480),
-                .openLoop(perSecond: updateRate)),
+            Traffic(renewals, .openLoop(perSecond: renewalRate)), Traffic(updates, .openLoop(perSecond: updateRate)),
             Traffic(Reads(resource: pods, keys: size.keys), .openLoop(perSecond: 300 * multiple)),
             Traffic(Pages(resource: pods, keys: size.keys), .openLoop(perSecond: 5 * multiple)),
             Traffic(Compactions(lowest: next), .openLoop(perSecond: 0.5)),
@@ -50,6 +52,7 @@ struct KubernetesMix {
                 key: resource.prefix, end: resource.end, revision: next, hasPrevious: true, eventsPerSecond: rate)
             return repeatElement(subject, count: Self.apiServers)
         }
+        let before: Double = ProcessUsage(of: nil)?.processorSeconds ?? 0
         let (used, result): (Double, (Traffic.Outcome, Duration)) = try await cluster.processorTime {
             try await cluster.withConnections(Self.apiServers) { connections in
                 let watchers: Watchers = Watchers(subjects, on: connections)
@@ -58,6 +61,13 @@ struct KubernetesMix {
                 return (outcomes[0], watchers.longestLag)
             }
         }
-        return Outcome(renewals: result.0, watchLag: result.1, cores: used / seconds)
+        let own: Double = (ProcessUsage(of: nil)?.processorSeconds ?? 0) - before
+        return Outcome(renewals: result.0, watchLag: result.1, cores: used / seconds, generatorCores: own / seconds)
+    }
+
+    /// Creates all objects, so that each measured change has a previous value.
+    private static func created(_ updates: Updates, in cluster: RunningCluster) async throws -> any RequestSource {
+        let creations: Traffic = Traffic(updates, .closedLoop(streams: 200))
+        return try await cluster.run([creations], until: .requests(updates.keys))[0].source ?? updates
     }
 }

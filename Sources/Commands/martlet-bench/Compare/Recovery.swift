@@ -6,9 +6,12 @@ internal import NIOCore
 
 /// How long clients wait after a member has failed, and until it is back or replaced.
 enum Recovery {
+    private static let failoverName: String = "failover, the leader's process dies"
+
     /// The longest time without an acknowledged put after the leader is killed; the median of three kills.
-    static let failover: Workload = Workload(name: "failover", setting: Workload.Setting(members: 3, isShared: false)) {
-        cluster, _ in
+    static let failover: Workload = Workload(
+        name: failoverName, setting: Workload.Setting(members: 3, isShared: false)
+    ) { cluster, _ in
         var pauses: [Double] = []
         for _ in 0..<3 {
             let victim: Int = cluster.leader
@@ -22,7 +25,7 @@ enum Recovery {
             try await cluster.waitForLeader()
             try await Task.sleep(for: .seconds(1))
         }
-        return [Sample(name: "failover", unit: "ms without a put", value: pauses.sorted()[1])]
+        return [Sample(name: failoverName, unit: "ms without a put", value: pauses.sorted()[1])]
     }
 
     static func reconnection(isSecure: Bool) -> Workload {

@@ -21,6 +21,8 @@ struct Traffic: Sendable {
     }
 
     struct Outcome: Sendable {
+        /// As it is after the last response.
+        var source: (any RequestSource)?
         var latencies: LatencyHistogram = LatencyHistogram()
         var seconds: Double = 0
 
@@ -117,6 +119,8 @@ private final class TrafficRun {
     }
 
     private func finishIfDone() {
-        if hasSentAll, outcome.requests == sent { done.succeed(outcome) }
+        guard hasSentAll, outcome.requests == sent else { return }
+        outcome.source = source
+        done.succeed(outcome)
     }
 }

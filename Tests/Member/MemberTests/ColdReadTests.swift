@@ -66,6 +66,7 @@ import Testing
         member.post(try (1000..<1200).map { ClientRequest(callID: $0, body: try read(.key), deadline: end) })
         try cluster.pass(.seconds(2))
         #expect((1000..<1200).allSatisfy { member.responses[$0] == .failure(.timeout) })
+        #expect(member.lines.contains { $0.message == "the disk does not finish a read of the backend" })
         member.post(try (2000..<2200).map { ClientRequest(callID: $0, body: try read(.key)) })
         try cluster.pass(.seconds(1))
         cluster.busyBackends = []

@@ -28,11 +28,13 @@ struct ColdRows {
     private static let checkInterval: Duration = .milliseconds(50)
     /// After a row was missing, every read is checked for so long.
     private static let coldPeriod: Duration = .seconds(30)
-    private static let checkedRows: Int = 8
+    /// Of a slice, while the store is warm.
+    private static let sampledRows: Int = 8
 
     private var nextCheck: Instant
     private var coldUntil: Instant
-    private var isFetching: Bool = false
+    /// When the fetch under way began, and after how long that is logged again.
+    private var fetch: (since: Instant, nextReport: Duration)?
 
     init(now: Instant) { (nextCheck, coldUntil) = (now, now) }
 
@@ -44,28 +46,38 @@ struct ColdRows {
         nextCheck = context.now + Self.checkInterval
         let rows: [Revision] = Self.rows(of: read(), context)
         let version: StoredVersion = context.applier.backend.committedVersion
-        let step: Int = max(1, (rows.count + Self.checkedRows - 1) / Self.checkedRows)
+        let step: Int = isCold(at: context.now) ? 1 : max(1, (rows.count + Self.sampledRows - 1) / Self.sampledRows)
         let isMissing: Bool = stride(from: 0, to: rows.count, by: step).contains {
             context.configuration.fetchesAllRows || !version.isResident(rows[$0])
         }
         if isMissing { coldUntil = context.now + Self.coldPeriod }
-        return isMissing || step > 1 && isCold(at: context.now)
+        return isMissing
     }
 
     /// - Returns: nil while another fetch is under way, or no read waits for one.
     mutating func beginFetch(for queue: inout ReadQueue, _ context: MemberContext) -> RowFetch? {
-        if isFetching { return nil }
+        if fetch != nil { return nil }
         let reads: [AwaitedRead] = queue.advance(from: .missing, to: .requested)
         if reads.isEmpty { return nil }
-        isFetching = true
+        fetch = (context.now, WALStallDetector.slow)
         return RowFetch(
             version: context.applier.backend.committedVersion, reads: reads.map { Self.rows(of: $0, context) })
     }
 
     mutating func endFetch(for queue: inout ReadQueue) {
-        precondition(isFetching, "a fetch has ended that has not begun")
-        isFetching = false
+        precondition(fetch != nil, "a fetch has ended that has not begun")
+        fetch = nil
         _ = queue.advance(from: .requested, to: .fetched)
+    }
+
+    /// Logs a fetch that hangs: after a second, then each time the stall has doubled.
+    mutating func reportStall(_ context: MemberContext) {
+        guard let (since, next) = fetch, context.now - since >= next else { return }
+        let stall: Duration = context.now - since
+        fetch?.nextReport = stall * 2
+        context.log(
+            .warn, "the disk does not finish a read of the backend",
+            ["path": context.configuration.backendPath, "stalled-for": "\(stall.inSeconds)s"])
     }
 
     private static func rows(of read: AwaitedRead, _ context: MemberContext) -> [Revision] {

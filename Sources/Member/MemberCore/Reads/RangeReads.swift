@@ -268,6 +268,7 @@ struct RangeReads {
     mutating func cancel(_ address: RequestToken) { queue.cancel(address) }
 
     mutating func expire(_ context: MemberContext) {
+        cold.reportStall(context)
         let now = context.now
         for read in queue.removeAll(where: { $0.deadline <= now }) { context.responses.refuse(read.address, .timeout) }
     }

@@ -54,6 +54,58 @@ import Testing
         #expect(cluster[leader].responses.values.allSatisfy { (try? $0.get()) != nil })
     }
 
+    @Test("ends with its calls, so that it overwrites no later change")
+    func cancellation() throws {
+        let cluster = try cluster()
+        let leader = try #require(cluster.leader)
+        let member = cluster[leader]
+        try flood(member, calls: 100..<300)
+        try cluster.step()
+        member.post((100..<300).map { ClientRequest(callID: $0, client: 1, body: .cancel) })
+        try put("flood", "later", at: leader, cluster)
+        try cluster.pass(.seconds(1))
+        #expect(try KV.pairs(try ask(try KV.get("flood"), at: leader, cluster).get()) == ["flood": "later"])
+        #expect(member.responses[299] == .failure(.canceled))
+    }
+
+    @Test("is not overtaken by its sender's revocation of a lease")
+    func revocation() throws {
+        let cluster = try cluster()
+        let leader = try #require(cluster.leader)
+        let member = cluster[leader]
+        let grant = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (7, 60) }
+        _ = try ask(.leaseGrant(try grant.serializedBytes()), at: leader, cluster).get()
+        try flood(member, calls: 100..<300)
+        member.post([ClientRequest(callID: 300, client: 1, body: .leaseRevoke(LeaseID(7)))])
+        #expect(try cluster.run { _ in member.responses[300] != nil })
+        let revoked = try Etcdserverpb_LeaseRevokeResponse(serializedBytes: try #require(member.responses[300]).get())
+        #expect(try revoked.header.revision >= revision(of: 299, at: member))
+    }
+
+    @Test("proposes no change that has too little time left")
+    func lateChanges() throws {
+        let cluster = try cluster()
+        let leader = cluster[try #require(cluster.leader)]
+        func slowly(_ requests: [ClientRequest]) throws {
+            cluster.stalled = [0, 1, 2]
+            leader.post(requests)
+            try cluster.pass(.milliseconds(200))
+            cluster.stalled = []
+        }
+        let body = try KV.put("flood", String(repeating: "v", count: 5000))
+        for call: UInt64 in 10..<50 {
+            try slowly([ClientRequest(callID: call, body: body)])
+            #expect(try cluster.run { _ in leader.responses[call] != nil })
+        }
+        let (before, deadline) = (leader.core.revision, cluster.clock.now() + .milliseconds(350))
+        try slowly((100..<400).map { ClientRequest(callID: $0, client: 1, body: body, deadline: deadline) })
+        #expect(try cluster.run { _ in leader.responses[100] != nil })
+        try slowly([])
+        try cluster.pass(.seconds(1))
+        let served = (100..<400).count { (try? leader.responses[$0]?.get()) != nil }
+        #expect(0 < served && served < 300 && leader.core.revision - before == served)
+    }
+
     @Test("goes on when what was under way is lost")
     func lostProposals() throws {
         let cluster = try cluster()

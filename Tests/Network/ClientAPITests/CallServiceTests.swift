@@ -169,16 +169,18 @@ import Testing
         #expect(member.submissions[1][0].callID == member.submissions[0][0].callID)
     }
 
-    @Test(arguments: ["", "z"]) func theMemberHearsOfCancelledWritesThatReadManyKeys(end: String) throws {
+    /// They may wait for their turn, and a transaction may read many keys.
+    @Test(arguments: [MartletClientAPI.Method.put, .deleteRange, .txn])
+    func theMemberHearsOfCancelledChanges(method: MartletClientAPI.Method) throws {
         let service = makeService(loop, member)
         let a = FakeConnection(id: 1)
-        let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.rangeEnd) = (Data("a".utf8), Data(end.utf8)) }
         let txn: [UInt8] = try Etcdserverpb_TxnRequest.with {
-            $0.success = [.with { $0.requestPut.key = Data("k".utf8) }, .with { $0.requestRange = range }]
+            $0.success = [.with { $0.requestPut.key = Data("k".utf8) }]
         }.serializedBytes()
-        receive(service, a, [call(1, .txn, txn)])
+        receive(service, a, [call(1, method, method == .txn ? txn : keyed("k"))])
         service.cancelled(1, on: a)
-        #expect(member.submissions.map(\.count) == (end.isEmpty ? [1] : [1, 1]))
+        #expect(member.submissions.map(\.count) == [1, 1])
+        #expect(member.submissions.last?[0].callID == member.submissions[0][0].callID)
     }
 
     @Test func answersToCancelledCallsGoNowhere() {

@@ -29,8 +29,8 @@ extension Member {
     /// A flood has to wait for the backend's commit, or it would reach the bound, at which all clients wait. A commit
     /// that hangs is for the ``HealthPolicy`` to judge.
     var isBackendBehind: Bool {
-        backendBacklogBytes >= context.configuration.backendBacklogBytes / 4
-            && commits.stall(at: context.now) < context.configuration.electionTimeout * 2
+        backendBacklogBytes >= context.configuration.backendBacklogBytes / 8 * 5
+            && commits.stall(at: context.now) < context.configuration.electionTimeout * 4
     }
 
     /// No entry is applied until the backend's commit has ended.

@@ -45,6 +45,9 @@ package struct ChangeWindow {
 
     package var isOpen: Bool { bytes < size }
 
+    /// What a change needs from its proposal to its answer. One pause of the cluster raises it little.
+    package var expectedDelay: Duration { .seconds(1.5 * (baseDelay ?? 0)) }
+
     /// Whether a change of this cost need not wait for the window.
     package func isSmall(_ cost: Int) -> Bool { cost <= smallest / 8 && smallBytes + cost <= smallest }
 

@@ -22,6 +22,7 @@ struct WaitingChanges {
 
     private var slots: [Change?] = []
     private var freeSlots: [Int] = []
+    private var slotOfCall: [RequestToken: Int] = [:]
     private var turns: IndexedPriorityQueue<Turn> = IndexedPriorityQueue()
     private var clients: [ClientKey: (changes: Int, lastFinish: Int)] = [:]
     /// The finish of the change that has left last.
@@ -43,6 +44,7 @@ struct WaitingChanges {
         clients[client] = (former.changes + 1, finish)
         let slot: Int = freeSlots.popLast() ?? slots.count
         if slot == slots.count { slots.append(change) } else { slots[slot] = change }
+        slotOfCall[change.address] = slot
         arrivals += 1
         turns.set(slot, Turn(finish: finish, arrival: arrivals))
         earliestDeadline = min(earliestDeadline, change.deadline)
@@ -54,6 +56,10 @@ struct WaitingChanges {
         served = turn.finish
         return remove(slot)
     }
+
+    /// O(log n).
+    /// - Returns: whether the change was waiting.
+    mutating func cancel(_ address: RequestToken) -> Bool { slotOfCall[address].map { remove($0) } != nil }
 
     /// O(1) while none has expired.
     mutating func takeExpired(at now: Instant) -> [Change] {
@@ -68,9 +74,10 @@ struct WaitingChanges {
         guard let change = slots[slot].take() else { preconditionFailure("a turn without a change") }
         turns.remove(slot)
         freeSlots.append(slot)
+        slotOfCall[change.address] = nil
         let client: ClientKey = change.address.client
         if clients[client]?.changes == 1 { clients[client] = nil } else { clients[client]?.changes -= 1 }
-        if isEmpty { (slots, freeSlots) = ([], []) }
+        if isEmpty { (slots, freeSlots, slotOfCall) = ([], [], [:]) }
         return change
     }
 }

@@ -121,9 +121,10 @@ struct ReadQueue {
         checkInvariants()
     }
 
-    /// Ends a read at its next slice. The number of recorded cancellations is limited to that of pending requests.
+    /// Ends a read at its next slice. Most cancellations are of other calls, so old ones make room.
     mutating func cancel(_ address: RequestToken) {
-        if cancelled.count < MemberLimits.pendingRequests { cancelled.insert(address) }
+        if cancelled.count >= MemberLimits.pendingRequests { cancelled = [] }
+        cancelled.insert(address)
     }
 
     /// Whether a read has been cancelled; clears the record.

@@ -64,7 +64,7 @@ public struct ClientRequest: Sendable {
         /// A linearizable or serializable read without a key: `/health`, `/livez`, `/readyz`. The response is empty.
         /// After a serializable one that requires a leader, the sink gets ``FeedMessage/leaderLost`` when that is due.
         case probe(linearizable: Bool)
-        /// Cancels the read or held request with the same callID: it ends with ``EtcdError/canceled`` if it is not
+        /// Cancels the read or waiting request with the same callID: it ends with ``EtcdError/canceled`` if it is not
         /// finished. This request has no response of its own.
         case cancel
         /// A change of the sink's watches. Its results are in ``ResponseBatch/watches``; there is no response.

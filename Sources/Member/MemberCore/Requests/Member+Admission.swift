@@ -76,11 +76,13 @@ extension Member {
 
     /// - Returns: nil unless the request is a change of keys that has to wait for the window.
     private func costOfWaiting(_ request: ClientRequest, from sink: SinkID) -> Int? {
+        let isBehindOwn: Bool = waiting.contains(ClientKey(sink: sink, client: request.client))
         switch request.body {
         case .put(let message), .deleteRange(let message), .txn(let message, .write):
             let cost: Int = ChangeWindow.cost(of: message.count)
-            let client: ClientKey = ClientKey(sink: sink, client: request.client)
-            return window.isSmall(cost) && !waiting.contains(client) ? nil : cost
+            return window.isSmall(cost) && !isBehindOwn ? nil : cost
+        // It may release the lock under which the waiting changes were sent.
+        case .leaseRevoke: return isBehindOwn ? ChangeWindow.cost(of: 0) : nil
         default: return nil
         }
     }
@@ -102,7 +104,8 @@ extension Member {
         releaseHeld(in: state)
         // A member that sends clients away does so at once.
         while isWindowOpen || !state.servesClients, let change = waiting.takeNext() {
-            guard change.deadline > context.now else {
+            // Under a lasting overload, all would otherwise be proposed at their last moment, and none be answered.
+            guard change.deadline > context.now + (state.servesClients ? window.expectedDelay : .zero) else {
                 context.responses.refuse(change.address, .timeout)
                 continue
             }

@@ -135,7 +135,7 @@ extension Member {
 
     private func cancel(_ address: RequestToken) {
         held.cancel(address)
-        if integrity.cancelHash(for: address) {
+        if waiting.cancel(address) || integrity.cancelHash(for: address) {
             context.responses.refuse(address, .canceled)
         } else {
             ranges.cancel(address)
@@ -292,6 +292,14 @@ extension ClientRequest.Body {
     public var readsKeys: Bool {
         switch self {
         case .range, .rangeStream, .txn(_, .linearizableRead), .txn(_, .serializableRead): true
+        default: false
+        }
+    }
+
+    /// Whether it is a put, a deletion or a transaction with one: these may wait for the ``ChangeWindow``.
+    public var changesKeys: Bool {
+        switch self {
+        case .put, .deleteRange, .txn(_, .write): true
         default: false
         }
     }

@@ -17,7 +17,8 @@ extension CallService {
         let bound = NIOLoopBound((service: self, connection: connection, origin: origin), eventLoop: eventLoop)
         let (eventLoop, message) = (eventLoop, call.message)
         // A client may send an expired token along with its login.
-        let member = localMember(method == .authenticate ? CallCredentials() : credentials, for: key)
+        let member = localMember(
+            method == .authenticate ? CallCredentials() : credentials, for: key, of: connection.client(of: call.stream))
         if call.metadata?.requiresLeader ?? false { awaitingLeader.insert(key) }
         let auth = AuthService(member: member, tokens: logins.tokens, passwords: logins.passwords, logger: logger)
         let start = NIODeadline.now()
@@ -91,19 +92,19 @@ extension CallService {
         connection.flush()
     }
 
-    private func localMember(_ credentials: CallCredentials, for call: CallKey) -> LocalMember {
+    private func localMember(_ credentials: CallCredentials, for call: CallKey, of client: UInt32) -> LocalMember {
         let (eventLoop, bound) = (eventLoop, NIOLoopBound(self, eventLoop: eventLoop))
         return LocalMember(
             call: { method, message in
                 try await eventLoop.flatSubmit {
-                    bound.value.submit(for: call, credentials) { service throws(EtcdError) in
+                    bound.value.submit(for: call, of: client, credentials) { service throws(EtcdError) in
                         try service.requestBody(method, message)
                     }
                 }.get()
             },
             auth: { operation in
                 try await eventLoop.flatSubmit {
-                    bound.value.submit(for: call, credentials) { _ in .auth(operation) }
+                    bound.value.submit(for: call, of: client, credentials) { _ in .auth(operation) }
                 }.get()
             },
             watch: { key, rangeEnd, revision in
@@ -126,7 +127,7 @@ extension CallService {
 
     /// Submits one request of an internal service, which is checked like a client's: its keys come from clients, too.
     private func submit(
-        for call: CallKey, _ credentials: CallCredentials,
+        for call: CallKey, of client: UInt32, _ credentials: CallCredentials,
         _ body: (CallService) throws(EtcdError) -> ClientRequest.Body
     ) -> EventLoopFuture<[UInt8]> {
         let promise = eventLoop.makePromise(of: [UInt8].self)
@@ -135,11 +136,12 @@ extension CallService {
             let mayBeHeld = !member.servesClients
             if mayBeHeld, composed[call]?.isCancelled ?? true { throw .canceled }
             guard let callID = pendingCalls.insert(.local(promise)) else { throw .tooManyRequests }
-            if mayBeHeld { cancellable[call] = ClientRequest(callID: callID, body: .cancel) }
+            if mayBeHeld { cancellable[call] = ClientRequest(callID: callID, client: client, body: .cancel) }
             let requiresLeader = awaitingLeader.remove(call) != nil
             requests = [
                 ClientRequest(
-                    callID: callID, body: body, requiresLeader: requiresLeader, credentials: credentials.current)
+                    callID: callID, client: client, body: body, requiresLeader: requiresLeader,
+                    credentials: credentials.current)
             ]
             submit()
         } catch {

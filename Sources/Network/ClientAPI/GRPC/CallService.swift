@@ -77,7 +77,7 @@ package final class CallService<Connection: CallConnection> {
     var pendingCalls: PendingCalls<Waiter>
     private let memory: MemoryShare
     private var cancellations: Set<CallKey> = []
-    /// The cancellations for calls that read many keys, or that the member may hold.
+    /// The cancellations for calls that read many keys, or that may wait in the member.
     var cancellable: [CallKey: ClientRequest] = [:]
     /// Whether the request that was checked last may read many keys.
     private var readsMany = false
@@ -239,7 +239,7 @@ extension CallService {
             if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
             let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
             let callID = try register(handed)
-            if readsMany || mayBeHeld {
+            if readsMany || mayBeHeld || body.changesKeys {
                 cancellable[CallKey(connection: connection.id, stream: call.stream)] = ClientRequest(
                     callID: callID, client: connection.client(of: call.stream), body: .cancel)
             }

@@ -4,6 +4,7 @@ import MartletEtcdProto
 import MartletMemberCore
 import Platform
 import RaftCore
+import Simulation
 import SwiftProtobuf
 import Testing
 
@@ -41,7 +42,7 @@ import Testing
 
     @Test("waits for a slow commit of the backend, before the quiet client would have to")
     func slowBackend() throws {
-        let cluster = try SimulatedCluster.ready { ($0.smallestWindow, $0.logBacklogBytes) = (1024, 200_000) }
+        let cluster = try SimulatedCluster.ready { ($0.smallestWindow, $0.logBacklogBytes) = (8192, 200_000) }
         let leader = try #require(cluster.leader)
         try put("first", "v", at: leader, cluster)
         cluster.busyBackends = [0, 1, 2]

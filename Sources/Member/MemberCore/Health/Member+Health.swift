@@ -29,7 +29,8 @@ extension Member {
     /// A flood has to wait for the backend's commit, or it would reach the bound, at which all clients wait. A commit
     /// that hangs is for the ``HealthPolicy`` to judge.
     var isBackendBehind: Bool {
-        backendBacklogBytes >= context.configuration.backendBacklogBytes / 8 * 5
+        context.applier.backend.isCommitting
+            && backendBacklogBytes + window.bytes >= context.configuration.backendBacklogBytes / 8 * 5
             && commits.stall(at: context.now) < context.configuration.electionTimeout * 4
     }
 

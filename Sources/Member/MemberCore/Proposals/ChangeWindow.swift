@@ -25,7 +25,7 @@ package struct ChangeWindow {
     package private(set) var size: Int
     private var flights: [UInt64: Flight] = [:]
     /// Under way within the window, and beside it: small changes have room of their own, of the smallest window's size.
-    private var bytes: Int = 0
+    package private(set) var bytes: Int = 0
     private var smallBytes: Int = 0
     /// Of the changes of all members.
     private var appliedBytes: Int = 0

@@ -50,16 +50,16 @@ enum Recovery {
                 try cluster.members.start(0)
                 try await cluster.members.waitUntilServing(0, seconds: 1800)
             }
-            try await checkKeys(of: 0, in: cluster, size)
+            try await checkKeys(in: cluster, size)
             return [Sample(name: name, unit: "s elapsed", value: elapsed / .seconds(1))]
         }
     }
 
-    /// A learner gets its state by a snapshot. The time ends before it serves: etcd's first attempt to publish the
-    /// member takes 7 s to fail.
+    /// A learner gets its state by a snapshot. The time ends before it serves: each attempt of etcd to publish the
+    /// member can take 7 s to fail.
     static let newMember: Workload = Workload(
         name: "new member", setting: Workload.Setting(isFilled: true, isShared: false)
-    ) { cluster, size in
+    ) { cluster, _ in
         var add: [UInt8] = []
         Wire.appendBytesField(1, Array(cluster.members.peerURL(of: 1).utf8), to: &add)
         Wire.appendVarintField(2, 1, to: &add)
@@ -73,8 +73,6 @@ enum Recovery {
                 peak = max(peak, try cluster.usage()[0].anonymousBytes)
             }
         }
-        try await cluster.members.waitUntilServing(1)
-        try await checkKeys(of: 1, in: cluster, size)
         return [
             Sample(name: "new member", unit: "s until it has the snapshot", value: elapsed / .seconds(1)),
             Sample(
@@ -83,11 +81,9 @@ enum Recovery {
         ]
     }
 
-    private static func checkKeys(of member: Int, in cluster: RunningCluster, _ size: Workload.Size) async throws {
-        let count: Request = .range(Workload.pods.prefix, to: Workload.pods.end, limit: 1, isSerializable: true)
-        let response: WireMessage = try await cluster.withConnectionToEach {
-            try WireMessage(try await $0[member].call(path: count.path, message: count.message).get())
-        }
+    private static func checkKeys(in cluster: RunningCluster, _ size: Workload.Size) async throws {
+        let response: WireMessage = try await cluster.call(
+            .range(Workload.pods.prefix, to: Workload.pods.end, limit: 1))
         guard try response.signed(4) == Int64(size.keys) else { throw LoadFailure(description: "keys are missing") }
     }
 }

@@ -29,6 +29,7 @@ final class MemberProcesses {
             stop()
             throw error
         }
+        endOnSignals()
     }
 
     func clientPort(of member: Int) -> Int { firstPort + member }
@@ -60,8 +61,9 @@ final class MemberProcesses {
         process.standardInput = FileHandle.nullDevice
         process.standardError = try FileHandle(forWritingTo: logFile(of: member))
         try process.run()
-        if member < processes.count { processes[member] = process } else { processes.append(process) }
-        endOnSignals()
+        Self.ending.withLock { _ in
+            if member < processes.count { processes[member] = process } else { processes.append(process) }
+        }
     }
 
     /// Returns when the member has ended.
@@ -104,29 +106,27 @@ final class MemberProcesses {
 
     /// Ends the members and removes their data.
     func stop() {
-        Self.end(processes, removing: directory)
+        endAll()
         for source in signals { source.cancel() }
         for number in Self.endingSignals { signal(number, SIG_DFL) }
     }
 
     /// The members are in process groups of their own, which Ctrl-C does not reach.
     private func endOnSignals() {
-        let former: [any DispatchSourceSignal] = signals
-        signals = Self.endingSignals.map { [processes, directory] number in
+        signals = Self.endingSignals.map { number in
             signal(number, SIG_IGN)
             let source: any DispatchSourceSignal = DispatchSource.makeSignalSource(signal: number)
             source.setEventHandler {
-                Self.end(processes, removing: directory)
+                self.endAll()
                 exit(128 + number)
             }
             source.resume()
             return source
         }
-        for source in former { source.cancel() }
     }
 
-    private static func end(_ processes: [Process], removing directory: URL) {
-        ending.withLock { _ in
+    private func endAll() {
+        Self.ending.withLock { _ in
             for process in processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
             while processes.contains(where: \.isRunning) { usleep(10_000) }
             try? FileManager.default.removeItem(at: directory)

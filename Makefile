@@ -225,9 +225,12 @@ powercuts: server peers ## Cut the power of three members on loop devices with e
 	@command -v mkfs.xfs >/dev/null || .ci/deps xfsprogs
 	Tests/Systems/power-cuts .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd"
 
-.PHONY: longtests
-longtests: build fixtures seaweedfs ## All tests in their long form, optimised; ONLY=PATTERN for some suites
+.PHONY: longbuild
+longbuild: deps
 	.ci/build -c release $(CHECKED) --build-tests
+
+.PHONY: longtests
+longtests: build fixtures seaweedfs longbuild ## All tests in their long form, optimised; ONLY=PATTERN for some suites
 	MARTLET_SOAK=1 MARTLET_BINARY=$(CURDIR)/.build/release/martlet MARTLET_TESTS=.build/checked/release \
 	    RAFT_SOAK_SECONDS=$${RAFT_SOAK_SECONDS:-300} Tests/Runner/run '$(ONLY)'
 
@@ -244,11 +247,9 @@ plan: deps ## Resolve and plan the build of `make consumer`, without compiling t
 consumer: deps ## Build and run somebody else's package that depends on the last commit of this one
 	.ci/consumer
 
-# A part that fails does not keep the others from running.
-SOAK := system installation containers tutorial docs consumer longtests kubernetes kubeadm chart nghttp2 longsim
 .PHONY: soak
 soak: ## The checks that take too long for CI, also after one has failed (needs root and micromamba)
-	$(MAKE) --no-print-directory --keep-going -j1 $(SOAK)
+	@.ci/soak
 
 # The newest etcd at hand, unless PEER=PATH names one.
 PEER ?= $$(command -v "$${MARTLET_ETCD37:-/nonexistent}/etcd" || command -v etcd || echo "$$(cat .build/peers/etcd-3.5.path)/etcd")

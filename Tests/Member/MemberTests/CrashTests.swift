@@ -15,7 +15,7 @@ import Testing
 /// The whole member, stopped at each sync of a mixed workload, under each way in which unsynced writes can be lost.
 @Suite("Crash at every sync") struct CrashTests {
     static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
-    static let seeds: [UInt64] = isSoak ? Array(1...48) : [1, 2]
+    static let seeds: [UInt64] = isSoak ? Array(1...48) : [1]
     static let changes = 120
 
     private func open(_ disk: SimDisk, _ seed: UInt64) throws -> SimulatedMember {

@@ -30,13 +30,14 @@ import Testing
         var testDescription: String { "\(version) \(archive) \(member)" }
     }
 
+    /// Each `walcut` has 64 MB of log, which a debug build reads for seconds. So the short form has one.
     static let directories: [Case] = versions.flatMap { version in
         [
             Case(version: version, archive: "single", expected: "single.expected.json.gz"),
             Case(version: version, archive: "crash", expected: "crash.expected.json.gz"),
             Case(version: version, archive: "walcut", expected: "walcut.expected.json"),
             Case(version: version, archive: "restored", expected: "single.expected.json.gz"),
-        ]
+        ].filter { CrashTests.isSoak || $0.archive != "walcut" || version == "3.5.1" }
     }
 
     static let memberDirectories: [Case] = versions.flatMap { version in

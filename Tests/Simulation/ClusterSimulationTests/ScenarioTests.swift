@@ -56,7 +56,7 @@ import Testing
     }
 
     @Test(arguments: names) func newSeed(name: String) throws {
-        let seeds = Self.newSeed...(Self.newSeed + 2)
+        let seeds = Self.newSeed...(Self.newSeed + (Self.environment["MARTLET_SOAK"] == nil ? 0 : 2))
         // Written at once: a process that traps says no more. `Tests/Runner/run` repeats the line.
         let text = "new seeds: \(seeds) for every scenario; SIMULATION_SEED=\(Self.newSeed) repeats them\n"
         FileHandle.standardError.write(Data((text + "simulation: scenario \(name)\n").utf8))

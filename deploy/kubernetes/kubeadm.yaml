@@ -7,4 +7,4 @@ etcd:
     # kubeadm appends /etcd:TAG. It chooses etcd's flags by the tag, so this one begins with the version of etcd's API that
     # the server has: then the same manifest also fits etcd's own image.
     imageRepository: registry.example.com/martlet
-    imageTag: 3.7.1-martlet-0.1.0
+    imageTag: 3.7.1-martlet-0.2.0

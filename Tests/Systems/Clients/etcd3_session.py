@@ -1,5 +1,5 @@
 """What a program sees that uses the Python package etcd3: run with a port, it prints one line for each thing. The same
-lines must come from every server of etcd's API (see Tests/Systems/Conformance/PythonClientTests.swift)."""
+lines must come from every server of etcd's API (see PythonClientTests.swift)."""
 
 import sys
 import threading

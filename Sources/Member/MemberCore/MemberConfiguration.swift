@@ -266,6 +266,4 @@ public enum ServerVersion {
     package static let withoutV2Requests = SemanticVersion(major: 3, minor: 6)
     /// The cluster version until all founding members have reported theirs.
     package static let undecided = SemanticVersion(major: 3, minor: 0)
-    /// Martlet's own.
-    public static let martlet = SemanticVersion(major: 0, minor: 1, patch: 0)
 }

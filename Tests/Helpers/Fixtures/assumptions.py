@@ -4,6 +4,7 @@ timeout, or ends before it has stored something. The checks read a version's fol
 import gzip
 import json
 import tarfile
+import zlib
 from pathlib import Path
 from typing import Any
 
@@ -159,5 +160,5 @@ def check(folder: Path, name: str) -> None:
     try:
         require((folder / f"{name}.tar.gz").exists(), f"{name} has an archive")
         {"single": single, "crash": crash, "walcut": walcut, "cluster": cluster}[name](folder)
-    except (OSError, EOFError, LookupError, ValueError, tarfile.TarError) as error:
+    except (OSError, EOFError, LookupError, ValueError, tarfile.TarError, zlib.error) as error:
         raise Failure(f"{name} is incomplete: {error!r}") from error

@@ -44,6 +44,10 @@ peers: ## Fetch the released etcd programs that end-to-end tests compare with
 fixtures: peers ## Make the data directories of etcd that tests read, unless ../shared/fixtures has them
 	@[ -d ../shared/fixtures ] || ! command -v python3 >/dev/null || Tests/Helpers/Fixtures/make
 
+.PHONY: newfixtures
+newfixtures: peers ## Make them anew, also beside ../shared
+	rm -rf .build/fixtures && Tests/Helpers/Fixtures/make
+
 .PHONY: server
 server: deps ## The server alone, .build/release/martlet
 	@[ -x .build/release/martlet ] || echo "The first build takes about 7 minutes on 2 cores; later ones compile only what has changed."
@@ -195,13 +199,13 @@ chart: image nodes seaweedfs ## The Helm chart on real nodes; PARTS=NAMES for so
 	@command -v age-keygen >/dev/null || .ci/deps age
 	Tests/Systems/chart $(IMAGE) $(PARTS)
 
-# The first check spares the build when the release would be refused.
+# The first check spares the build when the release would be refused. make asks for the commit before it runs a line.
 .PHONY: release
 release: ## The package, archive, image and chart, with checksums and licenses, in .build/releases; see CONTRIBUTING.md
 	deploy/release --check
 	@for tool in buildah chrpath; do command -v $$tool >/dev/null || .ci/deps $$tool; done
 	$(MAKE) --no-print-directory build $(HELM)
-	deploy/release .build/release $(HELM) .build/releases
+	BUILT=$(shell git rev-parse HEAD) deploy/release .build/release $(HELM) .build/releases
 
 NEW_NGHTTP2 := .build/peers/nghttp2/lib/libnghttp2.so.14
 $(NEW_NGHTTP2):

@@ -12,12 +12,13 @@ struct Bugs: AsyncParsableCommand {
             """)
 
     @Option(name: .customLong("bug"), help: "Only these bugs.") var names: [String] = []
-    @Option(help: "How long to search for one bug, in seconds of real time.") var seconds = 600.0
+    @Option(help: "How many runs to try for one bug.") var runs: Int = 10_000
+    @Option(help: "Also give up on a bug after so many seconds of real time.") var seconds: Double?
     @Option(help: "Runs at the same time.") var jobs = ProcessInfo.processInfo.activeProcessorCount
 
     func validate() throws {
-        guard seconds > 0, (1...256).contains(jobs) else {
-            throw ValidationError("--seconds is positive, and --jobs is between 1 and 256")
+        guard runs > 0, seconds ?? 1 > 0, (1...256).contains(jobs) else {
+            throw ValidationError("--runs and --seconds are positive, and --jobs is between 1 and 256")
         }
     }
 
@@ -56,11 +57,13 @@ struct Bugs: AsyncParsableCommand {
 
     private func search(_ bug: SeededBug) async -> Search {
         let search = Mutex(Search())
-        let (start, seconds) = (Date(), seconds)
+        let (start, runs, seconds) = (Date(), runs, seconds ?? .infinity)
         let scenarios = bug.scenarios
         await withWorkers(jobs) {
             while let run = search.withLock({ search -> PlannedRun? in
-                guard search.found == nil, Date().timeIntervalSince(start) < seconds else { return nil }
+                guard search.found == nil, search.next < runs, Date().timeIntervalSince(start) < seconds else {
+                    return nil
+                }
                 defer { search.next += 1 }
                 return PlannedRun(
                     scenario: scenarios[search.next % scenarios.count], seed: UInt64(search.next + 1), bug: bug.name)

@@ -102,9 +102,8 @@ import Testing
 
     @Test func nestingIsLimited() throws {
         func nested(_ depth: Int) -> String {
-            var json = "{}"
-            for _ in 0..<depth { json = #"{"success":[{"request_txn":\#(json)}]}"# }
-            return json
+            String(repeating: #"{"success":[{"request_txn":"#, count: depth) + "{}"
+                + String(repeating: "}]}", count: depth)
         }
         // Each transaction is two messages.
         var txn: Etcdserverpb_TxnRequest = try parse(Array(nested(31).utf8))

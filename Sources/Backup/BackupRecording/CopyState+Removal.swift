@@ -31,9 +31,9 @@ extension CopyState {
         }
         var kept: Set<String> = present
         for line in foreign {
-            guard let accepted, line.start <= accepted.history,
-                line.endTime < accepted.snapshot.time
-            else {
+            // A clock that has stepped back must not make the line look older.
+            let end: Int64 = line.steps.reduce(line.endTime) { $0 + max(0, $1.from - $1.to) }
+            guard let accepted, line.start <= accepted.history, end < accepted.snapshot.time else {
                 kept.formUnion((line.snapshots + line.chain).flatMap(line.storedPaths))
                 continue
             }

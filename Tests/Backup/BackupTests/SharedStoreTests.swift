@@ -159,8 +159,9 @@ import Testing
     @Test func aRestoreGivesAStateThatExistedOrRefuses() throws {
         let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
         var total: (restored: Int, refused: Int, claims: Int) = (0, 0, 0)
-        // In these a shorter line ends later than a longer one with the same revisions.
-        for seed in Array(first..<first + (isSoak ? 400 : 10)) + [2_053_894_877, 2_053_894_893] {
+        // In two a shorter line ends later than a longer one with the same revisions. In the third the clock steps back
+        // on the line that a revert then loses.
+        for seed in Array(first..<first + (isSoak ? 400 : 10)) + [2_053_894_877, 2_053_894_893, 2_521_434_559] {
             let run: Run = try Run(seed: seed)
             try run.play(rounds: 60)
             #expect(run.faults.isEmpty, "seed \(seed): \(run.faults.joined(separator: "\n"))")

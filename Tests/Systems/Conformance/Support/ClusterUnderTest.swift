@@ -169,6 +169,8 @@ final class ClusterUnderTest {
                 self.running[0], "Cluster/MemberPromote",
                 Etcdserverpb_MemberPromoteRequest.with { $0.id = added.member.id })
         }
+        // It refuses most calls until it has applied that itself.
+        try await wait("the promotion at the new member") { (try? await status(of: i))?.isLearner == false }
         return i
     }
 

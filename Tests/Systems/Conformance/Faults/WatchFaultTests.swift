@@ -20,9 +20,7 @@ import Testing
             let running = Task { await load.run() }
             try await Task.sleep(for: .milliseconds(500))
             repeat {
-                let next = (try await cluster.leader() + 1) % 3
-                // Raft gives a transfer up after an election timeout, which a busy machine can take.
-                if (try? await cluster.moveLeadership(to: next)) == nil { try await cluster.moveLeadership(to: next) }
+                try await cluster.moveLeadership(to: (try await cluster.leader() + 1) % 3)
                 try await Task.sleep(for: .milliseconds(500))
                 let killed = try await cluster.leader()
                 await cluster.crash(killed)

@@ -31,15 +31,16 @@ struct FullFileSystemTests {
                 try await RawHTTP.ask("GET", "/readyz", port: server.options.clientPort)?.status == 200
             }
             var number = 0
-            func storedPuts() async throws -> Int {
-                let status: Etcdserverpb_StatusResponse = try await client.expect(
-                    "Maintenance/Status", Etcdserverpb_StatusRequest())
-                return Int(status.dbSize / 1_000_000)
+            // Not by `dbSize`, which counts the changes that still wait in memory.
+            func storedPuts() throws -> Int {
+                var file = stat()
+                try #require(stat(disk.directory + "/data/member/snap/db", &file) == 0)
+                return file.st_blocks * 512 / 1_000_000
             }
             while try await put(number), number < 400 {
                 number += 1
                 // A debug build writes its backend so slowly that the log would run ahead and take the reserve.
-                while try await storedPuts() < number - 8, try await isReady() {
+                while try storedPuts() < number - 8, try await isReady() {
                     try await Task.sleep(for: .milliseconds(20))
                 }
             }
@@ -48,7 +49,10 @@ struct FullFileSystemTests {
             #expect(try await !isReady())
             let backup = try await client.first(
                 "/etcdserverpb.Maintenance/Snapshot", [], token: nil, timeout: .seconds(5))
-            guard case .message? = backup else { throw ClusterUnderTest.Failed(description: "no backup") }
+            guard case .message? = backup else {
+                let answer = backup.map { "\($0)" } ?? "no answer"
+                throw ClusterUnderTest.Failed(description: "no backup after \(number) puts: \(answer)\n\(server.log)")
+            }
             let all = Etcdserverpb_DeleteRangeRequest.with {
                 $0.key = Data("k".utf8)
                 $0.rangeEnd = Data("l".utf8)

@@ -262,8 +262,9 @@ final class PageChunk: @unchecked Sendable {
     init(capacity: Int) {
         precondition(capacity > 0, "a chunk has room for a page")
         self.capacity = capacity
+        // Not aligned to a page: glibc 2.36 looks for a larger block then, and so never reuses a chunk that was freed.
         // SAFETY: freed by `deinit`.
-        base = .allocate(byteCount: capacity, alignment: 4096)
+        base = .allocate(byteCount: capacity, alignment: 16)
     }
 
     deinit { base.deallocate() }

@@ -4,9 +4,7 @@
 /// see <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
 package struct MessageReader {
     package static let prefixBytes = 5
-    /// The most bytes reserved for an announced length before the data arrives.
-    private static let maxReserve = 64 << 10
-    /// Beyond that, so many times what has arrived: each step copies the message so far.
+    /// The buffer has room for so many times what has arrived: each step copies the message so far.
     private static let growth: Int = 8
 
     private var prefix: UInt64 = 0
@@ -24,6 +22,8 @@ package struct MessageReader {
     /// Nothing has been received.
     package var isEmpty: Bool { prefixCount == 0 }
     package var isComplete: Bool { prefixCount == Self.prefixBytes && bytes.count == length }
+    /// The whole buffer counts against the client's memory: the allocator gives its unwritten part to nobody else.
+    package var heldBytes: Int { bytes.capacity }
 
     /// Appends the next bytes.
     /// - Returns: the announced length when it is above `limit`; the message need not be received then.
@@ -49,7 +49,6 @@ package struct MessageReader {
             guard prefixCount == Self.prefixBytes else { return nil }
             length = Int(prefix & 0xffff_ffff)
             guard length <= limit else { return length }
-            bytes.reserveCapacity(min(length, max(Self.growth * (chunk.endIndex - index), Self.maxReserve)))
         }
         let count = min(length - bytes.count, chunk.endIndex - index)
         if count > 0 {

@@ -116,9 +116,9 @@ struct ServerStream {
         // Taken out of the enum and put back, so that the message buffer is not copied.
         switch replaceState(with: .finished) {
         case .receivingMessage(var reader):
-            held -= reader.bytes.count
+            held -= reader.heldBytes
             let tooLarge = reader.append(chunk, limit: limit)
-            held += reader.bytes.count
+            held += reader.heldBytes
             state = .receivingMessage(reader)
             if let tooLarge { return .refuse(.messageTooLarge(tooLarge, limit: limit)) }
             return .nothing
@@ -134,7 +134,7 @@ struct ServerStream {
         requestEnded = true
         switch replaceState(with: .finished) {
         case .receivingMessage(let reader):
-            held -= reader.bytes.count
+            held -= reader.heldBytes
             if reader.isEmpty {
                 return .refuse(GRPCStatus(code: GRPCStatus.unknown, message: "EOF"))
             }
@@ -279,7 +279,7 @@ struct ServerStream {
     /// The response consists of trailers only.
     mutating func finish(held: inout Int) {
         switch replaceState(with: .finished) {
-        case .receivingMessage(let reader): held -= reader.bytes.count
+        case .receivingMessage(let reader): held -= reader.heldBytes
         case .exchanging(let exchange): held -= exchange.heldBytes
         case .free, .receivingHeaders, .handedOver, .responding, .streaming, .finished: break
         }
@@ -295,7 +295,7 @@ struct ServerStream {
         deadline = nil
         switch replaceState(with: .free) {
         case .receivingMessage(let reader):
-            held -= reader.bytes.count
+            held -= reader.heldBytes
             return false
         case .responding(let body):
             queued -= body.bytes

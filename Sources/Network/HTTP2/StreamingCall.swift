@@ -63,7 +63,7 @@ final class Exchange {
     private static let eventBytes = 96
 
     /// Bytes held for the client: an incomplete message, and those that wait.
-    var heldBytes: Int { reader.bytes.count + waitingBytes }
+    var heldBytes: Int { reader.heldBytes + waitingBytes }
     /// The service has not ended the call.
     var isOpen: Bool { response.status == nil }
 

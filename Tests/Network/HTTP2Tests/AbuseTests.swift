@@ -129,6 +129,21 @@ private let calm: UInt32 = 11
         #expect(CallResult(late, stream: 11).grpc == "0")
     }
 
+    @Test("An unfinished request counts with its whole buffer, and a mere announcement with nothing")
+    func buffersCount() throws {
+        var configuration = HTTP2ServerConfiguration()
+        configuration.maxHeldRequestBytes = 20_000
+        let connection = try RawConnection(configuration)
+        _ = try connection.send(Frame.hello)
+        let statuses = try [0, 0, 0, 1000, 1000, 1000].enumerated().map { index, arrived in
+            let stream = UInt32(2 * index + 1)
+            let body = Call.message(pattern(arrived), length: 8000)
+            let frames = try connection.send(Frame.headers(stream, Call.fields(echo)) + Frame.data(stream, body))
+            return CallResult(frames, stream: stream).grpc
+        }
+        #expect(statuses == [nil, nil, nil, nil, nil, "8"])
+    }
+
     /// Each of these would have all that there is for the connections of a loop.
     struct Greed: Sendable, CustomTestStringConvertible {
         var name: String

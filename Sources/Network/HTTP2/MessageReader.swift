@@ -4,7 +4,7 @@
 /// see <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
 package struct MessageReader {
     package static let prefixBytes = 5
-    /// The buffer has room for so many times what has arrived: each step copies the message so far.
+    /// The buffer has room for up to so many times what has arrived: each step copies the message so far.
     private static let growth: Int = 8
 
     private var prefix: UInt64 = 0

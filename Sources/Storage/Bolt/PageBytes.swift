@@ -262,7 +262,7 @@ final class PageChunk: @unchecked Sendable {
     init(capacity: Int) {
         precondition(capacity > 0, "a chunk has room for a page")
         self.capacity = capacity
-        // Not aligned to a page: glibc 2.36 looks for a larger block then, and so never reuses a chunk that was freed.
+        // Not aligned to a page: glibc then looks for a larger block, so a freed chunk is too small for the next.
         // SAFETY: freed by `deinit`.
         base = .allocate(byteCount: capacity, alignment: 16)
     }

@@ -222,7 +222,9 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
     @Test func aGatewayAvoidsAMemberThatAnswersNoHandshake() async throws {
         try await withCluster(.martlet, size: 2) { members, _ in
             let members: [TestServer] = members
-            try await Front.run("gateway", before: members) { front, _ in
+            // With `https` it probes nobody. A probe that the pause cuts in two would blame the member that still runs.
+            let endpoints: [String] = members.map { "--endpoints=https://127.0.0.1:\($0.options.clientPort)" }
+            try await Front.run("gateway", before: [], endpoints) { front, _ in
                 members[0].pause()
                 try await eventually {
                     _ = try await Subprocess.run(

@@ -123,6 +123,8 @@ import Testing
         }
         try await withServer(program) { server in
             let client = try await UnaryClient.connect(to: server)
+            // Only a response shows that the member has accepted the connection.
+            try await put(client, bytes: 1)
             try await limitFiles(of: server, to: "10")
             let waiting = try await connect(3, to: server.options.clientPort)
             try await Task.sleep(for: .milliseconds(300))

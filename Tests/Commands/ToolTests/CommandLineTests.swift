@@ -14,7 +14,21 @@ import Testing
 
     private static let prelude = """
         ctl() { "$CTL" "$@"; }
-        until_quiet() { timeout --preserve-status -s TERM 1.5 "$CTL" "$@"; }
+        # Giving up names the program, so that the two outputs differ.
+        eventually() { for _ in {1..600}; do "$@" && return; sleep 0.05; done; echo "$CTL: never $*"; }
+        # Ends the program a second after its first output, or after the command in READY has succeeded.
+        until_quiet() {
+            local output=$SCRATCH/output
+            "$CTL" "$@" >"$output" &
+            local pid=$!
+            eventually eval "${READY:-test -s $output}"
+            sleep 1
+            kill $pid
+            wait $pid
+            show "$output"
+        }
+        # Prints and removes a file, and keeps the last exit code.
+        show() { local code=$?; cat "$1"; rm "$1"; return $code; }
 
         """
 
@@ -30,7 +44,7 @@ import Testing
         let result = try await Subprocess.run(
             "/bin/bash", ["-c", script],
             environment: ["CTL": ctl, "ETCDCTL_ENDPOINTS": server.endpoint, "SCRATCH": scratch],
-            timeout: .seconds(240))
+            timeout: .seconds(600))
         await server.stop()
         let text = Self.changing.reduce(result.text) {
             $0.replacingOccurrences(of: $1.0, with: $1.1, options: .regularExpression)

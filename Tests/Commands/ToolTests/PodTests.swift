@@ -15,14 +15,16 @@ import Testing
         }
     }
 
-    /// With `echo` as the server, for at most `seconds`. The other pods' names are malformed, so no DNS is asked.
-    private func run(_ data: String, replicas: Int, seconds: Int = 20) async throws -> Subprocess.Result {
-        try await Subprocess.run(
-            "/usr/bin/timeout",
-            [
-                "\(seconds)", tool("martletctl"), "kubernetes", "run", "--pod=db-0", "--replicas=\(replicas)",
-                "--domain=.invalid", "--data-dir=\(data)", "--", "/bin/echo",
-            ])
+    /// With `echo` as the server. The other pods' names are malformed, so no DNS is asked.
+    private func arguments(_ data: String, replicas: Int) -> [String] {
+        [
+            "kubernetes", "run", "--pod=db-0", "--replicas=\(replicas)", "--domain=.invalid", "--data-dir=\(data)",
+            "--", "/bin/echo",
+        ]
+    }
+
+    private func run(_ data: String, replicas: Int) async throws -> Subprocess.Result {
+        try await Subprocess.run(tool("martletctl"), arguments(data, replicas: replicas))
     }
 
     @Test func aRestoredPodDoesNotStartBesideSilentOnes() async throws {
@@ -31,8 +33,18 @@ import Testing
             try await Subprocess.run(
                 tool("martletutl"), ["snapshot", "restore", directory + "/backup.db", "--data-dir", data]
             ).succeeded()
-            let refused: Subprocess.Result = try await run(data, replicas: 3, seconds: 3)
-            #expect(refused.text.isEmpty && refused.errorText.contains("Waiting to start a restored cluster"))
+            let pod: ChildProcess = try ChildProcess(
+                tool("martletctl"), arguments(data, replicas: 3), outputPath: directory + "/output",
+                errorPath: directory + "/log")
+            defer { pod.signal(.kill) }
+            try await eventually {
+                try String(contentsOfFile: directory + "/log", encoding: .utf8)
+                    .contains("Waiting to start a restored cluster")
+            }
+            #expect(await pod.waitForEnd(timeout: .seconds(3)) == nil)
+            pod.signal(.kill)
+            _ = await pod.waitForEnd(timeout: .seconds(10))
+            #expect(try contents(directory + "/output").isEmpty)
             #expect(try await run(data, replicas: 1).succeeded().contains("--name=db-0"))
         }
     }

@@ -8,6 +8,7 @@ import TestSupport
 /// A client of one server that makes each call as one of several users.
 struct AuthClient: Sendable {
     let connection: UnaryClient
+    var timeout: TimeAmount = .seconds(20)
 
     static func connect(to server: TestServer) async throws -> AuthClient {
         AuthClient(connection: try await UnaryClient.connect(to: server))
@@ -18,7 +19,8 @@ struct AuthClient: Sendable {
     ///   - token: nil for a client that has not logged in.
     func call(_ path: String, _ request: any Message, token: String? = nil) async throws -> Answer {
         try await connection.call(
-            "/etcdserverpb.\(path)", request.serializedBytes(), metadata: token.map { [("token", $0)] } ?? [])
+            "/etcdserverpb.\(path)", request.serializedBytes(), metadata: token.map { [("token", $0)] } ?? [],
+            timeout: timeout)
     }
 
     /// - Throws: ``Refused``.

@@ -1,6 +1,7 @@
 import Foundation
 import MartletEtcdProto
 import MartletHTTP2
+import NIOCore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -78,9 +79,11 @@ import Testing
     @Test func allClientsMayLogInAtOnce() async throws {
         guard let martlet = Programs.martlet(for: "many logins") else { return }
         try await withServer(martlet, arguments: ["--bcrypt-cost=6"]) { server in
-            let client = try await AuthClient.connect(to: server)
+            var client = try await AuthClient.connect(to: server)
             _ = try await enableAuthentication(client)
-            try await withThrowingDiscardingTaskGroup { group in
+            // The last one waits for all others, whose passwords may have a fraction of one core.
+            client.timeout = .seconds(180)
+            try await withThrowingDiscardingTaskGroup { [client] group in
                 for _ in 0..<500 { group.addTask { _ = try await client.logIn("root", "p") } }
             }
             await client.close()

@@ -14,8 +14,10 @@ import Testing
 
     private static let prelude = """
         ctl() { "$CTL" "$@"; }
-        # Giving up names the program, so that the two outputs differ.
-        eventually() { for _ in {1..600}; do "$@" && return; sleep 0.05; done; echo "$CTL: never $*"; }
+        # Giving up names the program, so that the two outputs differ; also from within a pipeline.
+        exec 3>&1
+        eventually() { for _ in {1..600}; do "$@" && return; sleep 0.05; done; echo "$CTL: never $*" >&3; }
+        seen() { eventually grep -qs "$1" "$SCRATCH/watch"; sleep 0.5; }
         # Ends the program a second after its first output, or after the command in READY has succeeded.
         until_quiet() {
             local output=$SCRATCH/output
@@ -44,7 +46,7 @@ import Testing
         let result = try await Subprocess.run(
             "/bin/bash", ["-c", script],
             environment: ["CTL": ctl, "ETCDCTL_ENDPOINTS": server.endpoint, "SCRATCH": scratch],
-            timeout: .seconds(600))
+            timeout: .seconds(240))
         await server.stop()
         let text = Self.changing.reduce(result.text) {
             $0.replacingOccurrences(of: $1.0, with: $1.1, options: .regularExpression)

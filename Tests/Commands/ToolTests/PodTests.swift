@@ -24,7 +24,7 @@ import Testing
     }
 
     private func run(_ data: String, replicas: Int) async throws -> Subprocess.Result {
-        try await Subprocess.run(tool("martletctl"), arguments(data, replicas: replicas))
+        try await Subprocess.run(tool("martletctl"), arguments(data, replicas: replicas), timeout: .seconds(20))
     }
 
     @Test func aRestoredPodDoesNotStartBesideSilentOnes() async throws {

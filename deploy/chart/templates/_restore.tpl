@@ -22,6 +22,12 @@
 {{- if and (hasKey . "time") (hasKey . "revision") }}{{ fail "give a restore a time or a revision, not both" }}{{ end }}
 {{- end }}
 
+{{/* The command that stops all clusters of the release, also one that Helm's history has lost. The claims stay. */}}
+{{- define "martlet.stopCommand" -}}
+kubectl -n {{ .Release.Namespace }} delete statefulset --cascade=foreground
+{{- print " -l app.kubernetes.io/name=martlet,app.kubernetes.io/instance=" .Release.Name }}
+{{- end }}
+
 {{/* Refuses values that would bring back a former cluster, or look like a restore and be none. */}}
 {{- define "martlet.checkGeneration" -}}
 {{- if .Values.restore }}{{ fail "the setting is restores.NUMBER, as in restores.1.claim" }}{{ end }}
@@ -29,7 +35,9 @@
 {{- $before := include "martlet.before" . | fromJson }}
 {{- $running := dig "generation" "0" $before }}
 {{- if lt (atoi $generation) (atoi $running) }}
-{{- fail (printf "the release runs restore %s: keep restores.%s, or go back with helm rollback" $running $running) }}
+{{- fail (cat (printf "the release runs restore %s: keep restores.%s." $running $running)
+    "To go back to an earlier cluster whose claims still exist, first run"
+    (printf "`%s`, and then helm rollback with --no-hooks" (include "martlet.stopCommand" .))) }}
 {{- end }}
 {{- /* Helm deletes only what its last successful revision has made. The rest would run on beside the new cluster. */}}
 {{- if and (include "martlet.isSwitch" .) $before.statefulSet }}
@@ -40,7 +48,7 @@
     (eq (get $labels "status") "deployed") }}
 {{- if and (lt (atoi $labels.version) (atoi $before.since)) (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set) }}
 {{- fail (cat "the upgrade to restore" $running "has failed. Stop its pods first, whose claims stay:"
-    "kubectl delete statefulset --ignore-not-found" $set (print $set "-backup")) }}
+    "kubectl -n" $.Release.Namespace "delete statefulset --ignore-not-found" $set (print $set "-backup")) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -50,8 +58,13 @@
 {{- $labels := .metadata.labels | default dict }}
 {{- $number := get $labels "app.kubernetes.io/component" | regexFind "^member-r[0-9]+$" | trimPrefix "member-r" }}
 {{- if and (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (gt (atoi $number) (atoi $generation)) }}
-{{- fail (printf "the claim %s is of restore %s: if that has succeeded, set restores.%s.done=true; else delete it"
-    .metadata.name $number $number) }}
+{{- $key := "app.kubernetes.io/component" }}
+{{- $claims := printf "app.kubernetes.io/instance=%s,%s=member-r%s" $.Release.Name $key $number }}
+{{- fail (cat "the claim" .metadata.name "is of restore" $number "and may have the newest data: keep it."
+    (printf "Stop any pods that are left: `%s`." (include "martlet.stopCommand" $))
+    "If the cluster that ran last is of this restore or a later one, set restores.NUMBER.done=true for that restore."
+    "If it is an earlier one, because this restore failed or you went back, run"
+    (printf "`kubectl -n %s label pvc -l %s %s-`" $.Release.Namespace $claims $key)) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -14,11 +14,13 @@
 {{- end }}
 {{- if $restore.done }}
 {{- if not (or $isBlind $hasRun (and $hasFirst (eq (int .Values.replicas) 1))) }}
-{{- fail (printf "restore %s is not done: its cluster has never run" $generation) }}
+{{- fail (cat "restore" $generation "is not done: its cluster has never run with several members."
+    "If it ran with one, set replicas=1; else give a new restore the number" (add1 (atoi $generation))) }}
 {{- end }}
 {{- else if $hasRun }}
-{{- fail (printf "restore %s has claims: give a new restore the number %d, or set restores.%s.done=true to use them"
-    $generation (add1 (atoi $generation)) $generation) }}
+{{- fail (cat (printf "restore %s has claims: give a new restore the number %d," $generation (add1 (atoi $generation)))
+    (printf "or set restores.%s.done=true to use them." $generation)
+    "If you went back from that restore, they lack all writes since") }}
 {{- else }}
 {{- if and $restore.claim (not $isBlind)
     (not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $restore.claim)) }}

@@ -60,9 +60,10 @@ var targets: [Target] = [
         providers: [.apt(["libcrypt-dev"])]),
     .systemLibrary(name: "CMartletResolv", path: "Sources/Support/CResolv"),
     .systemLibrary(name: "CMartletMalloc", path: "Sources/Support/CMalloc"),
+    .systemLibrary(name: "CMartletFileSystem", path: "Sources/Support/CFileSystem"),
     layer(
         "MartletPlatformLinux", at: "Sources/Support/PlatformLinux",
-        ["Base", "Platform", "CMartletCrypt", "CMartletResolv", "CMartletMalloc"]),
+        ["Base", "Platform", "CMartletCrypt", "CMartletResolv", "CMartletMalloc", "CMartletFileSystem"]),
     layer("PlatformSim", at: "Sources/Simulation/PlatformSim", ["Base", "Platform", "MartletPlatformLinux"]),
     layer("MartletEtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
     layer("MartletProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "MartletEtcdProto", protobuf]),

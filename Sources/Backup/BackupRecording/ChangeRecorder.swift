@@ -1,7 +1,13 @@
 internal import Base
 internal import FoundationEssentials
 internal import MartletBackupFormat
+internal import MartletBolt
 internal import MartletOperations
+internal import Platform
+
+struct UnusableDirectory: Error, CustomStringConvertible {
+    let description: String
+}
 
 /// Owns the end of the current history: takes a watch's responses and writes them as files.
 ///
@@ -25,6 +31,8 @@ actor ChangeRecorder {
     private var users: UsersVersion?
     /// Older releases of etcd skip deletions at the compaction revision, and would do so again.
     private var hasBrokenAtOnce: Bool = false
+    /// Whether this run has stored a snapshot, or continues one.
+    private var hasBegun: Bool = false
     private var stream: ChangeStream = ChangeStream(after: 1)
     private var leases: LeaseMemory = LeaseMemory()
     /// The oldest revision of the cluster that is not durable yet, and when the cluster was asked.
@@ -47,7 +55,7 @@ actor ChangeRecorder {
             }
             recording = Recording(continuing: end)
             guard let snapshot = end.snapshot else { return }
-            (newest, sufficient) = (snapshot, snapshot.name)
+            (newest, sufficient, hasBegun) = (snapshot, snapshot.name, true)
             let now: BackupClock.Reading = clock.read()
             let age: Int64 = max(now.time - snapshot.position.time, now.runTime - snapshot.position.runTime)
             status.update {
@@ -147,10 +155,24 @@ actor ChangeRecorder {
 
     func published(_ header: BackupHeader) {
         if snapshot?.users != header.users { sufficient = header.name }
-        newest = header
+        (newest, hasBegun) = (header, true)
         let age: Int64 = clock.runTime() - header.position.runTime
         status.update { $0.snapshotAt = .now - .milliseconds(age) }
         report()
+    }
+
+    /// Throws if `error` shows that the directory does not take the first files of this run. A backup that ran on would
+    /// pass for a working one.
+    func giveUpUnlessBegun(after error: any Error) throws(UnusableDirectory) {
+        let cause: DiskError? = if case BoltError.disk(let cause) = error { cause } else { error as? DiskError }
+        guard !hasBegun, let cause else { return }
+        // The retention may yet make room.
+        if cause.reason == .noSpace, (try? writer.location.lines())?.contains(where: { !$0.snapshots.isEmpty }) == true
+        {
+            return
+        }
+        throw UnusableDirectory(
+            description: "cannot store the first files of the backup in \(writer.directory): \(cause)")
     }
 
     /// The newest state cannot be restored, until there is another snapshot.

@@ -66,7 +66,8 @@ package struct ContinuousBackup: Sendable {
 
     /// Returns when its task is cancelled, and all that it has received is durable.
     /// - Parameter unlimited: the same as `client`, but for the limit of `responseBytes`.
-    /// - Throws: if the user lacks the rights. It tries again after any other failure.
+    /// - Throws: if the user lacks the rights, or the first files cannot be stored. It tries again after any other
+    ///   failure.
     package func run(_ client: EtcdClient, unlimited: EtcdClient) async throws {
         copy?.start()
         async let _: Void = housekeeping.run()
@@ -103,6 +104,7 @@ package struct ContinuousBackup: Sendable {
                 avoided.insert(failure.endpoint)
             } catch {
                 if Self.isFatal(error) { throw error }
+                try await recorder.giveUpUnlessBegun(after: error)
                 if !Task.isCancelled { status.failed("\(error); trying again") }
             }
             if .now - start > Self.retryPauses.upperBound { pause = Self.retryPauses.lowerBound }
@@ -112,7 +114,7 @@ package struct ContinuousBackup: Sendable {
     }
 
     static func isFatal(_ error: any Error) -> Bool {
-        [.unauthenticated, .permissionDenied].contains((error as? ClientError)?.code)
+        error is UnusableDirectory || [.unauthenticated, .permissionDenied].contains((error as? ClientError)?.code)
     }
 
     private func follow(_ source: BackupSource, hasOthers: Bool) async throws {

@@ -46,6 +46,8 @@ package final class ReceivedSnapshot: Sendable {
     /// - Returns: its revision.
     package func inspect() throws -> Int64 {
         try streams.withLock { try $0.digest.verify() }
+        // On SMB the reader's lock would refuse the writes that are still in the page cache.
+        try file.close()
         let database: Database = try DatabaseFile(file.path, patience: .zero).open()
         defer { try? database.close() }
         if let problem = try database.check().first { throw OperationError("the snapshot is damaged: \(problem)") }

@@ -24,8 +24,7 @@ struct SnapshotSchedule: Sendable {
     let recorder: ChangeRecorder
     let status: BackupStatus
 
-    /// Ends only with its task, when the user lacks the rights, or to leave the member. Other failures must not stop
-    /// the changes.
+    /// Ends only with its task, after a fatal error, or to leave the member. Other failures must not stop the changes.
     /// - Parameters:
     ///   - revision: the member's when the watch began.
     ///   - mayLeave: whether there are other members to ask.
@@ -53,6 +52,7 @@ struct SnapshotSchedule: Sendable {
             } catch {
                 try Task.checkCancellation()
                 if ContinuousBackup.isFatal(error) { throw error }
+                try await recorder.giveUpUnlessBegun(after: error)
                 status.failed("no snapshot from \(source.endpoint): \(error)")
                 // Also before it leaves, so that changes arrive while all members fail.
                 try await Task.sleep(for: pause)

@@ -34,9 +34,8 @@ extension Bootstrapper {
         let received = snapshotter.databasePath(newest.index)
         guard try attempt("look for a received database", { try disk.exists(received) }) else { return backend }
         do {
+            try database.replace(by: received)
             try backend.file.close()
-            try disk.rename(received, to: configuration.backendPath)
-            try disk.syncDirectory(configuration.snapshotDirectory)
         } catch {
             throw MemberError(.disk, "cannot put \(received) in the place of \(configuration.backendPath): \(error)")
         }

@@ -52,11 +52,14 @@ package struct Bootstrapper {
     /// - Throws: why the member cannot start. The directory then has no irreversible changes, and no changes at all if
     ///   a newer version wrote it.
     package mutating func open() throws(MemberError) -> (RestoredMember, OpenFiles) {
+        try undoUnfinishedReplacement()
         let existing = try openExistingBackend()
         if existing == nil { try refuseUnfinishedRestore() }
-        try prepareDirectories()
+        try prepareDirectories(hasBackend: existing != nil)
         let hasLog = try attempt("look for a log") { try WriteAheadLog.exists(on: disk, directory: walDirectory) }
         let (member, files): (RestoredMember, OpenFiles) = try hasLog ? restart(existing) : found(existing)
+        // Only the start proves that the file in place is the member's: etcd creates an empty one if it finds none.
+        database.removeReplaced()
         if let bytes = files.log.directSectorBytes {
             lines.append(LogLine(.info, "writing the WAL with direct I/O", ["sector-bytes": "\(bytes)"]))
         }
@@ -64,8 +67,23 @@ package struct Bootstrapper {
     }
 
     var walDirectory: String { configuration.effectiveWALDirectory }
+    var database: ReplaceableFile { ReplaceableFile(configuration.backendPath, on: disk) }
 
     // MARK: Directories
+
+    private mutating func undoUnfinishedReplacement() throws(MemberError) {
+        guard let aside = try attempt("use the data directory", { try database.asidePath() }) else { return }
+        do throws(DiskError) {
+            // A process that is replacing the file right now holds this lock.
+            let file: any DiskFile = try disk.open(aside, .readWrite)
+            defer { try? file.close() }
+            try file.lock(.flock)
+            try database.putBack()
+        } catch {
+            throw MemberError(error.reason == .locked ? .inUse : .disk, "cannot put \(aside) back: \(error)")
+        }
+        lines.append(LogLine(.warn, "put the backend file back after an interrupted replacement", ["path": aside]))
+    }
 
     /// An empty member would pass for the restored one.
     private func refuseUnfinishedRestore() throws(MemberError) {
@@ -77,7 +95,7 @@ package struct Bootstrapper {
         }
     }
 
-    private func prepareDirectories() throws(MemberError) {
+    private func prepareDirectories(hasBackend: Bool) throws(MemberError) {
         for directory in [
             configuration.dataDirectory, configuration.memberDirectory, configuration.snapshotDirectory,
         ] { try makeDirectory(directory) }
@@ -91,6 +109,8 @@ package struct Bootstrapper {
                 // Another member that starts here has the same probe. A full XFS creates no file; a restart needs none.
                 guard error.reason == .noSpace || error.reason == .notFound else { throw error }
             }
+            // Without the backend, a file that was about to replace it is the only copy of the data.
+            guard hasBackend else { return }
             // Incomplete databases from peers, and those of interrupted defragmentations.
             for name in try disk.list(configuration.snapshotDirectory)
             where name.hasPrefix("tmp") || name.hasPrefix("db.tmp.") && name.dropFirst(7).first?.isNumber == true {
@@ -120,11 +140,6 @@ package struct Bootstrapper {
             if error.reason == .exists { return }
             throw MemberError(.dataDirectory, "cannot create data directory: \(error)")
         }
-    }
-
-    private func parent(of path: String) -> String {
-        guard let slash = path.lastIndex(of: "/") else { return "." }
-        return slash == path.startIndex ? "/" : String(path[..<slash])
     }
 
     // MARK: A new member

@@ -5,7 +5,6 @@ internal import Platform
 /// The backend thread's part of a defragmentation.
 struct Defragmenter {
     private let disk: any Disk
-    private let directory: String
     private let stepBytes: Int
     private var copy: DefragmentedCopy?
     /// Why the copy was given up between two steps.
@@ -15,26 +14,24 @@ struct Defragmenter {
 
     init(_ configuration: MemberConfiguration, on disk: any Disk) {
         self.disk = disk
-        directory = configuration.snapshotDirectory
         stepBytes = configuration.defragmentationStepBytes
     }
 
-    /// - Throws: only when the directory cannot be synced, which leaves it unknown which file a restart finds.
+    /// - Throws: only when it is unknown which file a restart finds.
     mutating func step(_ slot: BackendSlot) throws -> DefragmentationProgress {
         if let failure = failure.take() { return .failed(failure) }
         let file: BackendFile
-        do throws(BackendError) {
+        do {
             let copy: DefragmentedCopy = if let copy { copy } else { try DefragmentedCopy(of: slot.file, on: disk) }
             self.copy = copy
             guard try copy.step(bytes: stepBytes) else { return .unfinished }
             file = try copy.replaceSource()
-        } catch {
+        } catch let error as BackendError {
             startOver()
             return .failed(error)
         }
         copy = nil
         replaced.append(slot.replace(with: file))
-        try disk.syncDirectory(directory)
         return .finished(try file.read())
     }
 

@@ -120,6 +120,7 @@ public struct DirectoryCheck {
     private mutating func checkBackend() {
         let path = configuration.backendPath
         do {
+            if let text = ReplaceableFile(path, on: disk).interruption { return report(.problem, "backend: \(text)") }
             guard try disk.exists(path) else { return report(.problem, "backend: \(path) is missing") }
             var options = Database.Options()
             options.readOnly = true

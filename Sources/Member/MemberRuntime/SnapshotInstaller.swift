@@ -59,17 +59,15 @@ package struct SnapshotInstaller: Sendable {
         clusterID = core.clusterID
     }
 
+    private var database: ReplaceableFile { ReplaceableFile(configuration.backendPath, on: disk) }
+
     /// Renames the snapshot's database to the backend's path. Call ``openDatabase(of:in:)`` afterwards.
     /// - Throws: `.noSpace` when the disk is full: nothing has changed, and the call may be repeated.
     package func renameDatabase(of snapshot: Snapshot) throws(MemberError) {
         let action = "install the database of the snapshot at \(snapshot.metadata.index)"
-        do throws(DiskError) {
-            try disk.rename(snapshots.databasePath(snapshot.metadata.index), to: configuration.backendPath)
-        } catch {
-            throw MemberError(error.reason == .noSpace ? .noSpace : .disk, "cannot \(action): \(error)")
-        }
-        do throws(DiskError) { try disk.syncDirectory(configuration.snapshotDirectory) } catch {
-            throw MemberError(.disk, "cannot \(action): \(error)")
+        do { try database.replace(by: snapshots.databasePath(snapshot.metadata.index)) } catch {
+            let mayRepeat: Bool = error.keepsFormer && error.cause.reason == .noSpace
+            throw MemberError(mayRepeat ? .noSpace : .disk, "cannot \(action): \(error)")
         }
     }
 
@@ -117,10 +115,7 @@ package struct SnapshotInstaller: Sendable {
                 fetched, "the database holds the state of entry \(index); the log begins behind \(fetched.oldest)")
         }
         if index > fetched.newest { return .early(index) }
-        do throws(DiskError) {
-            try disk.rename(fetched.path, to: configuration.backendPath)
-            try disk.syncDirectory(configuration.snapshotDirectory)
-        } catch {
+        do { try database.replace(by: fetched.path) } catch {
             throw MemberError(.disk, "cannot put \(fetched.path) in the place of the own database: \(error)")
         }
         do throws(MemberError) {
@@ -149,7 +144,8 @@ extension SnapshotInstaller {
     /// repeated afterwards: the check gives the more precise error.
     private func open() throws -> (BackendFile, Applier) {
         let opening = OpeningFile()
-        guard let threads,
+        // On SMB the lock of the file would make the reads of a second mapping fail, which ends the process.
+        guard let threads, disk.isLocal(configuration.snapshotDirectory),
             let ahead = try? BackendFile.readAhead(
                 configuration.backendPath, on: disk, options: configuration.backendFileOptions),
             let thread = try? threads.spawn(

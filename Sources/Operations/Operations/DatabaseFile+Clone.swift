@@ -23,7 +23,7 @@ extension DatabaseFile {
         var restore: Restore = Restore(dataDirectory: directory)
         restore.walDirectory = newWALDirectory
         restore.clusterToken = "\(UInt64.random(in: 0 ... .max))"
-        (restore.checksHash, restore.isLocked) = (false, true)
+        restore.checksHash = false
         // The commit index is written late, so requests behind it may have been acknowledged, too.
         restore.requests = log.entries.filter { $0.type == .normal }.map(\.data).filter { data in
             // The others describe the former members.

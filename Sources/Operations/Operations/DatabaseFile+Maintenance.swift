@@ -11,7 +11,7 @@ internal import RaftCore
 extension DatabaseFile {
     private static let oldestSchema: SemanticVersion = SemanticVersion(major: 3, minor: 5)
 
-    /// Replaces the file by a dense copy with the same owner and permissions. After an error it is as it was.
+    /// Replaces the file by a dense copy with the same owner and permissions. An error loses no data.
     package func defragment(progress: Progress = { _, _ in }) throws {
         let stepBytes: Int = 16 << 20
         let size: Int64 = try disk.open(path, .read).size()
@@ -28,10 +28,9 @@ extension DatabaseFile {
             }
             try copy.replaceSource().close()
         } catch {
-            copy.discard()
+            if !(error is ReplaceableFile.Failure) { copy.discard() }
             throw error
         }
-        try disk.syncDirectory(parent(of: path))
     }
 
     /// Sets the storage version. From 3.5 to 3.7 nothing else of the file differs.

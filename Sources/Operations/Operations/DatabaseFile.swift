@@ -70,6 +70,7 @@ package struct DatabaseFile {
         let clock: LinuxClock = LinuxClock()
         let start: Instant = clock.now()
         while true {
+            if let text = ReplaceableFile(path, on: disk).interruption { throw OperationError(text) }
             // Opening for writing would make a new database of a missing or empty file.
             let size: Int64 = try disk.open(path, .read).size()
             guard size > 0 else { throw OperationError("\(path) is empty") }
@@ -86,7 +87,8 @@ package struct DatabaseFile {
 extension Packing {
     /// For readers that need the pages in place, and would call such a file damaged.
     static func refuse(_ path: String) throws {
-        guard let packing = try ofFile(path) else { return }
+        // On SMB a locked file cannot be read. The caller's own lock or read gives the better error.
+        guard let packing = try? ofFile(path) else { return }
         throw OperationError(
             "\(path) is \(packing == .age ? "encrypted" : "compressed"): `snapshot restore` takes it as it is; for "
                 + "this command, unpack it with `\(packing.rawValue) -d`")

@@ -26,8 +26,6 @@ package struct Restore {
     package var revisionBump: UInt64 = 0
     /// Committed requests that the snapshot lacks, for the new log.
     var requests: [[UInt8]] = []
-    /// Whether the caller holds the lock of the source.
-    var isLocked: Bool = false
 
     private let disk: LinuxDisk = LinuxDisk()
 
@@ -62,7 +60,7 @@ package struct Restore {
                 throw OperationError("\(name) cannot be used: \(error)")
             }
             do {
-                let snapshot: SnapshotReader = try SnapshotReader(database)
+                let snapshot: SnapshotReader = try SnapshotReader(file)
                 try check(snapshot)
                 if checksHash { try snapshot.read(verifying: true, progress: { _, _ in }) { _, _ in } }
                 try file.truncate(to: snapshot.size)
@@ -70,6 +68,7 @@ package struct Restore {
                 throw OperationError("\(error)".replacing(database, with: name))
             }
             try file.sync()
+            try file.close()
             return cluster
         }
     }
@@ -137,13 +136,13 @@ package struct Restore {
                     + "of a member's file")
         }
         // A copy of a file that is being written would mix its versions.
-        do throws(DiskError) { if !isLocked { try snapshot.file.lock(.flock) } } catch {
+        do throws(DiskError) { try snapshot.file.lock(.flock) } catch {
             guard error.reason == .locked else { return }
             throw OperationError("\(snapshot.file.path) is in use; stop the server, or use `snapshot save`")
         }
     }
 
-    func copy(_ snapshot: SnapshotReader, to path: String, progress: Progress) throws {
+    private func copy(_ snapshot: SnapshotReader, to path: String, progress: Progress) throws {
         let file: any DiskFile = try disk.open(path, .truncate)
         try snapshot.read(verifying: checksHash, progress: progress) { try file.write($0.span.bytes, at: $1) }
         try file.sync()

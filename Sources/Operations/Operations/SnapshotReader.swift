@@ -15,13 +15,16 @@ package struct SnapshotReader {
     /// Without the checksum.
     package let size: Int64
 
-    package init(_ path: String) throws {
-        file = try LinuxDisk().open(path, .read)
+    package init(_ path: String) throws { try self.init(LinuxDisk().open(path, .read)) }
+
+    /// For a file that is open already. On SMB its lock would keep a second descriptor from reading.
+    init(_ file: any DiskFile) throws {
+        self.file = file
         let length: Int64 = try file.size()
         hasChecksum = length % 512 == Self.checksumBytes
         size = hasChecksum ? length - Int64(Self.checksumBytes) : length
-        guard size > 0 else { throw OperationError("\(path) is empty") }
-        try Packing.refuse(path)
+        guard size > 0 else { throw OperationError("\(file.path) is empty") }
+        try Packing.refuse(file.path)
     }
 
     /// Passes the backend file to `take` in blocks, each with its offset.

@@ -26,16 +26,20 @@ package final class SnapshotWriter: Sendable {
 
     /// Verifies what the file holds, and gives it its name.
     package func finish() throws {
-        let written: SnapshotReader = try SnapshotReader(file.path)
+        let written: SnapshotReader = try SnapshotReader(file)
         guard written.hasChecksum else { throw OperationError("sha256 checksum not found [bytes: \(written.size)]") }
         try written.read(verifying: true, progress: { _, _ in }) { _, _ in }
         try file.sync()
-        try LinuxDisk().rename(file.path, to: path)
+        // A rename that fails may have removed the former snapshot, so the new one stays in any case.
         isFinished.store(true, ordering: .relaxed)
+        do { try LinuxDisk().rename(file.path, to: path) } catch {
+            throw OperationError("\(error); the snapshot is whole, and is kept as \(file.path)")
+        }
+        try file.close()
         try LinuxDisk().syncDirectory(parent(of: path))
     }
 
-    /// Does nothing after `finish`.
+    /// Does nothing once `finish` has found the file whole.
     package func discard() {
         if !isFinished.load(ordering: .relaxed) { try? LinuxDisk().remove(file.path) }
     }

@@ -3,11 +3,6 @@ internal import MartletMemberRuntime
 package import MartletPlatformLinux
 package import Platform
 
-package func parent(of path: String) -> String {
-    guard let slash = path.lastIndex(of: "/") else { return "." }
-    return slash == path.startIndex ? "/" : String(path[..<slash])
-}
-
 /// A directory that is filled under another name and gets its own when it is complete.
 ///
 /// One that exists may be a mount point, so it is filled in a directory inside it. What a killed process has left is
@@ -17,6 +12,8 @@ struct StagedDirectory {
 
     /// Where to write.
     let path: String
+    /// Holds `path` and, beside it, the lock: SMB renames no directory that has an open file.
+    private let staging: String
     private let target: String
     private let isInside: Bool
     /// Held while the directory is filled.
@@ -27,36 +24,59 @@ struct StagedDirectory {
     init(for target: String, flag: String) throws {
         self.target = target
         isInside = try disk.exists(target)
-        if isInside, try !disk.list(target).allSatisfy(["lost+found", Self.mark].contains) {
-            throw OperationError("\(flag) \(target.debugDescription) not empty; move it away, or name another one")
-        }
-        path = isInside ? "\(target)/\(Self.mark)" : target + Self.mark
-        try disk.createDirectories(path)
-        lock = try disk.open("\(path)/.lock", .create)
+        staging = isInside ? "\(target)/\(Self.mark)" : target + Self.mark
+        path = staging + "/content"
+        try Self.checkEmpty(target, flag: flag)
+        try disk.createDirectories(staging)
+        lock = try disk.open("\(staging)/.lock", .create)
         do throws(DiskError) { try lock.lock(.flock) } catch {
+            guard error.reason == .locked else { throw error }
             throw OperationError("another process is restoring \(target): \(error)")
         }
-        for name in try disk.list(path) where name != ".lock" { try disk.removeTree("\(path)/\(name)") }
+        // The former holder of the lock may have finished meanwhile.
+        do { try Self.checkEmpty(target, flag: flag) } catch {
+            discard()
+            throw error
+        }
+        try clear()
+        try disk.createDirectory(path)
     }
 
-    /// The caller has synced what it has written below `path`.
+    private static func checkEmpty(_ target: String, flag: String) throws {
+        if try LinuxDisk().exists(target), try !LinuxDisk().list(target).allSatisfy(["lost+found", mark].contains) {
+            throw OperationError("\(flag) \(target.debugDescription) not empty; move it away, or name another one")
+        }
+    }
+
+    /// The caller has synced and closed what it has written below `path`.
     func publish() throws {
-        try disk.remove(lock.path)
         if isInside {
             // A server looks for `member`, so that comes last.
             let names: [String] = try disk.list(path)
             for name in names.filter({ $0 != "member" }) + names.filter({ $0 == "member" }) {
                 try disk.rename("\(path)/\(name)", to: "\(target)/\(name)")
             }
-            try disk.remove(path)
         } else {
             try disk.syncDirectory(path)
             try disk.rename(path, to: target)
         }
-        try disk.syncDirectory(isInside ? target : parent(of: target))
+        try removeStaging()
+        try disk.syncDirectory(parent(of: staging))
     }
 
-    func discard() { try? disk.removeTree(path) }
+    func discard() { try? removeStaging() }
+
+    private func clear() throws(DiskError) {
+        for name in try disk.list(staging) where name != ".lock" { try disk.removeTree("\(staging)/\(name)") }
+    }
+
+    private func removeStaging() throws(DiskError) {
+        try clear()
+        // On NFS and SMB a removed file stays in its directory while it is open.
+        try lock.close()
+        try disk.remove(lock.path)
+        try disk.remove(staging)
+    }
 }
 
 extension LinuxDisk {

@@ -103,13 +103,16 @@ package final class SimulatedCluster {
             configuration.initialCluster = founders
             configure(&configuration)
             configurations.append(configuration)
-            disks.append(SimDisk())
+            addDisk()
             memberClocks.append(MemberClock(clock))
             let member = try make(i)
             members.append(member)
             ids.append(member.core.localID)
         }
     }
+
+    /// Every second machine has the rules of NFS and SMB, so that all scenarios meet both kinds of disk.
+    private func addDisk() { disks.append(SimDisk(isLocal: (UInt64(disks.count) &+ seed) % 2 == 1)) }
 
     private func make(_ i: Int) throws(MemberError) -> SimulatedMember {
         try SimulatedMember(
@@ -141,7 +144,7 @@ package final class SimulatedCluster {
         }
         configuration.joining = cluster
         configurations.append(configuration)
-        disks.append(SimDisk())
+        addDisk()
         memberClocks.append(MemberClock(clock))
         ids.append(id)
         members.append(nil)

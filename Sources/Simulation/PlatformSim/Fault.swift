@@ -10,6 +10,8 @@ package struct Fault: Sendable {
     package enum Effect: Sendable, Equatable {
         /// The call does nothing and fails.
         case fail(DiskError.Reason)
+        /// The call takes effect and fails all the same, as when the answer of a file server is lost.
+        case loseAnswer(DiskError.Reason)
         /// A sync of a file fails, and its data count as written afterwards, as on Linux: programs still read them,
         /// later syncs skip them, and a power loss loses them, unless they are written again.
         case loseWrites(DiskError.Reason)

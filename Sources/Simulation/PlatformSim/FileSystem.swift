@@ -19,6 +19,10 @@ struct FileSystem: Sendable {
     var reachedCrashPoint: Int?
     var recording: [String]?
     var nextDescription = 1
+    /// False for the rules of `FileSystem+Remote.swift`.
+    var isLocal: Bool = true
+    /// Files of a remote file system that were open when they were removed.
+    var removedWhileOpen: [(directory: Int, name: String, node: Int)] = []
 
     mutating func takeSequence() -> Int {
         nextSequence += 1
@@ -124,6 +128,7 @@ struct FileSystem: Sendable {
         var filter = CrashFilter(policy, sequence: sequence.sorted())
         var image = FileSystem()
         image.nodes = [:]
+        image.isLocal = isLocal
         image.nextNode = nextNode
         image.nextSequence = nextSequence
         for number in numbers {

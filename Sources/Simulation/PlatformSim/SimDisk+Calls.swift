@@ -1,4 +1,5 @@
 package import Platform
+internal import Synchronization
 
 extension SimDisk {
     package func open(_ path: String, _ mode: OpenMode) throws(DiskError) -> any DiskFile {
@@ -9,8 +10,9 @@ extension SimDisk {
                 state.withFile(node) { $0.resize(to: 0, sequence: sequence) }
             }
             state.nextDescription += 1
-            return SimFile(
-                disk: self, node: node, path: path, writable: mode != .read, description: state.nextDescription)
+            let description: Int = state.nextDescription
+            state.withFile(node) { _ = $0.descriptions.insert(description) }
+            return SimFile(disk: self, node: node, path: path, writable: mode != .read, description: description)
         }
     }
 
@@ -24,6 +26,7 @@ extension SimDisk {
         } catch {
             guard error.reason == .notFound, mode == .create || mode == .truncate else { throw error }
             let (parent, name) = try state.findParent(path, operation: "open")
+            guard !state.lingeringNames(in: parent).contains(name) else { throw error }
             let node = state.add(.file(FileNode()))
             state.change([.init(directory: parent, name: name, node: node)])
             return node
@@ -32,10 +35,11 @@ extension SimDisk {
 
     package func list(_ directory: String) throws(DiskError) -> [String] {
         try perform(.list, "open", directory) { state, _ throws(DiskError) in
-            guard let entries = state.entries(of: try state.find(directory, operation: "open")) else {
+            let node: Int = try state.find(directory, operation: "open")
+            guard let entries = state.entries(of: node) else {
                 throw DiskError(.notADirectory, operation: "open", path: directory)
             }
-            return entries.keys.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
+            return (entries.keys + state.lingeringNames(in: node)).sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
         }
     }
 
@@ -80,6 +84,12 @@ extension SimDisk {
             }
             if let old = state.entries(of: to.directory)?[to.name], old != node {
                 try SimDisk.checkReplaceable(old, by: node, in: state, path: both)
+                // The SMB client removes the target, and tries again in vain.
+                if state.isBusy(old) { state.unlink(old, named: to.name, in: to.directory) }
+            }
+            let hasOpenFile: Bool = state.entries(of: node) != nil && state.isBusy(node)
+            if hasOpenFile || state.lingeringNames(in: to.directory).contains(to.name) {
+                throw DiskError(.permissionDenied, operation: "rename", path: both)
             }
             if from.directory == to.directory && from.name == to.name { return }
             state.change([
@@ -105,13 +115,15 @@ extension SimDisk {
     package func remove(_ path: String) throws(DiskError) {
         try perform(.remove, "remove", path, note: path) { state, _ throws(DiskError) in
             let node = try state.find(path, operation: "remove")
-            if let entries = state.entries(of: node), !entries.isEmpty {
+            if let entries = state.entries(of: node), !entries.isEmpty || state.isBusy(node) {
                 throw DiskError(.directoryNotEmpty, operation: "remove", path: path)
             }
             let (parent, name) = try state.findParent(path, operation: "remove")
-            state.change([.init(directory: parent, name: name, node: nil)])
+            state.unlink(node, named: name, in: parent)
         }
     }
+
+    package func isLocal(_ directory: String) -> Bool { state.withLock { $0.isLocal } }
 
     package func syncDirectory(_ path: String) throws(DiskError) {
         try perform(.syncDirectory, "fsync", path, note: path) { state, _ throws(DiskError) in

@@ -12,9 +12,13 @@ package final class SimDisk: Disk {
     let state: Mutex<FileSystem>
     private let onStall: @Sendable (Duration) -> Void
 
-    /// - Parameter onStall: gets the duration of each call that an injected fault delays. Called outside of the lock.
-    package convenience init(onStall: @escaping @Sendable (Duration) -> Void = { _ in }) {
-        self.init(FileSystem(), onStall: onStall)
+    /// - Parameters:
+    ///   - isLocal: false for the stricter rules of NFS, SMB and FUSE on open files and locks.
+    ///   - onStall: gets the duration of each call that an injected fault delays. Called outside of the lock.
+    package convenience init(isLocal: Bool = true, onStall: @escaping @Sendable (Duration) -> Void = { _ in }) {
+        var empty: FileSystem = FileSystem()
+        empty.isLocal = isLocal
+        self.init(empty, onStall: onStall)
     }
 
     private init(_ state: consuming sending FileSystem, onStall: @escaping @Sendable (Duration) -> Void) {
@@ -60,11 +64,11 @@ package final class SimDisk: Disk {
         }
     }
 
-    /// Releases all locks, as the kernel does when a process ends, though the simulation may still hold its open files.
+    /// Releases all locks and open files, as the kernel does when a process ends; the simulation may still hold them.
     package func releaseLocks() {
         state.withLock { state in
-            for node in state.nodes.keys where state.file(node)?.locks.isEmpty == false {
-                state.withFile(node) { $0.locks.removeAll() }
+            for node in state.nodes.keys where state.file(node)?.isOpen == true {
+                state.withFile(node) { $0.endProcess() }
             }
         }
     }
@@ -161,6 +165,9 @@ package final class SimDisk: Disk {
             var disturbance = Disturbance()
             switch SimDisk.takeFault(&state, operation, path) {
             case .fail(let reason)?: throw DiskError(reason, operation: name, path: path)
+            case .loseAnswer(let reason)?:
+                _ = try body(&state, disturbance)
+                throw DiskError(reason, operation: name, path: path)
             case .failAfter(let bytes, let reason)?:
                 disturbance.failAfter = (bytes, DiskError(reason, operation: name, path: path))
             case .loseWrites(let reason)?:

@@ -32,7 +32,14 @@ final class SimFile: DiskFile {
         guard writable || !changes else {
             throw DiskError(.system(errno: 9, text: "bad file descriptor"), operation: name, path: path)
         }
-        return try disk.perform(operation, name, path, note: note(), body)
+        return try disk.perform(operation, name, path, note: note()) { state, disturbance throws(DiskError) in
+            if changes || operation == .read || operation == .map,
+                state.isLockedOut(description, of: node, writing: changes)
+            {
+                throw DiskError(.permissionDenied, operation: name, path: path)
+            }
+            return try body(&state, disturbance)
+        }
     }
 
     func size() throws(DiskError) -> Int64 {
@@ -94,11 +101,18 @@ final class SimFile: DiskFile {
     func lock(_ kind: LockKind) throws(DiskError) {
         let name = kind == .flock ? "flock" : "fcntl"
         try perform(.lock, name) { state, _ throws(DiskError) in
-            try state.withFile(node) { file throws(DiskError) in
-                guard file.locks[kind, default: description] == description else {
-                    throw DiskError(.locked, operation: name, path: path)
+            try state.withFile(node) { [isLocal = state.isLocal] file throws(DiskError) in
+                let conflicts: Bool = file.locks.contains {
+                    $0.description != description && ($0.kind == kind || !isLocal) && (writable || !$0.isShared)
                 }
-                file.locks[kind] = description
+                guard !conflicts else { throw DiskError(.locked, operation: name, path: path) }
+                // SMB grants this lock, and the next page fault in the other mapping ends the process.
+                if !isLocal, writable,
+                    file.mappedDescriptions.contains(where: { $0 != description && file.descriptions.contains($0) })
+                {
+                    throw DiskError(.io, operation: "\(name) beside another mapping", path: path)
+                }
+                file.locks.append(FileNode.Lock(kind: kind, description: description, isShared: !writable))
             }
         }
     }
@@ -106,7 +120,7 @@ final class SimFile: DiskFile {
     func map(capacity: Int) throws(DiskError) -> any DiskMapping {
         try perform(.map, "mmap") { state, _ throws(DiskError) in
             let memory = try ReservedMemory(capacity: capacity)
-            state.withFile(node) { $0.map(memory) }
+            state.withFile(node) { $0.map(memory, by: description) }
             return memory
         }
     }
@@ -122,9 +136,8 @@ final class SimFile: DiskFile {
     private func releaseLocks() {
         disk.state.withLock { state in
             state.withFile(node) { file in
-                for kind in [LockKind.flock, .openFileDescription] where file.locks[kind] == description {
-                    file.locks[kind] = nil
-                }
+                file.descriptions.remove(description)
+                file.locks.removeAll { $0.description == description }
             }
         }
     }

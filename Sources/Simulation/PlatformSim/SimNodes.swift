@@ -24,11 +24,29 @@ struct FileNode: Sendable {
     /// After a failed sync: the content that counts as written, although the disk does not have all of it.
     private var clean: SparseBytes?
     private var mappings: [WeakMapping] = []
-    /// The owner of each kind of lock: the number of an open file description.
-    var locks: [LockKind: Int] = [:]
+    /// The numbers of the open file descriptions.
+    var descriptions: Set<Int> = []
+    var locks: [Lock] = []
+
+    struct Lock: Sendable {
+        var kind: LockKind
+        var description: Int
+        var isShared: Bool
+    }
 
     private struct WeakMapping: Sendable {
         weak var memory: ReservedMemory?
+        /// Nil once its process has ended.
+        var description: Int?
+    }
+
+    /// The descriptions that a mapping keeps open.
+    var mappedDescriptions: [Int] { mappings.compactMap { $0.memory == nil ? nil : $0.description } }
+    var isOpen: Bool { !descriptions.isEmpty || !mappedDescriptions.isEmpty }
+
+    mutating func endProcess() {
+        (descriptions, locks) = ([], [])
+        for index in mappings.indices { mappings[index].description = nil }
     }
 
     init() {}
@@ -95,13 +113,13 @@ struct FileNode: Sendable {
         pending = current.size == durable.size ? [] : [FileChange(sequence: last.sequence, kind: .resize(current.size))]
     }
 
-    mutating func map(_ memory: ReservedMemory) {
+    mutating func map(_ memory: ReservedMemory, by description: Int) {
         current.forEachPage { offset, page in
             guard offset < memory.capacity else { return }
             let piece = Array(page.prefix(memory.capacity - offset))
             memory.write(piece.span.bytes, at: offset)
         }
-        mappings.append(WeakMapping(memory: memory))
+        mappings.append(WeakMapping(memory: memory, description: description))
     }
 
     /// Flips a bit in all versions of the content, as a failing disk does.

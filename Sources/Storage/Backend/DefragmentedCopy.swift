@@ -96,16 +96,18 @@ public final class DefragmentedCopy {
         }
     }
 
-    /// Puts the complete copy in the source's place. The caller syncs the directory before the next commit.
+    /// Puts the complete copy in the source's place, durably.
     /// - Returns: the file to use from now on. Readers of the source can go on until it is closed.
-    public func replaceSource() throws(BackendError) -> BackendFile {
+    /// - Throws: `BackendError` if the source stays in use; `ReplaceableFile.Failure` if a restart may find either.
+    public func replaceSource() throws -> BackendFile {
         precondition(position == nil && !done.isEmpty, "the copy is not complete")
         // Other programs may copy the file once it rests.
         for _ in 0..<64 where target.database.statistics.hasReclaimWork {
             try target.write(BackendChanges()) { _ in .all }
         }
-        do throws(DiskError) { try disk.rename(path, to: source.database.path) } catch {
-            throw BackendError(.disk(error))
+        do { try ReplaceableFile(source.database.path, on: disk).replace(by: path) } catch {
+            guard error.keepsFormer else { throw error }
+            throw BackendError(.disk(error.cause))
         }
         return target
     }

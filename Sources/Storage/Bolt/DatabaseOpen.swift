@@ -105,11 +105,6 @@ extension Database {
         }
     }
 
-    private static func parent(of path: String) -> String {
-        guard let slash = path.lastIndex(of: "/") else { return "." }
-        return slash == path.startIndex ? "/" : String(path[..<slash])
-    }
-
     /// Two meta pages and an empty leaf as the root bucket.
     private static func emptyDatabase(pageSize: Int) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: 3 * pageSize)

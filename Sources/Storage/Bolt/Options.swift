@@ -9,7 +9,7 @@ extension Database {
         public var mapCapacity = 64 << 30
         /// The path that the file is going to be renamed to; the database reports it as its own.
         public var finalPath: String?
-        /// Opens an existing file for reading only.
+        /// Opens an existing file for reading only, under a lock that other readers share.
         public var readOnly = false
         /// Opens for reading only, without the lock and without checking the pages: for a second reader of a file that
         /// this process opens and checks at the same time. At most one commit may be made until the last transaction of

@@ -79,10 +79,4 @@ extension WriteAheadLog {
         for file in [segment, join(directory, ".touch")] where try disk.exists(file) { try disk.remove(file) }
         try disk.remove(directory)
     }
-
-    /// The directory that holds `path`.
-    static func parent(of path: String) -> String {
-        guard let slash = path.lastIndex(of: "/") else { return "." }
-        return slash == path.startIndex ? "/" : String(path[..<slash])
-    }
 }

@@ -2,6 +2,7 @@
 /// with faults.
 ///
 /// Paths are strings with `/` between their components. All calls block; the caller chooses the thread.
+/// docs/internals/file-systems.md lists what callers may assume: NFS, SMB and FUSE promise less than a local disk.
 public protocol Disk: Sendable {
     /// Opens the file at `path`.
     func open(_ path: String, _ mode: OpenMode) throws(DiskError) -> any DiskFile
@@ -11,12 +12,28 @@ public protocol Disk: Sendable {
     func exists(_ path: String) throws(DiskError) -> Bool
     /// Creates a directory with permissions 0700. Fails with `.exists` if the path is in use.
     func createDirectory(_ path: String) throws(DiskError)
-    /// Renames `source` to `destination`, atomically replacing it. Durable only after `syncDirectory` of the parent.
+    /// Renames `source` to `destination`, replacing it. Durable only after `syncDirectory` of the parent.
+    ///
+    /// Unless the directory `isLocal`, the destination and the files below a renamed directory must be neither open nor
+    /// mapped. A call that fails may have taken effect, or have removed the destination.
     func rename(_ source: String, to destination: String) throws(DiskError)
-    /// Removes a file, or an empty directory.
+    /// Removes a file, or an empty directory. Unless the directory `isLocal`, an open file stays in it until closed.
     func remove(_ path: String) throws(DiskError)
     /// Makes the creations, renames and removals in a directory durable.
     func syncDirectory(_ path: String) throws(DiskError)
+    /// Whether the directory's file system is known to replace an open file in one step, and to have advisory locks.
+    func isLocal(_ directory: String) -> Bool
+}
+
+extension Disk {
+    /// The default implementation: false, which is safe on every file system.
+    public func isLocal(_ directory: String) -> Bool { false }
+}
+
+/// The directory that holds `path`.
+package func parent(of path: String) -> String {
+    guard let slash = path.lastIndex(of: "/") else { return "." }
+    return slash == path.startIndex ? "/" : String(path[..<slash])
 }
 
 /// How a file is opened.
@@ -52,11 +69,14 @@ public protocol DiskFile: AnyObject, Sendable {
     /// Advises that the bytes before `end` will not be read, so that the kernel reuses their memory. Changes no
     /// content, and keeps what is not durable yet.
     func releaseCache(upTo end: Int64)
-    /// Reserves the file's blocks up to `length` and grows the file to it, as zeros (`fallocate`, mode 0).
+    /// Grows the file to `length`, as zeros, and reserves its blocks if the file system can (`fallocate`, mode 0).
     func allocate(upTo length: Int64) throws(DiskError)
     /// Truncates the file, or extends it with zeros, to `length`.
     func truncate(to length: Int64) throws(DiskError)
-    /// Takes an exclusive lock of the given kind, without waiting. Fails with `.locked` if another process has it.
+    /// Takes a lock of the given kind, without waiting: a shared one if the file is open for reading only, else an
+    /// exclusive one. Fails with `.locked` if another open file has a lock that conflicts.
+    ///
+    /// On SMB an exclusive lock also makes reads through any other open file or its mapping fail.
     func lock(_ kind: LockKind) throws(DiskError)
     /// Maps the file for reading at a fixed address.
     /// - Parameter capacity: the reserved address space in bytes; the file may be shorter and grow up to it. Bytes
@@ -90,9 +110,9 @@ extension DiskFile {
     }
 }
 
-/// The kinds of lock that etcd uses. They do not conflict with each other.
+/// The kinds of lock that etcd uses. They conflict with each other on NFS and SMB, but not on a local disk.
 public enum LockKind: Sendable {
-    /// `flock(LOCK_EX)`, as bbolt takes it on the backend file.
+    /// `flock`, as bbolt takes it on the backend file.
     case flock
     /// A lock of the open file description over the whole file (`F_OFD_SETLK`), as etcd takes it on WAL segments.
     case openFileDescription

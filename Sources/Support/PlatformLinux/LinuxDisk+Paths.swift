@@ -18,6 +18,13 @@ extension LinuxDisk {
     package func copyAccess(from source: String, to target: String) throws(DiskError) {
         var status: stat = stat()
         guard stat(source, &status) == 0 else { throw lastError("stat", source) }
+        // A share with a fixed owner and mode may refuse even a call that changes nothing.
+        var given: stat = stat()
+        if stat(target, &given) == 0,
+            (given.st_uid, given.st_gid, given.st_mode) == (status.st_uid, status.st_gid, status.st_mode)
+        {
+            return
+        }
         // Only root may give a file away, and only root's files would lock the owner out.
         guard chown(target, status.st_uid, status.st_gid) == 0 || status.st_uid == geteuid() else {
             throw lastError("chown", target)

@@ -1,8 +1,14 @@
+internal import CMartletFileSystem
 internal import Glibc
 public import Platform
 
 /// The kernel's file systems. Repeats calls that a signal interrupts, and completes short reads and writes.
 public struct LinuxDisk: Disk {
+    /// The magic numbers of statfs(2) for ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlayfs, and that of OpenZFS.
+    private static let localTypes: [UInt32] = [
+        0xEF53, 0x5846_5342, 0x9123_683E, 0xF2F5_2010, 0x0102_1994, 0x794C_7630, 0x2FC1_2FC1,
+    ]
+
     public init() {}
 
     public func open(_ path: String, _ mode: OpenMode) throws(DiskError) -> any DiskFile {
@@ -64,6 +70,8 @@ public struct LinuxDisk: Disk {
         defer { Glibc.close(descriptor) }
         guard retryingInterrupts({ fsync(descriptor) }) == 0 else { throw lastError("fsync", path) }
     }
+
+    public func isLocal(_ directory: String) -> Bool { Self.localTypes.contains(martlet_file_system_type(directory)) }
 
     /// The permission bits (07777) of the file or directory at `path`. etcd warns when an existing directory has
     /// permissions other than 0700.

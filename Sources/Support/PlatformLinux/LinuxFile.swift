@@ -1,3 +1,4 @@
+internal import CMartletFileSystem
 internal import Glibc
 internal import Platform
 internal import Synchronization
@@ -163,15 +164,13 @@ final class LinuxFile: DiskFile {
             // XFS demands free space for the whole range, also for the blocks that the file has.
             let start: off_t = off_t(status.st_blocks) * 512 >= status.st_size ? status.st_size : 0
             guard start < length else {
-                guard fcntl(descriptor, F_GETFL) & O_ACCMODE == O_RDONLY else { return }
+                guard isReadOnly(descriptor) else { return }
                 throw systemError(EBADF, "fallocate", path)
             }
-            // Returns its error instead of setting errno. Writes zeros if the file system has no fallocate.
-            while true {
-                let result = posix_fallocate(descriptor, start, off_t(length) - start)
-                if result == 0 { return }
-                guard result == EINTR else { throw systemError(result, "fallocate", path) }
-            }
+            if retryingInterrupts({ fallocate(descriptor, 0, start, off_t(length) - start) }) == 0 { return }
+            guard errno == EOPNOTSUPP || errno == ENOSYS else { throw lastError("fallocate", path) }
+            // The file only grows, as etcd's does. `posix_fallocate` would write to each block, which takes minutes.
+            if status.st_size < length { try truncate(to: length) }
         }
     }
 
@@ -185,19 +184,18 @@ final class LinuxFile: DiskFile {
 
     func lock(_ kind: LockKind) throws(DiskError) {
         try use("lock") { descriptor throws(DiskError) in
-            switch kind {
-            case .flock:
-                guard retryingInterrupts({ flock(descriptor, LOCK_EX | LOCK_NB) }) == 0 else {
-                    throw lastError("flock", path)
-                }
-            case .openFileDescription:
-                var whole = wholeFile(F_WRLCK)
-                let result = retryingInterrupts { fcntl(descriptor, openFileDescriptionSetLock, &whole) }
-                guard result == 0 else {
-                    // The kernel may return either EAGAIN or EACCES.
-                    throw systemError(errno == EACCES ? EAGAIN : errno, "fcntl", path)
+            // NFS 4 gives an exclusive lock only to a descriptor that may write.
+            let isShared: Bool = isReadOnly(descriptor)
+            var whole: flock = wholeFile(isShared ? F_RDLCK : F_WRLCK)
+            let result: Int32 = retryingInterrupts {
+                switch kind {
+                case .flock: flock(descriptor, (isShared ? LOCK_SH : LOCK_EX) | LOCK_NB)
+                case .openFileDescription: fcntl(descriptor, openFileDescriptionSetLock, &whole)
                 }
             }
+            if result == 0 { return }
+            // SMB reports a conflict as EACCES.
+            throw systemError(errno == EACCES ? EAGAIN : errno, kind == .flock ? "flock" : "fcntl", path)
         }
     }
 
@@ -219,10 +217,12 @@ final class LinuxFile: DiskFile {
     }
 }
 
+private func isReadOnly(_ descriptor: Int32) -> Bool { fcntl(descriptor, F_GETFL) & O_ACCMODE == O_RDONLY }
+
 /// `F_OFD_SETLK`, which the Swift import of fcntl.h omits.
 private let openFileDescriptionSetLock: Int32 = 37
 
-/// A lock of the given type (`F_WRLCK`, `F_UNLCK`) on the whole file, including bytes appended later.
+/// A lock of the given type (`F_RDLCK`, `F_WRLCK`, `F_UNLCK`) on the whole file, including bytes appended later.
 private func wholeFile(_ type: Int32) -> flock {
     var range = flock()
     range.l_type = Int16(type)

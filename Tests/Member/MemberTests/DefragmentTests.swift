@@ -73,7 +73,7 @@ import Testing
     }
 
     @Test(arguments: UInt64(1)...4) func changesMeanwhileAreInTheNewFile(seed: UInt64) throws {
-        let disk = SimDisk()
+        let disk = SimDisk(isLocal: seed % 2 == 0)
         let member = try withReplacedSecrets(on: disk)
         var random = SeededGenerator(seed: seed)
         var changes = 0
@@ -117,6 +117,50 @@ import Testing
             try #require(syncs < 200)
         }
         #expect(syncs > 10)
+    }
+
+    @Test(arguments: 0..<6) func aKillDuringTheReplacementOnARemoteDiskLosesNothing(calls: Int) throws {
+        let disk = SimDisk(isLocal: false)
+        let member = try withReplacedSecrets(on: disk)
+        let expected = try KV.pairs(try call(KV.all(), member))
+        disk.add(CrashPoint(id: 1, afterChanges: calls, from: (.rename, "db.replaced")))
+        member.post([ClientRequest(callID: 1, body: .defragment)])
+        _ = member.run { $0.responses[1] != nil }
+        #expect((disk.reachedCrashPoint != nil) == (calls < 5))
+        disk.clearCrashPoints()
+        #expect(try disk.exists(Self.path) == (calls != 1))
+        disk.releaseLocks()
+        let restarted = try start(on: disk)
+        #expect(try KV.pairs(try call(KV.all(), restarted)) == expected)
+        #expect(try disk.list("data/member/snap").filter { $0.hasPrefix("db") } == ["db"])
+    }
+
+    @Test func aSecondProcessLeavesAReplacementAlone() throws {
+        let disk = SimDisk(isLocal: false)
+        let member = try withReplacedSecrets(on: disk)
+        try disk.rename(Self.path, to: Self.path + ".replaced.1")
+        let refusal = #expect(throws: MemberError.self) { try start(on: disk) }
+        #expect(refusal?.kind == .inUse)
+        #expect(try !disk.exists(Self.path))
+        try member.stop()
+        // The log alone would give the same keys, so damage shows that the start takes the file that was set aside.
+        try disk.flipBit(0, at: 20, of: Self.path + ".replaced.1")
+        try disk.flipBit(0, at: 4096 + 20, of: Self.path + ".replaced.1")
+        let damage = #expect(throws: MemberError.self) { try start(on: disk) }
+        #expect(damage?.kind == .corruption)
+    }
+
+    /// The member would otherwise go on in a file that has lost its name.
+    @Test(arguments: [true, false]) func aRenameWithoutAnAnswerStopsTheMember(isLocal: Bool) throws {
+        let disk = SimDisk(isLocal: isLocal)
+        let member = try withReplacedSecrets(on: disk)
+        let expected = try KV.pairs(try call(KV.all(), member))
+        disk.inject(Fault(.rename, path: "db.tmp.0 \(Self.path)", .loseAnswer(.io)))
+        member.post([ClientRequest(callID: 1, body: .defragment)])
+        _ = member.run { $0.failure != nil }
+        #expect(member.failure?.kind == .disk)
+        disk.releaseLocks()
+        #expect(try KV.pairs(try call(KV.all(), try start(on: disk))) == expected)
     }
 
     @Test func withoutRoomForTheCopyTheMemberGoesOn() throws {

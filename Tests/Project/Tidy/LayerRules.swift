@@ -13,7 +13,9 @@ enum LayerRules {
     static let allowed: [String: Set<String>] = [
         "Base": ["CCRC32C", "Synchronization"],
         "Platform": ["Base", "Synchronization"],
-        "PlatformLinux": ["Base", "Platform", "CCrypt", "CResolv", "CMalloc", "Glibc", "Synchronization"],
+        "PlatformLinux": [
+            "Base", "Platform", "CCrypt", "CResolv", "CMalloc", "CFileSystem", "Glibc", "Synchronization",
+        ],
         // The memory behind a simulated mapping is reserved as a real one is.
         "PlatformSim": ["Base", "Platform", "PlatformLinux", "Synchronization"],
         "EtcdProto": ["Base", "SwiftProtobuf"],

@@ -48,38 +48,47 @@ package struct Recovery {
         (restore.name, restore.peerURLs) = (name, peerURLs.joined(separator: ","))
         restore.initialCluster = peerURLs.map { "\(name)=\($0)" }.joined(separator: ",")
         restore.clusterToken = "\(UInt64.random(in: 0 ... .max))"
-        (restore.checksHash, restore.revisionBump) = (false, revisionBump)
+        restore.revisionBump = revisionBump
         let cluster: RaftCluster = try restore.newCluster()
         let staged: [String] = [restore.dataDirectory, restore.walDirectory].compactMap(\.self)
         let beside: String? = survivor.walDirectory.map { $0 + Self.stagingMark }
         for case let path? in staged + [beside] where try disk.exists(path) { try disk.removeTree(path) }
         var revision: Int64 = 0
         let founded: Restore.Founded = try restore.build(from: survivor.database.path) { database in
-            try restore.copy(SnapshotReader(survivor.database.path), to: database, progress: progress)
+            try survivor.copyDatabase(to: database, progress: progress)
             revision = try applyEntries(to: database)
             return cluster
         }
         for path in staged { try copyAccess(to: path) }
         // A mount point cannot be renamed, nor a directory in one that the user may not write.
         var isLogFixed: Bool = false
-        if let inside = restore.walDirectory, let beside { isLogFixed = (try? disk.rename(inside, to: beside)) == nil }
+        if let inside = restore.walDirectory, let beside {
+            try? disk.rename(inside, to: beside)
+            isLogFixed = try disk.exists(inside)
+        }
 
         // Between the renames there is no member, and the mark keeps a server from founding an empty one.
         let mark: String = "\(survivor.directory)/\(MemberConfiguration.unfinishedRestore)"
         try move(restore.dataDirectory, to: mark)
         let suffix: String =
             Self.copyMark + RFC3339.text(milliseconds: LinuxClock().unixMilliseconds()).filter { !"-:.".contains($0) }
-        var places: [(old: String, new: String)] = [(member, "\(mark)/member")]
-        if let log = survivor.walDirectory, let beside, !isLogFixed { places.insert((log, beside), at: 0) }
-        for (old, new) in places {
-            try move(old, to: old + suffix)
-            try move(new, to: old)
+        var copies: [String] = [member + suffix]
+        do { try move(member, to: member + suffix) } catch let error as DiskError
+            where error.reason == .permissionDenied
+        {
+            // SMB renames no directory that has an open file. For that reason it needs no lock against a server.
+            survivor.release()
+            try move(member, to: member + suffix)
         }
-        var copies: [String] = places.reversed().map { $0.old + suffix }
         if let log = survivor.walDirectory, isLogFixed {
             copies.append("\(log)/wal\(suffix)")
             try replaceFiles(of: log, by: "\(log)/\(Self.stagingMark)", keepingThemIn: "\(log)/wal\(suffix)")
+        } else if let log = survivor.walDirectory, let beside {
+            copies.append(log + suffix)
+            try move(log, to: log + suffix)
+            try move(beside, to: log)
         }
+        try move("\(mark)/member", to: member)
         try disk.removeTree(mark)
         try disk.syncDirectory(survivor.directory)
         return Outcome(founded: founded, revision: revision, copies: copies)
@@ -88,7 +97,7 @@ package struct Recovery {
     /// The new log is one file, so it takes its place at once.
     private func replaceFiles(of log: String, by staged: String, keepingThemIn copy: String) throws {
         try disk.createDirectories(copy)
-        try copyAccess(to: copy)
+        try disk.copyAccess(from: staged, to: copy)
         for (source, target) in [(log, copy), (staged, log)] {
             for name in try disk.list(source) where name.hasSuffix(".wal") {
                 try move("\(source)/\(name)", to: "\(target)/\(name)")

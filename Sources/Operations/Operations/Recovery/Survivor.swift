@@ -12,6 +12,8 @@ internal import RaftCore
 /// The data directory of a stopped member whose cluster has lost its quorum. No server can start in it while this
 /// exists.
 package final class Survivor {
+    private static let blockBytes: Int = 1 << 20
+
     package let directory: String
     package let memberID: String
     package let clusterID: String
@@ -39,7 +41,8 @@ package final class Survivor {
     let cluster: RaftCluster
     /// The entries that the backend lacks, committed or not.
     let entries: [Entry]
-    private let file: BackendFile
+    /// Nil after `release`.
+    private var file: BackendFile?
 
     package init(_ directory: String, walDirectory: String?, patience: Duration) throws {
         let disk: LinuxDisk = LinuxDisk()
@@ -55,7 +58,9 @@ package final class Survivor {
         self.directory = directory
         self.walDirectory = logDirectory == usual ? nil : logDirectory
         database = DatabaseFile(inDirectory: directory, patience: patience)
-        file = try database.openBackend()
+        // Nothing is written, but only a writer's lock keeps a second recovery out. A read-only copy can be compared.
+        let file: BackendFile = try database.openBackend(writing: (try? disk.open(database.path, .readWrite)) != nil)
+        self.file = file
         let backend: BufferedBackend = try BufferedBackend(try file.read())
         let log: StoredLog = try Self.readLog(logDirectory, beside: database.path, backend.consistentIndex)
         (loss, isTorn) = (log.loss, log.isTorn)
@@ -100,7 +105,24 @@ package final class Survivor {
         }
     }
 
-    deinit { try? file.close() }
+    deinit { release() }
+
+    /// Writes and syncs a copy of the backend file. It reads through the descriptor that has the lock, as SMB demands.
+    func copyDatabase(to path: String, progress: Progress) throws {
+        guard let source = try file?.beginCopy(named: "recovery") else { preconditionFailure("a released survivor") }
+        defer { source.close() }
+        let target: any DiskFile = try LinuxDisk().open(path, .truncate)
+        for offset in stride(from: 0, to: source.size, by: Self.blockBytes) {
+            let block: [UInt8] = try source.read(at: offset, count: Self.blockBytes)
+            try target.write(block.span.bytes, at: offset)
+            progress(offset + Int64(block.count), source.size)
+        }
+        try target.sync()
+        try target.close()
+    }
+
+    /// Closes and unmaps the backend file, so a server can start in the directory again.
+    func release() { try? file.take()?.close() }
 
     /// The one that raft would elect: its log has every committed entry that any of them has.
     package static func furthest(of survivors: [Survivor]) throws -> Survivor {

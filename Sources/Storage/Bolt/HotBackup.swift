@@ -1,4 +1,5 @@
 internal import Platform
+internal import Synchronization
 
 /// A backup of one version as a complete file, read in parts while commits run. Snapshots are made of it.
 ///
@@ -39,7 +40,7 @@ public final class HotBackup: Sendable {
         var span = bytes.mutableSpan
         var raw = span.mutableBytes
         complete(part, in: &raw, from: 0)
-        try transaction.checkOpen()
+        try checkStillOpen()
         return bytes
     }
 
@@ -57,6 +58,13 @@ public final class HotBackup: Sendable {
         try checkComplete(part, count: output.byteCount - start)
         var raw = output.mutableBytes
         complete(part, in: &raw, from: start)
+        try checkStillOpen()
+    }
+
+    /// The fence keeps the reads of the pages before the read of the flag, as in a seqlock. It pairs with the one in
+    /// `ReaderList.expire`.
+    private func checkStillOpen() throws(BoltError) {
+        atomicMemoryFence(ordering: .acquiring)
         try transaction.checkOpen()
     }
 

@@ -32,6 +32,8 @@ public final class ReadTransaction: Sendable {
     /// Ends the transaction; a second call does nothing.
     public func close() {
         guard !isClosed.exchange(true, ordering: .acquiringAndReleasing) else { return }
+        // Another thread may be copying, and must see the flag if it has read a page that is reused from here on.
+        atomicMemoryFence(ordering: .releasing)
         database.endRead(reader)
     }
 

@@ -74,6 +74,8 @@ struct ReaderList {
             // Later readers pin no more than this one.
             guard free.pendingCount(after: reader.transactionID) > limit else { break }
             reader.isExpired.store(true, ordering: .releasing)
+            // A backup that has read a reused page must see the flag, so no later write may pass this store.
+            atomicMemoryFence(ordering: .releasing)
         }
         readers.removeAll { $0.copiesOnly && $0.isExpired.load(ordering: .relaxed) }
     }

@@ -76,7 +76,7 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
     /// Runs an iteration for elements posted with `.deferred`, unless another thread holds the state. Leaves elements
     /// for which the thread has been woken to the thread.
     @inlinable public func runDeferred() {
-        if core.hasDeferred.load(ordering: .relaxed), core.hasDeferred.exchange(false, ordering: .relaxed) {
+        if core.hasDeferred.load(ordering: .relaxed), core.hasDeferred.exchange(false, ordering: .acquiring) {
             core.iterate(as: .busy)
         }
     }
@@ -117,7 +117,8 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
     @usableFromInline let mailbox: Mailbox<Element>
     @usableFromInline let parker: any Parking
     @usableFromInline let stopping = Atomic<Bool>(false)
-    /// Whether an element was posted with `.deferred` and `runDeferred` has not been called since.
+    /// Whether an element was posted with `.deferred` and `runDeferred` has not been called since. Release and acquire
+    /// order the post before the attempt at the lock of whoever clears the flag, as invariant 2 needs.
     @usableFromInline let hasDeferred = Atomic<Bool>(false)
     @usableFromInline let clock: any Clock
     @usableFromInline let guarded: Mutex<FlatCombinerState<State, Element>>
@@ -142,7 +143,7 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         switch place {
         case .here: iterate(as: load)
         case .thread: parker.unpark()
-        case .deferred: hasDeferred.store(true, ordering: .relaxed)
+        case .deferred: hasDeferred.store(true, ordering: .releasing)
         }
     }
 

@@ -138,7 +138,7 @@ var targets: [Target] = [
             "MartletIntegrity", "MartletConnections", "MartletTLS",
             "MartletHTTP2", "MartletEtcdProto", "MartletProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore,
             nioPosix, nioHTTP1,
-            nioWebSocket, logging, tracing, "MartletUsage",
+            nioWebSocket, logging, tracing, "MartletUsage", "MartletPlatformLinux",
         ]),
     layer(
         "MartletOTLP", at: "Sources/Network/OTLP",

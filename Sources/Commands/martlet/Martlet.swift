@@ -4,11 +4,15 @@ internal import Glibc
 internal import Logging
 internal import MartletPlatformLinux
 internal import MartletServerCore
+internal import NIOCore
 
 /// The server's process: settings, log, member, listeners and clean shutdown.
 @main enum Martlet {
     static func main() async {
         StartSettings.apply()
+        Parallelism.limitArenas()
+        // A hash of the backend takes a thread of NIO's shared pool for seconds, and must leave another one.
+        NIOSingletons.blockingPoolThreadCountSuggestion = max(2, Parallelism.threads)
         let arguments = Array(CommandLine.arguments.dropFirst())
         if let role = arguments.first.flatMap(ProxyFlags.Role.init) {
             await ProxyProcess.run(role, arguments.dropFirst())

@@ -81,10 +81,10 @@ struct ServerProcess {
         let urls: Int =
             configuration.listenClientURLs.count + configuration.listenClientHTTPURLs.count
             + configuration.listenMetricsURLs.count
-        return MemberServer.Allowance(eventLoops: MemberServer.processors, drain: Self.drain) {
+        return MemberServer.Allowance(eventLoops: Parallelism.threads, drain: Self.drain) {
             () throws(ValueError) in
             // Each event loop has a copy of each listening socket.
-            let openFiles: Int = ProcessStatistics.current().openDescriptors + urls * MemberServer.processors
+            let openFiles: Int = ProcessStatistics.current().openDescriptors + urls * Parallelism.threads
             return try ConnectionBudget(fileLimit: fileLimit, openFiles: openFiles)
         }
     }

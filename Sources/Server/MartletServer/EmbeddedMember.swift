@@ -86,7 +86,7 @@ public final class EmbeddedMember: Service {
         defer { withExtendedLifetime(bound) {} }
         let settings: ServerConfiguration = try bound.settings()
         let allowance: MemberServer.Allowance = MemberServer.Allowance(
-            eventLoops: bound.eventLoops ?? min(MemberServer.processors, 4), drain: bound.shutdownTimeout
+            eventLoops: bound.eventLoops ?? min(Parallelism.threads, 4), drain: bound.shutdownTimeout
         ) { ConnectionBudget(sharing: OpenFileLimit.current, clients: bound.maxClientConnections) }
         return try await MemberServer(settings, allowance: allowance, logger: logger) { [self] event in
             guard case .ready(let member, let cluster) = event else { return }

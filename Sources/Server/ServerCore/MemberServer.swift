@@ -48,8 +48,6 @@ package struct MemberServer: Sendable {
         case removed
     }
 
-    /// The processors that the process may use.
-    package static let processors: Int = min(System.coreCount, ProcessResources().processors ?? .max)
     /// Threads that read and write the databases of snapshots for peers.
     private static let diskThreads: Int = 2
     /// Members of one process must not count on the same free descriptors.

@@ -55,7 +55,7 @@ enum LayerRules {
         "ClientAPI": sockets.union([
             "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity", "Connections", "TLS",
             "HTTP2", "EtcdProto", "ProtoJSON", "SwiftProtobuf", "NIOWebSocket", "Crypto", "_CryptoExtras", "SwiftASN1",
-            "Logging", "Tracing", "FoundationEssentials", "Synchronization", "Usage",
+            "Logging", "Tracing", "FoundationEssentials", "Synchronization", "Usage", "PlatformLinux",
         ]),
         "OTLP": ["Base", "Connections", "HTTP2", "EtcdProto", "NIOCore", "Logging", "Tracing", "Synchronization"],
         "Proxy": sockets.union([

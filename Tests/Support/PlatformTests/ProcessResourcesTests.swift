@@ -20,6 +20,14 @@ import Testing
         #expect(try resources(files).processors == 3 && resources(files).memoryBytes == 1000)
     }
 
+    @Test func poolsAreBoundedUnlessGOMAXPROCSAsksForMore() {
+        #expect([1, 2, 8, 64].map { Parallelism.threads(processors: $0, setting: nil) } == [1, 2, 8, 8])
+        #expect(["1", "32", "1000"].map { Parallelism.threads(processors: 64, setting: $0) } == [1, 32, 64])
+        for ignored in ["", "0", "-2", "2.5", "500m", "99999999999999999999"] {
+            #expect(Parallelism.threads(processors: 64, setting: ignored) == 8)
+        }
+    }
+
     @Test func groupsOfVersion1() throws {
         let found = try resources([
             "/proc/self/cgroup": "4:cpu,cpuacct:/docker/c\n3:memory:/docker/c\n",

@@ -17,7 +17,7 @@ struct ProxyProcess {
     private let flags: ProxyFlags
     private let logger: Logger
     private let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(
-        numberOfThreads: MemberServer.processors)
+        numberOfThreads: Parallelism.threads)
     private let system: SystemAuthorities = SystemAuthorities(
         disk: LinuxDisk(), environment: ProcessInfo.processInfo.environment)
 

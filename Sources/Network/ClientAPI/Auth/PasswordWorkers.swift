@@ -1,4 +1,5 @@
 internal import MartletEtcdProto
+internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
 internal import Platform
@@ -18,7 +19,7 @@ final class PasswordWorkers: Sendable {
 
     private let passwords: any Passwords
     private let cost: Int
-    private let threads = NIOThreadPool(numberOfThreads: max(1, System.coreCount / 2))
+    private let threads = NIOThreadPool(numberOfThreads: max(1, Parallelism.threads / 2))
     private let waiting = Atomic<Int>(0)
 
     init(_ passwords: any Passwords, cost: Int) {

@@ -1,13 +1,14 @@
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import MartletMemberCore
+internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
 internal import Platform
 
 /// Not NIO's shared pool, in which a hash of the backend may take a thread for seconds.
 private let readers: NIOThreadPool = {
-    let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: min(System.coreCount, MemberLimits.rangePlans))
+    let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: min(Parallelism.threads, MemberLimits.rangePlans))
     pool._start(threadNamePrefix: "range-")
     return pool
 }()

@@ -219,6 +219,7 @@ package struct Bootstrapper {
         config.checkQuorum = true
         config.checksQuorumEachTick = true
         config.ordersCampaigns = true
+        config.outlastsShortPauses = true
         config.repeatsProbesEmpty = true
         config.omitsRepeatedAcknowledgements = true
         config.countsReaderForQuorum = true

@@ -43,6 +43,9 @@ public struct Config: Sendable {
     /// Whether followers that lose their leader campaign in a fixed order (`ElectionOrder`) instead of after random
     /// times. After a failed campaign, and without a former leader, the time is random in any case.
     public var ordersCampaigns = false
+    /// Whether `checksQuorumEachTick` and `ordersCampaigns` wait half an election timeout longer. Without it they act
+    /// at the start of the span in which random timers run out, so every pause of that length brings an election.
+    public var outlastsShortPauses: Bool = false
     /// Whether a leader repeats an unanswered probe without entries when the peer responds to a heartbeat. Otherwise
     /// each heartbeat response triggers all entries of the probe again, up to `maxSizePerMessage`. A peer that returns
     /// and responds to all queued heartbeats is then flooded.

@@ -4,7 +4,7 @@ internal import Base
 /// wrapping around.
 ///
 /// With random timeouts the first of two followers campaigns after 1.33 election timeouts on average, and sometimes all
-/// campaign at once. With this order the first voter campaigns as soon as the others' leases have expired, and each one
+/// campaign at once. With this order no voter campaigns before the others' leases have expired, and each one
 /// has time to win before the next starts. See docs/internals/consensus.md.
 package struct ElectionOrder: Equatable {
     /// Ticks between two voters' campaigns, if the election timeout allows it. The nodes' ticks are not synchronised,
@@ -45,13 +45,15 @@ package struct ElectionOrder: Equatable {
 }
 
 extension Raft {
+    private var graceTicks: Int { config.outlastsShortPauses ? config.electionTicks / 2 : 0 }
+
     /// The ticks after which this node campaigns.
     var electionTimeout: Int {
         guard config.ordersCampaigns else { return randomizedElectionTimeout }
         if role == .preCandidate && preVoteRetries > 0 { return 1 }
         guard role == .follower, leader != .none else { return randomizedElectionTimeout }
         let order = ElectionOrder(of: id, after: leader, among: tracker.configuration.voters.ids)
-        return order.timeout(electionTicks: config.electionTicks) ?? randomizedElectionTimeout
+        return order.timeout(electionTicks: config.electionTicks).map { $0 + graceTicks } ?? randomizedElectionTimeout
     }
 
     /// Allows repeated pre-vote requests when a campaign follows the loss of a leader, and counts each repetition.
@@ -74,8 +76,8 @@ extension Raft {
     }
 
     /// Counts the ticks since each peer's last response. The leader steps down when no quorum has responded within an
-    /// election timeout. It first sends `timeoutNow` to a voter: if that arrives, the followers need not wait for their
-    /// own timeouts.
+    /// election timeout and its grace. It first sends `timeoutNow` to a voter: if that arrives, the followers need not
+    /// wait for their own timeouts.
     mutating func checkQuorumEachTick() {
         precondition(role == .leader, "only a leader checks its quorum")
         if !hasHeardQuorum { hasHeardQuorum = tracker.quorumActive }
@@ -86,7 +88,8 @@ extension Raft {
             }
         }
         // The first responses need a whole round trip, for which the election has had up to two timeouts.
-        if tracker.quorumResponded(within: config.electionTicks * (hasHeardQuorum ? 1 : 2)) { return }
+        let patience: Int = config.electionTicks + (hasHeardQuorum ? graceTicks : config.electionTicks)
+        if tracker.quorumResponded(within: patience) { return }
         warn("\(id) stepped down to follower since quorum is not active")
         if let mostUpToDateVoter {
             info("\(id) sends MsgTimeoutNow to \(mostUpToDateVoter), which may still hear it")

@@ -19,13 +19,13 @@ import Testing
         return cluster
     }
 
-    @Test("It is replaced when it has heard no quorum for an election timeout", arguments: [3, 5])
+    @Test("It is replaced when it has heard no quorum for one and a half election timeouts", arguments: [3, 5])
     func deafLeaderIsReplaced(count: Int) throws {
         for seed in 1...5 as ClosedRange<UInt64> {
             let cluster = try started(count, seed: seed)
             let leader = try #require(cluster.leader)
             cluster.deaf = [leader]
-            let replaced = try cluster.run(upTo: Self.electionTimeout + Self.tick * 2) { cluster in
+            let replaced = try cluster.run(upTo: Self.electionTimeout * 1.5 + Self.tick * 2) { cluster in
                 (0..<count).contains { $0 != leader && cluster[$0].core.isLeader }
             }
             #expect(replaced, "seed \(seed)")
@@ -41,7 +41,7 @@ import Testing
         cluster[leader].post([
             ClientRequest(callID: 7, body: try KV.put("key", "value")), ClientRequest(callID: 8, body: try KV.get("k")),
         ])
-        try cluster.pass(Self.electionTimeout + Self.tick * 2)
+        try cluster.pass(Self.electionTimeout * 1.5 + Self.tick * 2)
         #expect(!cluster[leader].core.isLeader)
         cluster.paused = []
         try cluster.pass(Self.electionTimeout)

@@ -24,7 +24,7 @@ import Testing
         }
     }
 
-    /// The control: without the report it takes an election timeout, 1 s.
+    /// The control: without the report it takes more than an election timeout, 1 s.
     @Test func withoutTheReportItTakesLonger() throws {
         for seed in 1...10 as ClosedRange<UInt64> {
             let cluster = try started(3, seed: seed)

@@ -1,4 +1,5 @@
 import Foundation
+import MartletEtcdProto
 import Synchronization
 import TestSupport
 import Testing
@@ -74,6 +75,7 @@ extension Drill {
             DrillProbe(try #require($0.server), load: .light, hasFewPuts: row.hasFewPuts)
         }
         var (period, hasRestarted) = (ContinuousClock.now..<ContinuousClock.now, false)
+        var elections = 0
         // The group ends when the last call has ended.
         try await withThrowingTaskGroup(of: Void.self) { group in
             for probe in probes { group.addTask { try await probe.run() } }
@@ -85,6 +87,7 @@ extension Drill {
             let start = ContinuousClock.now
             try await begin()
             hasRestarted = try await operate()
+            if [.pausing, .pausingLinks].contains(row.fault) { elections = try await sweepPauses() }
             try await persist(until: start + .seconds(row.seconds))
             try await heal()
             // A pause may outlast its cause.
@@ -99,9 +102,35 @@ extension Drill {
             try await cluster.expectEqualHashes()
         }
         let records = probes.map(\.record)
-        return Side(
-            figures: DrillComparison.Figures(records.flatMap(\.calls), during: period, delay: row.delay),
-            hasRestarted: hasRestarted, lastErrors: records.map(\.lastError))
+        var figures = DrillComparison.Figures(records.flatMap(\.calls), during: period, delay: row.delay)
+        figures.elections = elections
+        return Side(figures: figures, hasRestarted: hasRestarted, lastErrors: records.map(\.lastError))
+    }
+
+    /// Pauses whichever members have the row's part at that moment.
+    /// - Returns: how many of the pauses have brought an election.
+    private func sweepPauses() async throws -> Int {
+        var elections = 0
+        for length in DrillRow.pauses {
+            let leader = try await cluster.leader()
+            let term = try await cluster.status(of: leader).raftTerm
+            let members = cluster.running.filter { row.part == .cluster || ($0 == leader) == (row.part == .leader) }
+            if row.fault == .pausing {
+                for server in servers(members) { server.pause() }
+                try await Task.sleep(for: length)
+                for server in servers(members) { server.resume() }
+            } else {
+                let end = ContinuousClock.now + length
+                for member in members { try await faulty.isolate(member) }
+                try await Task.sleep(until: end)
+                try await faulty.network.heal()
+            }
+            // The rest between two pauses is part of the fault.
+            try await Task.sleep(for: .seconds(2))
+            if try await cluster.status(of: cluster.leader()).raftTerm > term { elections += 1 }
+        }
+        guard elections > 0 else { throw Failed(description: "not even the longest pause has brought an election") }
+        return elections
     }
 
     /// - Returns: whether a member was restarted.

@@ -104,7 +104,8 @@ extension Drill {
         case .starved: "it waits for the processor"
         case .steppingClock: "clock drift"
         case .replacedCertificates: "reloaded TLS files"
-        case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .nearlyFullDisk, .restored: nil
+        case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .pausing, .pausingLinks, .nearlyFullDisk, .restored:
+            nil
         }
     }
 
@@ -121,6 +122,7 @@ extension Drill {
         case .slowDisk: try #require(faulty.stall).begin(sick.options, milliseconds: Int(row.delay / .milliseconds(1)))
         case .hangingDisk: try #require(faulty.stall).begin(sick.options)
         case .nearlyFullDisk: for member in row.sick { try await leaveLittleSpace(at: member) }
+        case .pausing, .pausingLinks: break
         case .pausingDisk, .fullDisk, .fullDataDisk, .starved, .steppingClock, .replacedCertificates, .restored: break
         }
     }
@@ -149,7 +151,8 @@ extension Drill {
             return try await Task.sleep(for: .seconds(2))
         case .steppingClock: try clock.set(sick.options, ahead: round / 12 % 2 == 0 ? 3_600 : -3_600)
         case .replacedCertificates: try await replaceCertificates(round)
-        case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .nearlyFullDisk, .restored: break
+        case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .pausing, .pausingLinks, .nearlyFullDisk, .restored:
+            break
         }
         try await Task.sleep(for: .milliseconds(500))
     }
@@ -166,7 +169,7 @@ extension Drill {
         case .fullDisk, .fullDataDisk: try disk.free()
         case .nearlyFullDisk: for member in row.sick { try await resizeDisk(of: member, toLeave: 256 << 20) }
         case .steppingClock: try clock.set(sick.options, ahead: 0)
-        case .starved, .replacedCertificates, .restored: break
+        case .starved, .pausing, .pausingLinks, .replacedCertificates, .restored: break
         }
     }
 

@@ -11,8 +11,13 @@ struct DrillComparison {
         var affected: Double
         /// The longest time in which no member answered a put, or none a read.
         var pause: Duration
+        /// In a row that sweeps pauses, how many of them have brought an election.
+        var elections: Int = 0
 
-        var description: String { "\(failed) of \(calls) calls failed, longest pause \(seconds(pause))" }
+        var description: String {
+            "\(failed) of \(calls) calls failed, longest pause \(seconds(pause))"
+                + (elections > 0 ? ", \(elections) elections" : "")
+        }
     }
 
     /// The default of both servers.
@@ -39,6 +44,7 @@ struct DrillComparison {
         if etcd.calls == 0 || martlet.calls == 0 { return "a cluster has had no calls" }
         if [martlet, etcd].contains(where: { $0.affected < 0.1 }) { return "the fault has had no effect" }
         if martlet.failed > etcd.failed + noiseInCalls { return "Martlet fails more calls" }
+        if martlet.elections > etcd.elections + 1 { return "Martlet holds more elections" }
         if martlet.pause > etcd.pause + noiseInPause { return "Martlet pauses longer" }
         if etcd.failed + noiseInCalls >= etcd.calls, etcd.pause + noiseInPause >= etcd.length {
             return "etcd has served too little to compare with"
@@ -115,6 +121,15 @@ private func seconds(_ time: Duration) -> String { "\((time / .milliseconds(100)
         #expect(objection(martlet: pausing(for: 3)) == "Martlet pauses longer")
         #expect(objection(martlet: pausing(for: 4), etcd: pausing(for: 3)) == nil)
         #expect(objection(martlet: { _, _ in }, etcd: pausing(for: 9)) == nil)
+    }
+
+    @Test func electionsCountBeyondOne() {
+        let quiet = figures(delay: .zero) { _, _ in }
+        var comparison = DrillComparison(martlet: quiet, etcd: quiet, delay: .zero)
+        (comparison.martlet.elections, comparison.etcd.elections) = (3, 2)
+        #expect(comparison.objection == nil)
+        comparison.martlet.elections = 4
+        #expect(comparison.objection == "Martlet holds more elections")
     }
 
     @Test func aRowThatProvesNothingDoesNotPass() {

@@ -22,7 +22,7 @@ struct DrillDoctor: Sendable {
             case .slowDisk, .hangingDisk, .pausingDisk, .fullDisk, .fullDataDisk: "disk"
             case .starved: "slow"
             case .steppingClock: "clock"
-            case .nearlyFullDisk, .slowLink, .replacedCertificates, .restored: nil
+            case .pausing, .pausingLinks, .nearlyFullDisk, .slowLink, .replacedCertificates, .restored: nil
             }
     }
 

@@ -9,6 +9,8 @@ struct DrillRow {
         case fullDisk = "full disk", fullDataDisk = "full data disk"
         /// Syncs hang for 3 s of every 5.
         case pausingDisk = "pausing disk"
+        /// The processes stand still, or their links lose all packets, for each of ``DrillRow/pauses`` in turn.
+        case pausing, pausingLinks = "pausing links"
         /// Less than a segment of the log is free.
         case nearlyFullDisk = "nearly full disk"
         case starved, steppingClock = "stepping clock", replacedCertificates = "replaced certificates", restored
@@ -79,6 +81,9 @@ struct DrillRow {
         }
     }
 
+    /// From half an election timeout to three, and most often just above one.
+    static let pauses: [Duration] = [500, 1_000, 1_200, 1_200, 1_200, 2_000, 3_000].map { .milliseconds($0) }
+
     static let compared: [DrillRow] =
         [Fault.slowDisk, .pausingDisk, .nearlyFullDisk, .slowLink, .starved].flatMap {
             [comparing(.leaderAndFollower, $0), comparing(.cluster, $0)]
@@ -87,6 +92,9 @@ struct DrillRow {
             comparing(.cluster, .slowDisk, seconds: 30, hasFewPuts: true),
             comparing(.followers, .slowDisk),
             comparing(.followers, .pausingDisk),
+            comparing(.leader, .pausing, seconds: 30),
+            comparing(.followers, .pausing, seconds: 30),
+            comparing(.cluster, .pausingLinks, seconds: 30),
             comparing(.cluster, .slowDisk, .leaderKilled, seconds: 30),
             comparing(.follower, .slowDisk, .leaderKilled),
             comparing(.cluster, .starved, .leaderKilled),

@@ -49,7 +49,7 @@ package final class Member {
     {
         context = MemberContext(restored, configuration, now: now, unixMilliseconds: unixMilliseconds)
         ranges = RangeReads(configuration, now: now)
-        window = ChangeWindow(smallest: configuration.smallestWindow)
+        window = ChangeWindow(size: configuration.changeWindowBytes)
         leases = Leases(configuration)
         versions = VersionAgreement(assumed: restored.assumedVersion, now: now)
         snapshots = SnapshotCoordinator(configuration, index: restored.snapshotIndex)

@@ -69,8 +69,8 @@ public struct MemberConfiguration: Sendable {
     package var plannedRangeRows: Int?
     /// Whether no row counts as being in memory. For tests, whose disks are in memory.
     package var fetchesAllRows: Bool = false
-    /// The fewest bytes of changes that may be under way; see ``ChangeWindow``. Tests make it smaller.
-    package var smallestWindow: Int = 256 << 10
+    /// The bytes of changes that may be under way; see ``ChangeWindow``. Tests make it smaller.
+    package var changeWindowBytes: Int = 4 << 20
     /// `--max-wals`, `--max-snapshots`: files kept; 0 for all.
     public var maxWALs = 5
     public var maxSnapshots = 5
@@ -207,6 +207,8 @@ public enum MemberLimits {
     public static let mailboxEvents = 16_384
     /// Pending requests of clients: proposed and not yet applied, or waiting for a read index.
     public static let pendingRequests = 65_536
+    /// Bytes of small changes that may be under way beside the ``ChangeWindow``; one may have an eighth of them.
+    static let smallChangesBytes: Int = 256 << 10
     /// Requests that may wait until the entry that created their token is applied.
     public static let requestsAwaitingTokens = 4096
     /// How long the creation of a watch or the renewal of a lease waits for a member that does not serve it yet. Its

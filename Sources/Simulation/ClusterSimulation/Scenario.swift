@@ -189,7 +189,7 @@ package struct Scenario: Codable, Sendable {
         configuration.checkpointBytes = any([2_000, configuration.checkpointBytes])
         guard workloads[.bulk] != nil else { return }
         configuration.fetchesAllRows = any([true, false])
-        configuration.smallestWindow = any([1, configuration.smallestWindow])
+        configuration.changeWindowBytes = any([1, configuration.changeWindowBytes])
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {

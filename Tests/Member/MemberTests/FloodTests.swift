@@ -9,8 +9,8 @@ import SwiftProtobuf
 import Testing
 
 @Suite("A flood of changes") struct FloodTests {
-    private func cluster() throws -> SimulatedCluster {
-        let cluster = try SimulatedCluster.ready { $0.smallestWindow = 1024 }
+    private func cluster(window: Int = 32 << 10) throws -> SimulatedCluster {
+        let cluster = try SimulatedCluster.ready { $0.changeWindowBytes = window }
         for i in 0..<3 { try put("first", "v", at: i, cluster) }
         return cluster
     }
@@ -42,7 +42,7 @@ import Testing
 
     @Test("waits for a slow commit of the backend, before the quiet client would have to")
     func slowBackend() throws {
-        let cluster = try SimulatedCluster.ready { ($0.smallestWindow, $0.logBacklogBytes) = (8192, 200_000) }
+        let cluster = try SimulatedCluster.ready { ($0.changeWindowBytes, $0.logBacklogBytes) = (8192, 200_000) }
         let leader = try #require(cluster.leader)
         try put("first", "v", at: leader, cluster)
         cluster.busyBackends = [0, 1, 2]
@@ -83,28 +83,31 @@ import Testing
         #expect(try revoked.header.revision >= revision(of: 299, at: member))
     }
 
-    @Test("proposes no change that has too little time left")
-    func lateChanges() throws {
-        let cluster = try cluster()
+    @Test("fails no change that has time left after a pause of the disks")
+    func pause() throws {
+        let cluster = try SimulatedCluster.ready()
         let leader = cluster[try #require(cluster.leader)]
-        func slowly(_ requests: [ClientRequest]) throws {
-            cluster.stalled = [0, 1, 2]
-            leader.post(requests)
-            try cluster.pass(.milliseconds(200))
-            cluster.stalled = []
-        }
-        let body = try KV.put("flood", String(repeating: "v", count: 5000))
-        for call: UInt64 in 10..<50 {
-            try slowly([ClientRequest(callID: call, body: body)])
-            #expect(try cluster.run { _ in leader.responses[call] != nil })
-        }
-        let (before, deadline) = (leader.core.revision, cluster.clock.now() + .milliseconds(350))
-        try slowly((100..<400).map { ClientRequest(callID: $0, client: 1, body: body, deadline: deadline) })
-        #expect(try cluster.run { _ in leader.responses[100] != nil })
-        try slowly([])
-        try cluster.pass(.seconds(1))
-        let served = (100..<400).count { (try? leader.responses[$0]?.get()) != nil }
-        #expect(0 < served && served < 300 && leader.core.revision - before == served)
+        let bodies = try [1_000, 50_000].map { try KV.put("k", String(repeating: "v", count: $0)) }
+        let deadline = cluster.clock.now() + .seconds(2)
+        cluster.stalled = [0, 1, 2]
+        leader.post(
+            (0..<200).map { ClientRequest(callID: UInt64(100 + $0), body: bodies[$0 / 100], deadline: deadline) })
+        try cluster.pass(.milliseconds(950))
+        cluster.stalled = []
+        #expect(try cluster.run { _ in leader.answered == 200 })
+        #expect(leader.responses.values.count { (try? $0.get()) != nil } == 200)
+    }
+
+    @Test("of grants takes turns like any other")
+    func grants() throws {
+        let cluster = try cluster(window: 2 << 10)
+        let member = cluster[try #require(cluster.leader)]
+        let grant: [UInt8] = try Etcdserverpb_LeaseGrantRequest.with { $0.ttl = 60 }.serializedBytes()
+        member.post((100..<300).map { ClientRequest(callID: $0, client: 1, body: .leaseGrant(grant)) })
+        member.post([ClientRequest(callID: 1, client: 2, body: try KV.put("quiet", "v"))])
+        #expect(try cluster.run { _ in member.responses[1] != nil })
+        #expect(member.answered < 40)
+        #expect(try cluster.run { _ in member.answered == 201 })
     }
 
     @Test("goes on when what was under way is lost")

@@ -153,16 +153,14 @@ extension Member {
                 context.applier.backend.consistentIndex < entry.index, "the rest of the entry would be skipped")
             return false
         }
-        window.applied(bytes: entry.data.count)
+        // Also if its client has given up: the change was in the way of others until now.
+        window.end(applied.requestID)
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }
         guard applied.requestID != 0, let (waiter, since) = context.proposals.pending.take(applied.requestID) else {
             return true
         }
-        window.end(
-            applied.requestID, members: context.applier.cluster.members.count, isScarce: !waiting.isEmpty,
-            at: context.now)
         if let reads = applied.reads {
             // The request's limit is one for the quorum's answer. A client that gives up cancels the reads.
             finish(reads, for: waiter, until: context.now + MemberLimits.longestRead)

@@ -74,17 +74,17 @@ extension Member {
         for each in held.takeAll() { turnAway(each.request, error, from: each.sink) }
     }
 
-    /// - Returns: nil unless the request is a change of keys that has to wait for the window.
+    /// - Returns: nil unless the request is a change of keys or leases that has to wait for the window.
     private func costOfWaiting(_ request: ClientRequest, from sink: SinkID) -> Int? {
-        let isBehindOwn: Bool = waiting.contains(ClientKey(sink: sink, client: request.client))
+        let cost: Int
         switch request.body {
-        case .put(let message), .deleteRange(let message), .txn(let message, .write):
-            let cost: Int = ChangeWindow.cost(of: message.count)
-            return window.isSmall(cost) && !isBehindOwn ? nil : cost
-        // It may release the lock under which the waiting changes were sent.
-        case .leaseRevoke: return isBehindOwn ? ChangeWindow.cost(of: 0) : nil
+        case .put(let message), .deleteRange(let message), .txn(let message, .write), .leaseGrant(let message):
+            cost = ChangeWindow.cost(of: message.count)
+        case .leaseRevoke: cost = ChangeWindow.cost(of: 0)
         default: return nil
         }
+        // A client's changes keep their order: a revocation may release the lock under which the others were sent.
+        return window.isSmall(cost) && !waiting.contains(ClientKey(sink: sink, client: request.client)) ? nil : cost
     }
 
     private func awaitTurn(_ request: consuming ClientRequest, _ cost: Int, from sink: SinkID) {
@@ -104,8 +104,7 @@ extension Member {
         releaseHeld(in: state)
         // A member that sends clients away does so at once.
         while isWindowOpen || !state.servesClients, let change = waiting.takeNext() {
-            // Under a lasting overload, all would otherwise be proposed at their last moment, and none be answered.
-            guard change.deadline > context.now + (state.servesClients ? window.expectedDelay : .zero) else {
+            guard change.deadline > context.now else {
                 context.responses.refuse(change.address, .timeout)
                 continue
             }
@@ -117,9 +116,7 @@ extension Member {
 
     func expireChanges() {
         for change in waiting.takeExpired(at: context.now) { context.responses.refuse(change.address, .timeout) }
-        window.expire(after: context.configuration.electionTimeout, at: context.now) {
-            context.proposals.pending.contains($0)
-        }
+        window.expire(after: context.configuration.electionTimeout, at: context.now)
     }
 
     func refuseChanges(_ error: EtcdError) {

@@ -57,6 +57,9 @@ import Testing
                 "--domain=.invalid",
             ])
         #expect(result.status == 1 && result.errorText.contains("--no-hooks"))
+        // Alone, that flag would start the other cluster beside this one.
+        let before: String = result.errorText.components(separatedBy: "--no-hooks")[0]
+        #expect(before.contains("`kubectl delete statefulset --cascade=foreground db-r1`"))
     }
 
     @Test func aFounderGetsItsFirstFlagsAgain() async throws {

@@ -49,10 +49,16 @@ struct KubernetesCommands: ParsableCommand {
         func run(_ session: Session) async throws {
             let pod: StatefulSetPod = try place.read()
             // The other cluster's volumes may be gone, or its restore may have failed. Helm does not ask.
+            // After this refusal Helm compares with the refused revision, and so deletes no StatefulSet that runs.
             if let set = ProcessInfo.processInfo.environment["MARTLET_STATEFUL_SET"], pod.name != "\(set)-0" {
                 throw CommandFailure(
                     .failed,
-                    "this rollback would replace the cluster \(set) by another; if you mean that, add --no-hooks")
+                    """
+                    this rollback would replace the cluster \(set) by another. If you mean that, and the other's \
+                    claims still exist, first stop this one, or both will take writes. Its claims stay. In the \
+                    release's namespace, run `kubectl delete statefulset --cascade=foreground \(set)`, and the same \
+                    for \(set)-backup if it exists. Only then roll back with --no-hooks
+                    """)
             }
             guard let client = try session.client(of: pod, Array(0..<pod.replicas)) else { return }
             try await untilSignal {
@@ -117,8 +123,10 @@ extension Session {
             guard list.header.clusterID == stored.cluster else {
                 throw CommandFailure(
                     .failed,
-                    "other pods run another cluster than this volume's: delete the claims and pods of the wrong one"
-                )
+                    """
+                    other pods run another cluster than this volume's, and either may have the newest data: copy \
+                    the volumes of the one that you do not want, and only then delete its claims and pods
+                    """)
             }
             return !list.members.contains { $0.id == stored.member }
         } catch let error as ClientError {

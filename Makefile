@@ -26,7 +26,7 @@ FORMATTED := Package.swift Sources Tests Examples Benchmarks/Modules
 
 .PHONY: help
 help: ## This list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: deps
 deps: ## Install the system libraries that are missing, or say how
@@ -59,6 +59,11 @@ build: server ## Release binaries in .build/release
 	.ci/build $(SHIPPED) --product martletctl
 	.ci/build $(SHIPPED) --product martlet-bench
 
+STATIC := .build/release/static
+.PHONY: static
+static: build ## The programs as they are shipped, each one file without libraries, in .build/release/static
+	deploy/link .build/release $(STATIC)
+
 # The programs that smoke, tutorial and drill run. With TOOLS=debug they are the release server and the tools of
 # `make test`, which spares the optimised build of the tools' dependencies.
 TOOLS := release
@@ -73,8 +78,10 @@ programs: build
 endif
 
 .PHONY: smoke
-smoke: programs ## Put, watch, kill, restore and replace a member with the release server
-	.ci/smoke $(PROGRAMS)/martlet
+smoke: programs ## Put, watch, kill, restore and replace a member with the static server
+	deploy/link .build/release .build/smoke martlet
+	@ln -sfr $(PROGRAMS)/martlet{ctl,utl} .build/smoke/
+	.ci/smoke .build/smoke/martlet
 
 # The load generators of `make allocations`. Always optimised: with a debug client the allocated bytes vary more.
 .PHONY: loads
@@ -88,23 +95,25 @@ allocations: loads ## Count the allocations of raft's core, and a request's allo
 	Benchmarks/Budgets/requests
 
 .PHONY: package
-package: build ## A Debian package and an archive in .build/package, for machines without Swift
+package: static ## A Debian package and an archive in .build/package, for machines without Swift
 	deploy/package .build/release .build/package
 
 .PHONY: installation
-installation: build ## Install the package, the archive and `make install`, and run each (the package needs root)
+installation: static ## Run the package, the archive and `make install`, also in an empty root and on Debian 11 to 13 (needs root)
+	@for tool in dnsmasq:dnsmasq-base ip:iproute2 openssl; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
 	.ci/package
 
 # The folder may still hold the image of an earlier version.
 IMAGE := .build/package/martlet-$$(deploy/version)-*.oci.tar
 .PHONY: image
-image: build ## A container image as an OCI archive in .build/package (needs buildah)
-	@for tool in buildah chrpath; do command -v $$tool >/dev/null || .ci/deps $$tool; done
+image: static ## A container image as an OCI archive in .build/package (needs buildah)
+	@command -v buildah >/dev/null || .ci/deps buildah
 	deploy/image .build/release .build/package
 
 .PHONY: install
-install: build ## Install the programs below PREFIX, /usr/local by default, with the Swift runtime beside them
-	deploy/programs .build/release "$(DESTDIR)$(PREFIX)/lib/martlet"
+install: build ## Install the programs below PREFIX, /usr/local by default; they use this machine's libraries
+	deploy/link --system-libraries .build/release "$(DESTDIR)$(PREFIX)/lib/martlet"
+	rm "$(DESTDIR)$(PREFIX)"/lib/martlet/*.archives
 	mkdir -p "$(DESTDIR)$(PREFIX)/bin"
 	ln -sf ../lib/martlet/martlet{,ctl,utl} "$(DESTDIR)$(PREFIX)/bin/"
 
@@ -203,7 +212,7 @@ chart: image nodes seaweedfs ## The Helm chart on real nodes; PARTS=NAMES for so
 .PHONY: release
 release: ## The package, archive, image and chart, with checksums and licenses, in .build/releases; see CONTRIBUTING.md
 	deploy/release --check
-	@for tool in buildah chrpath; do command -v $$tool >/dev/null || .ci/deps $$tool; done
+	@command -v buildah >/dev/null || .ci/deps buildah
 	$(MAKE) --no-print-directory build $(HELM)
 	BUILT=$(shell git rev-parse HEAD) deploy/release .build/release $(HELM) .build/releases
 
@@ -228,6 +237,14 @@ drill: programs peers testbuild ## Release programs through faults that last (un
 powercuts: server peers ## Cut the power of three members on loop devices with ext4 and XFS (needs root)
 	@command -v mkfs.xfs >/dev/null || .ci/deps xfsprogs
 	Tests/Systems/power-cuts .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd"
+
+.PHONY: kernel
+kernel: static ## Members on NFS and SMB and under a memory limit, in Debian's kernel under qemu; PARTS=NAMES for some parts
+	Tests/Systems/kernel $(STATIC) $(PARTS)
+
+.PHONY: races
+races: deps ## The tests of threads under ThreadSanitizer
+	.ci/races
 
 .PHONY: longbuild
 longbuild: deps
@@ -258,9 +275,9 @@ soak: ## The checks that take too long for CI, also after one has failed (needs 
 # The newest etcd at hand, unless PEER=PATH names one.
 PEER ?= $$(command -v "$${MARTLET_ETCD37:-/nonexistent}/etcd" || command -v etcd || echo "$$(cat .build/peers/etcd-3.5.path)/etcd")
 .PHONY: bench
-bench: build peers ## Compare throughput, latency and memory with etcd; ARGS=--help; see docs/benchmarks.md
+bench: static peers ## Compare throughput, latency and memory with etcd; ARGS=--help; see docs/benchmarks.md
 	@command -v strace >/dev/null || { echo "strace is missing, which slows the disk: apt-get install strace"; exit 1; }
-	.build/release/martlet-bench compare --peer "$(PEER)" $(ARGS)
+	.build/release/martlet-bench compare --server $(STATIC)/martlet --peer "$(PEER)" $(ARGS)
 
 .PHONY: format
 format: ## Rewrite the sources in the project's format

@@ -31,7 +31,7 @@ actor ChangeRecorder {
     private var users: UsersVersion?
     /// Older releases of etcd skip deletions at the compaction revision, and would do so again.
     private var hasBrokenAtOnce: Bool = false
-    /// Whether this run has stored a snapshot, or continues one.
+    /// Whether this run has stored a snapshot, or changes that continue one.
     private var hasBegun: Bool = false
     private var stream: ChangeStream = ChangeStream(after: 1)
     private var leases: LeaseMemory = LeaseMemory()
@@ -55,7 +55,7 @@ actor ChangeRecorder {
             }
             recording = Recording(continuing: end)
             guard let snapshot = end.snapshot else { return }
-            (newest, sufficient, hasBegun) = (snapshot, snapshot.name, true)
+            (newest, sufficient) = (snapshot, snapshot.name)
             let now: BackupClock.Reading = clock.read()
             let age: Int64 = max(now.time - snapshot.position.time, now.runTime - snapshot.position.runTime)
             status.update {
@@ -240,7 +240,10 @@ actor ChangeRecorder {
 
     /// A batch whose leases are not known yet holds back those behind it; whoever asks for them writes all.
     private func write() throws {
-        while let path = try recording?.writeNext(with: writer) { copy?.send(path) }
+        while let path = try recording?.writeNext(with: writer) {
+            if newest != nil { hasBegun = true }
+            copy?.send(path)
+        }
         report()
     }
 

@@ -65,7 +65,8 @@ package struct RestoreOptions: ParsableArguments {
         }
         let restore: Restore = try settings()
         let (member, cluster, revision): (String, String, Int64?) = try Terminal.withProgress("restoring") {
-            guard try StreamSource.isPipe(file[0]) || Packing.ofFile(file[0]) != nil else {
+            // On SMB a locked file cannot be read, and the restore gives the better error.
+            guard StreamSource.isPipe(file[0]) || (try? Packing.ofFile(file[0])) != nil else {
                 return try restore.run(from: file[0], progress: $0)
             }
             let input: StreamSource = try StreamSource(file[0])

@@ -58,8 +58,8 @@ package struct Bootstrapper {
         try prepareDirectories(hasBackend: existing != nil)
         let hasLog = try attempt("look for a log") { try WriteAheadLog.exists(on: disk, directory: walDirectory) }
         let (member, files): (RestoredMember, OpenFiles) = try hasLog ? restart(existing) : found(existing)
-        // Only the start proves that the file in place is the member's: etcd creates an empty one if it finds none.
-        database.removeReplaced()
+        // Only a restart proves that the file in place is the member's: etcd creates an empty one if it finds none.
+        if hasLog { database.removeReplaced() }
         if let bytes = files.log.directSectorBytes {
             lines.append(LogLine(.info, "writing the WAL with direct I/O", ["sector-bytes": "\(bytes)"]))
         }
@@ -109,8 +109,8 @@ package struct Bootstrapper {
                 // Another member that starts here has the same probe. A full XFS creates no file; a restart needs none.
                 guard error.reason == .noSpace || error.reason == .notFound else { throw error }
             }
-            // Without the backend, a file that was about to replace it is the only copy of the data.
-            guard hasBackend else { return }
+            // If a member has lost its backend, a file that was about to replace it is the only copy of the data.
+            if !hasBackend, try WriteAheadLog.exists(on: disk, directory: walDirectory) { return }
             // Incomplete databases from peers, and those of interrupted defragmentations.
             for name in try disk.list(configuration.snapshotDirectory)
             where name.hasPrefix("tmp") || name.hasPrefix("db.tmp.") && name.dropFirst(7).first?.isNumber == true {

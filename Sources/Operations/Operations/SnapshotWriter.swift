@@ -11,6 +11,7 @@ package final class SnapshotWriter: Sendable {
 
     package init(_ path: String) throws {
         self.path = path
+        guard (try? LinuxDisk().list(path)) == nil else { throw OperationError("\(path) is a directory") }
         file = try LinuxDisk().open(path + ".part", .create)
         do throws(DiskError) { try file.lock(.flock) } catch  where error.reason == .locked {
             throw OperationError("another process is saving \(path)")
@@ -30,13 +31,13 @@ package final class SnapshotWriter: Sendable {
         guard written.hasChecksum else { throw OperationError("sha256 checksum not found [bytes: \(written.size)]") }
         try written.read(verifying: true, progress: { _, _ in }) { _, _ in }
         try file.sync()
-        // A rename that fails may have removed the former snapshot, so the new one stays in any case.
         isFinished.store(true, ordering: .relaxed)
-        do { try LinuxDisk().rename(file.path, to: path) } catch {
+        // Another program may be reading the former snapshot.
+        do { try ReplaceableFile(path, on: LinuxDisk()).replace(by: file.path) } catch {
+            guard (try? LinuxDisk().exists(file.path)) == true else { throw error }
             throw OperationError("\(error); the snapshot is whole, and is kept as \(file.path)")
         }
         try file.close()
-        try LinuxDisk().syncDirectory(parent(of: path))
     }
 
     /// Does nothing once `finish` has found the file whole.

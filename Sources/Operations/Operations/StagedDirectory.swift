@@ -60,6 +60,8 @@ struct StagedDirectory {
             try disk.syncDirectory(path)
             try disk.rename(path, to: target)
         }
+        // The mark keeps a server from founding an empty member, so it must not go before the content is durable.
+        try disk.syncDirectory(parent(of: staging))
         try removeStaging()
         try disk.syncDirectory(parent(of: staging))
     }
@@ -71,6 +73,8 @@ struct StagedDirectory {
     }
 
     private func removeStaging() throws(DiskError) {
+        // This fails once the lock is closed: the directory may be another process's then.
+        _ = try lock.size()
         try clear()
         // On NFS and SMB a removed file stays in its directory while it is open.
         try lock.close()

@@ -41,7 +41,8 @@ enum MemberStart {
     static func awaitDirectory(_ settings: MemberConfiguration, _ logger: Logger) async throws {
         func isLocked() -> Bool {
             // Other errors are reported when the file is opened for good.
-            guard let file = try? LinuxDisk().open(settings.backendPath, .readWrite) else { return false }
+            let aside: String? = try? ReplaceableFile(settings.backendPath, on: LinuxDisk()).asidePath()
+            guard let file = try? LinuxDisk().open(aside ?? settings.backendPath, .readWrite) else { return false }
             defer { try? file.close() }
             do throws(DiskError) { try file.lock(.flock) } catch { return error.reason == .locked }
             return false

@@ -101,6 +101,9 @@ final class SimFile: DiskFile {
     func lock(_ kind: LockKind) throws(DiskError) {
         let name = kind == .flock ? "flock" : "fcntl"
         try perform(.lock, name) { state, _ throws(DiskError) in
+            guard (try? state.find(path, operation: name)) == node else {
+                throw DiskError(.locked, operation: name, path: path)
+            }
             try state.withFile(node) { [isLocal = state.isLocal] file throws(DiskError) in
                 let conflicts: Bool = file.locks.contains {
                     $0.description != description && ($0.kind == kind || !isLocal) && (writable || !$0.isShared)

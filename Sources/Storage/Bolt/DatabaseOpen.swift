@@ -60,6 +60,10 @@ extension Database {
     ) throws(BoltError) -> any DiskFile {
         if options.isSecondLook { return try onDisk { () throws(DiskError) in try disk.open(path, .read) } }
         if let file = try openExisting(path, on: disk, options: options) { return file }
+        // Another process is between the two renames of a replacement, and an empty file would take its place.
+        guard try onDisk({ () throws(DiskError) in try ReplaceableFile(path, on: disk).asidePath() }) == nil else {
+            throw .locked(file: path)
+        }
         let file = try onDisk { () throws(DiskError) in try disk.open(path + ".tmp.new", .create) }
         try lock(file)
         // The previous holder of this lock may have renamed the file, which is then the database and must not be

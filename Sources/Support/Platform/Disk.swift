@@ -74,7 +74,8 @@ public protocol DiskFile: AnyObject, Sendable {
     /// Truncates the file, or extends it with zeros, to `length`.
     func truncate(to length: Int64) throws(DiskError)
     /// Takes a lock of the given kind, without waiting: a shared one if the file is open for reading only, else an
-    /// exclusive one. Fails with `.locked` if another open file has a lock that conflicts.
+    /// exclusive one. Fails with `.locked` if another open file has a lock that conflicts, or if the file is no longer
+    /// the one at `path`.
     ///
     /// On SMB an exclusive lock also makes reads through any other open file or its mapping fail.
     func lock(_ kind: LockKind) throws(DiskError)

@@ -7,7 +7,7 @@
 package struct ReplaceableFile {
     package struct Failure: Error, CustomStringConvertible {
         package let cause: DiskError
-        /// Whether a restart is known to find the former file. Otherwise neither file may be written or removed.
+        /// Whether the former file is known to be in its place. Otherwise neither file may be written or removed.
         package let keepsFormer: Bool
 
         package var description: String { cause.description }
@@ -25,16 +25,16 @@ package struct ReplaceableFile {
 
     /// Gives `successor` this file's name, durably. After a crash `putBack` leaves one of the two there.
     package func replace(by successor: String) throws(Failure) {
-        do throws(DiskError) { if !disk.isLocal(directory) { try setAside() } } catch {
-            try? putBack()
-            throw Failure(cause: error, keepsFormer: true)
+        let isLocal: Bool = disk.isLocal(directory)
+        do throws(DiskError) { if !isLocal { try setAside() } } catch {
+            throw Failure(cause: error, keepsFormer: (try? putBack()) != nil)
         }
         do throws(DiskError) { try disk.rename(successor, to: path) } catch {
             // Other errors can mean that only the answer was lost, and then the kernel's cache of names is wrong, too.
-            let isRefused: Bool =
-                [.noSpace, .permissionDenied].contains(error.reason) && (try? disk.exists(successor)) == true
-            if isRefused { try? putBack() }
-            throw Failure(cause: error, keepsFormer: isRefused)
+            let isRefusal: Bool = isLocal ? error.reason != .io : [.noSpace, .permissionDenied].contains(error.reason)
+            throw Failure(
+                cause: error,
+                keepsFormer: isRefusal && (try? disk.exists(successor)) == true && (try? putBack()) != nil)
         }
         do throws(DiskError) { try disk.syncDirectory(directory) } catch {
             throw Failure(cause: error, keepsFormer: false)
@@ -50,7 +50,7 @@ package struct ReplaceableFile {
 
     /// What a tool says of a replacement that has not finished; nil if there is none.
     package var interruption: String? {
-        (try? asidePath()).map { "\(path) was being replaced, and is now \($0): start the server, or rename it back" }
+        (try? asidePath()).map { "\(path) was being replaced, and is now \($0): if no process uses it, rename it back" }
     }
 
     /// Undoes a replacement that has not finished. The caller holds the lock of the file that was set aside.
@@ -69,7 +69,6 @@ package struct ReplaceableFile {
 
     /// Takes a new number: on SMB a removed file keeps its name while it has readers.
     private func setAside() throws(DiskError) {
-        // An earlier attempt may have failed to put the file back.
         guard try disk.exists(path) else { return }
         try disk.rename(path, to: asidePath(number: (asideNumbers().max() ?? 0) + 1))
     }

@@ -188,15 +188,26 @@ final class LinuxFile: DiskFile {
             let isShared: Bool = isReadOnly(descriptor)
             var whole: flock = wholeFile(isShared ? F_RDLCK : F_WRLCK)
             let result: Int32 = retryingInterrupts {
-                switch kind {
-                case .flock: flock(descriptor, (isShared ? LOCK_SH : LOCK_EX) | LOCK_NB)
-                case .openFileDescription: fcntl(descriptor, openFileDescriptionSetLock, &whole)
+                if kind == .openFileDescription {
+                    let result: Int32 = fcntl(descriptor, openFileDescriptionSetLock, &whole)
+                    // Kernels before 3.15 and some sandboxes lack these locks. etcd uses `flock` there, too.
+                    if result == 0 || errno != EINVAL { return result }
                 }
+                return flock(descriptor, (isShared ? LOCK_SH : LOCK_EX) | LOCK_NB)
             }
-            if result == 0 { return }
+            let name: String = kind == .flock ? "flock" : "fcntl"
             // SMB reports a conflict as EACCES.
-            throw systemError(errno == EACCES ? EAGAIN : errno, kind == .flock ? "flock" : "fcntl", path)
+            guard result == 0 else { throw systemError(errno == EACCES ? EAGAIN : errno, name, path) }
+            if hasLostPath(descriptor) { throw systemError(EAGAIN, name, path) }
         }
+    }
+
+    /// Whether the file has been replaced or removed since it was opened, as the former holder of its lock may do. The
+    /// lock then guards nothing.
+    private func hasLostPath(_ descriptor: Int32) -> Bool {
+        var (own, named): (stat, stat) = (stat(), stat())
+        guard stat(path, &named) == 0 else { return errno == ENOENT }
+        return fstat(descriptor, &own) == 0 && own.st_ino != named.st_ino
     }
 
     func map(capacity: Int) throws(DiskError) -> any DiskMapping {

@@ -81,18 +81,27 @@ import Testing
         }
     }
 
-    @Test func aSnapshotOutlastsItsFailedRename() async throws {
+    @Test func bothSnapshotsOutlastAFailedRename() async throws {
         try await withRules { server, path, rules in
+            try await shell("echo former >\(path)/s").succeeded()
             let result = try await shell(
                 "martletctl --endpoints \(server.endpoint) snapshot save \(path)/s",
                 environment: rules.merging([RemoteFileRules.failingRenames: ".part"]) { $1 })
             #expect(result.status != 0 && result.errorText.contains("kept as \(path)/s.part"))
+            #expect(try contents(path + "/s") == Data("former\n".utf8))
             try await utl(["snapshot", "restore", path + "/s.part", "--data-dir", path + "/restored"]).succeeded()
         }
     }
 
-    @Test(arguments: ["changes.part", "snapshot.part"]) func aBackupThatCannotBeginExits(part: String) async throws {
+    @Test(arguments: [("changes.part", false), ("snapshot.part", false), ("changes.part", true)])
+    func aBackupThatCannotBeginExits(part: String, hasRunBefore: Bool) async throws {
         try await withRules { server, path, rules in
+            if hasRunBefore {
+                let former = try RunningBackup(path + "/b", of: [server.endpoint])
+                try await former.reach(try await put("d", into: server))
+                await former.kill()
+                try await put("e", into: server)
+            }
             let backup = try RunningBackup(
                 path + "/b", of: [server.endpoint],
                 environment: rules.merging([RemoteFileRules.failingRenames: part]) { $1 })

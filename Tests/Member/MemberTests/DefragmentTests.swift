@@ -141,6 +141,7 @@ import Testing
         try disk.rename(Self.path, to: Self.path + ".replaced.1")
         let refusal = #expect(throws: MemberError.self) { try start(on: disk) }
         #expect(refusal?.kind == .inUse)
+        #expect(throws: BackendError.locked(Self.path)) { try BackendFile.open(Self.path, on: disk) }
         #expect(try !disk.exists(Self.path))
         try member.stop()
         // The log alone would give the same keys, so damage shows that the start takes the file that was set aside.

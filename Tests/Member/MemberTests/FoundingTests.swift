@@ -57,5 +57,10 @@ import Testing
         let member = try SimulatedMember(on: disk, clock: ManualClock())
         #expect(member.run { $0.isReady })
         #expect(try disk.list("data/member/snap") == ["db", "notes"])
+        try member.stop()
+        // As a rename on SMB can leave the directory.
+        try disk.rename("data/member/snap/db", to: "data/member/snap/db.tmp.0")
+        _ = try? SimulatedMember(on: disk, clock: ManualClock())
+        #expect(try disk.exists("data/member/snap/db.tmp.0"))
     }
 }

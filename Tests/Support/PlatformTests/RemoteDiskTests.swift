@@ -59,6 +59,17 @@ import Testing
         _ = consume directory
     }
 
+    @Test(arguments: [true, false]) func aFileThatHasBeenReplacedCannotBeLocked(isSimulated: Bool) throws {
+        let directory = try TemporaryDirectory()
+        let (disk, path): (any Disk, String) = isSimulated ? (SimDisk(), "a") : (LinuxDisk(), directory.path + "/a")
+        let waiting = try disk.open(path, .create)
+        try disk.open(path + ".new", .create).close()
+        try disk.rename(path + ".new", to: path)
+        #expect(throws: DiskError(.locked, operation: "flock", path: path)) { try waiting.lock(.flock) }
+        try disk.open(path, .readWrite).lock(.flock)
+        _ = consume directory
+    }
+
     @Test func onlyKnownFileSystemsAreLocal() {
         #expect(["/dev/shm", "/proc", "/no/such/directory"].map(LinuxDisk().isLocal) == [true, false, false])
     }

@@ -12,6 +12,7 @@ final class WatchBystander: Sendable {
         var slowestPut = Duration.zero
         var slowestEvent = Duration.zero
         var puts = 0
+        var isWatching = false
         /// When the put was sent whose event has not come.
         var sent: ContinuousClock.Instant?
         var failure: String?
@@ -33,7 +34,9 @@ final class WatchBystander: Sendable {
     func run() async throws {
         let stream = client.open("/etcdserverpb.Watch/Watch") { event in self.state.withLock { $0.receive(event) } }
         stream.send(try Etcdserverpb_WatchRequest.with { $0.createRequest.key = Self.key }.serializedBytes())
-        try await Task.sleep(for: .milliseconds(100))
+        while !Task.isCancelled, state.withLock({ !$0.isWatching && $0.failure == nil }) {
+            try? await Task.sleep(for: .milliseconds(2))
+        }
         while !Task.isCancelled {
             let sent = ContinuousClock.now
             state.withLock { $0.sent = sent }
@@ -54,6 +57,7 @@ extension WatchBystander.State {
     fileprivate mutating func receive(_ event: GRPCClientStream.Event) {
         switch event {
         case .message(let bytes):
+            isWatching = true
             guard let response = try? Etcdserverpb_WatchResponse(serializedBytes: bytes), !response.events.isEmpty,
                 let begin = sent
             else { return }

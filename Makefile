@@ -246,6 +246,13 @@ kernel: static ## Members on NFS and SMB and under a memory limit, in Debian's k
 races: deps ## The tests of threads under ThreadSanitizer
 	.ci/races
 
+.PHONY: arm64
+arm64: static ## Cross-compile for arm64; the smoke test, the released data and a mixed cluster under qemu (needs root)
+	@for tool in ip:iproute2 openssl; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
+	.ci/arm64
+	.ci/smoke .build/arm64/emulated/martlet
+	Tests/Systems/arm64 .build/arm64/emulated $(STATIC)
+
 .PHONY: longbuild
 longbuild: deps
 	.ci/build -c release $(CHECKED) --build-tests

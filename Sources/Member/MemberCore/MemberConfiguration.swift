@@ -70,7 +70,7 @@ public struct MemberConfiguration: Sendable {
     /// Whether no row counts as being in memory. For tests, whose disks are in memory.
     package var fetchesAllRows: Bool = false
     /// The bytes of changes that may be under way; see ``ChangeWindow``. Tests make it smaller.
-    package var changeWindowBytes: Int = 4 << 20
+    package var changeWindowBytes: Int = 2 << 20
     /// `--max-wals`, `--max-snapshots`: files kept; 0 for all.
     public var maxWALs = 5
     public var maxSnapshots = 5

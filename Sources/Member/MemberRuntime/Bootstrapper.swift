@@ -57,7 +57,10 @@ package struct Bootstrapper {
         if existing == nil { try refuseUnfinishedRestore() }
         try prepareDirectories(hasBackend: existing != nil)
         let hasLog = try attempt("look for a log") { try WriteAheadLog.exists(on: disk, directory: walDirectory) }
-        let (member, files): (RestoredMember, OpenFiles) = try hasLog ? restart(existing) : found(existing)
+        let (member, files): (RestoredMember, OpenFiles)
+        do { (member, files) = try hasLog ? restart(existing) : found(existing) } catch {
+            throw namingReplacedFiles(error)
+        }
         // Only a restart proves that the file in place is the member's: etcd creates an empty one if it finds none.
         if hasLog { database.removeReplaced() }
         if let bytes = files.log.directSectorBytes {
@@ -83,6 +86,17 @@ package struct Bootstrapper {
             throw MemberError(error.reason == .locked ? .inUse : .disk, "cannot put \(aside) back: \(error)")
         }
         lines.append(LogLine(.warn, "put the backend file back after an interrupted replacement", ["path": aside]))
+    }
+
+    /// A start of etcd after an interrupted replacement leaves an empty database beside the member's own.
+    private func namingReplacedFiles(_ error: MemberError) -> MemberError {
+        let names: [String] = ((try? disk.list(configuration.snapshotDirectory)) ?? [])
+            .filter { $0.hasPrefix("db.replaced.") }
+        guard error.kind == .corruption, !names.isEmpty else { return error }
+        return MemberError(
+            error.kind,
+            "\(error); but first move \(configuration.backendPath) away and start again: an interrupted replacement "
+                + "has left the database as \(names.joined(separator: " or "))")
     }
 
     /// An empty member would pass for the restored one.

@@ -151,6 +151,24 @@ import Testing
         #expect(damage?.kind == .corruption)
     }
 
+    @Test func anEmptyFileInTheDatabasesPlaceDoesNotHideIt() throws {
+        let disk = SimDisk(isLocal: false)
+        var configuration = SimulatedMember.configuration()
+        (configuration.snapshotCount, configuration.logSegmentBytes, configuration.maxWALs) = (5, 20_000, 1)
+        let member = try SimulatedMember(on: disk, clock: clock, configuration: configuration)
+        #expect(member.run { $0.isReady })
+        for number in 0..<40 { try call(KV.put("k\(number)", String(repeating: "v", count: 5_000)), member) }
+        try member.stop()
+        try BackendFile.open("data/empty", on: disk).close()
+        try disk.rename(Self.path, to: Self.path + ".replaced.1")
+        try disk.rename("data/empty", to: Self.path)
+        let refusal = #expect(throws: MemberError.self) { try start(on: disk) }
+        #expect(refusal?.description.hasSuffix("as db.replaced.1") == true)
+        disk.releaseLocks()
+        try disk.remove(Self.path)
+        #expect(try KV.pairs(try call(KV.all(), try start(on: disk))).count == 40)
+    }
+
     /// The member would otherwise go on in a file that has lost its name.
     @Test(arguments: [true, false]) func aRenameWithoutAnAnswerStopsTheMember(isLocal: Bool) throws {
         let disk = SimDisk(isLocal: isLocal)

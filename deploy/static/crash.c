@@ -66,10 +66,11 @@ static void report(int number) {
     append(&line, "Backtrace:");
     _Unwind_Backtrace(append_frame, &line);
     print(&line);
-    /* Not SA_RESETHAND: a second thread with the same fault would end the process before the report. Process 1 of a
-     * container ignores the raised signal, and dies when it repeats the faulting instruction. */
+    /* Not SA_RESETHAND: a second thread with the same fault would end the process before the report. */
     signal(number, SIG_DFL);
     raise(number);
+    /* The kernel drops that signal for process 1 of a container. */
+    if (getpid() == 1) _exit(128 + number);
 }
 
 __attribute__((constructor)) static void catch_crashes(void) {

@@ -24,9 +24,9 @@ package final class Member {
     var leases: Leases
     var watches = EventFeed()
     var quietSinks = QuietSinks()
-    var held = HeldRequests()
+    var held = RequestsAwaitingState()
     var window: ChangeWindow
-    var waiting: WaitingChanges = WaitingChanges()
+    var waiting: ChangesAwaitingWindow = ChangesAwaitingWindow()
     var awaitingTokens = RequestsAwaitingTokens()
     var reconfiguration = Reconfiguration()
     var transfers = LeadershipTransfers()
@@ -87,7 +87,7 @@ package final class Member {
             versions.update(context)
             // 3. Proposals.
             releaseChanges()
-            messages.heldProposals.submit(context)
+            messages.proposalsAwaitingLeader.submit(context)
             context.proposeQueued()
             reconfiguration.submitWaiting(context)
             leases.proposeDue(context)
@@ -359,7 +359,7 @@ package final class Member {
     // MARK: - End
 
     private func expireProposals() {
-        let expired = context.proposals.pending.removeExpired(at: context.now)
+        let expired = context.proposals.awaitingApply.removeExpired(at: context.now)
         if expired.isEmpty { return }
         let unproposed = context.proposals.queuedIDs.union(reconfiguration.waitingIDs)
         for each in expired {
@@ -392,7 +392,7 @@ package final class Member {
         ranges.refuseAll(error, context)
         refuseAwaitingTokens(error)
         refuseChanges(error)
-        for address in context.proposals.pending.removeClients() { context.responses.refuse(address, error) }
+        for address in context.proposals.awaitingApply.removeClients() { context.responses.refuse(address, error) }
         for waiter in leases.removeWaiters() { context.responses.refuse(waiter.address, error) }
         rounds.refuseAll(error, context)
         compaction.refuseAll(error, context)
@@ -404,7 +404,7 @@ package final class Member {
         refuseHeld(.stopped)
         defragmentation.refuseAll(.stopped, context)
         integrity.refuseHashes(.stopped, context)
-        for waiter in context.proposals.pending.removeAll() {
+        for waiter in context.proposals.awaitingApply.removeAll() {
             switch waiter {
             case .membership(let address, _), .downgrade(let address): context.responses.refuse(address, .stopped)
             case .client, .nestedTxn, .renewal, .own: break
@@ -413,7 +413,8 @@ package final class Member {
         transfers.refuseAll(.stopped, context)
         reconfiguration.refuseAll(.stopped, context)
         assert(
-            context.proposals.pending.count + awaitingTokens.count + transfers.count + reconfiguration.forwardedCount
+            context.proposals.awaitingApply.count + awaitingTokens.count + transfers.count
+                + reconfiguration.forwardedCount
                 == 0, "a client waits for a member that cannot continue")
     }
 }

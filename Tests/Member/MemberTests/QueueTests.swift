@@ -27,7 +27,7 @@ import Testing
 
     @Test("Pending requests come out by ID, or when their time is over")
     func pending() {
-        var pending = PendingRequests()
+        var pending = RequestsAwaitingApply()
         for id in UInt64(1)...5 {
             pending.insert(id, .client(RequestToken(sink: 0, callID: id * 10)), since: at(0), deadline: at(Int(id)))
         }

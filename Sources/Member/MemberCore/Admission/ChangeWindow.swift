@@ -1,7 +1,7 @@
 internal import Platform
 
 /// The bytes of its clients' changes that a member has between proposal and application. Whatever is in the log is
-/// ahead of every later change, so the rest waits outside of it, where clients take turns (``WaitingChanges``).
+/// ahead of every later change, so the rest waits outside of it, where clients take turns (``ChangesAwaitingWindow``).
 ///
 /// The window has a fixed size. See docs/internals/member.md, "A flood of changes".
 struct ChangeWindow {

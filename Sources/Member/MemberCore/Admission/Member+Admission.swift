@@ -51,7 +51,7 @@ extension Member {
             }
             let streamLimit: Instant? = request.body.isPartOfStream ? context.now + MemberLimits.streamHold : nil
             let until: Instant? = limit ?? request.deadline ?? streamLimit
-            held.append(HeldRequests.Held(request: request, sink: sink, until: until), in: state)
+            held.append(RequestsAwaitingState.Held(request: request, sink: sink, until: until), in: state)
         }
     }
 
@@ -88,11 +88,11 @@ extension Member {
     }
 
     private func awaitTurn(_ request: consuming ClientRequest, _ cost: Int, from sink: SinkID) {
-        guard waiting.count + context.proposals.pending.count < MemberLimits.pendingRequests else {
+        guard waiting.count + context.proposals.awaitingApply.count < MemberLimits.pendingRequests else {
             return turnAway(request, .tooManyRequests, from: sink)
         }
         let deadline: Instant = min(request.deadline ?? context.requestLimit, context.requestLimit)
-        waiting.append(WaitingChanges.Change(request: request, sink: sink, deadline: deadline), cost: cost)
+        waiting.append(ChangesAwaitingWindow.Change(request: request, sink: sink, deadline: deadline), cost: cost)
     }
 
     var isWindowOpen: Bool { window.isOpen && !isBackendBehind }

@@ -181,13 +181,13 @@ struct Reconfiguration {
     // MARK: 3. Proposals
 
     private mutating func propose(
-        _ change: ConfChange, _ answer: PendingRequests.MembershipAnswer, _ address: RequestToken,
+        _ change: ConfChange, _ answer: RequestsAwaitingApply.MembershipAnswer, _ address: RequestToken,
         _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
         var change = change
         change.id = context.ids.next()
         if try !submit(change, context) { waiting.append(change) }
-        context.proposals.pending.insert(
+        context.proposals.awaitingApply.insert(
             change.id, .membership(address, answer), since: context.now, deadline: deadline)
     }
 
@@ -233,12 +233,12 @@ struct Reconfiguration {
     }
 
     private mutating func submitChanges(_ context: MemberContext) {
-        if let proposed, context.proposals.pending.contains(proposed) { return }
+        if let proposed, context.proposals.awaitingApply.contains(proposed) { return }
         proposed = nil
         // A new leader drops changes until it has applied the entries of earlier terms.
         guard context.hasAppliedOwnTerm else { return }
         while let change = waiting.first {
-            guard context.proposals.pending.contains(change.id) else {
+            guard context.proposals.awaitingApply.contains(change.id) else {
                 waiting.removeFirst()
                 continue
             }
@@ -249,7 +249,7 @@ struct Reconfiguration {
                 return
             } catch {
                 waiting.removeFirst()
-                if case .membership(let address, _)? = context.proposals.pending.remove(change.id) {
+                if case .membership(let address, _)? = context.proposals.awaitingApply.remove(change.id) {
                     context.responses.refuse(address, error)
                 }
             }
@@ -261,7 +261,7 @@ struct Reconfiguration {
 
     /// Ends what has expired. O(waiting).
     mutating func expire(_ context: MemberContext) {
-        waiting.removeAll { !context.proposals.pending.contains($0.id) }
+        waiting.removeAll { !context.proposals.awaitingApply.contains($0.id) }
         guard forwarded.values.contains(where: { $0.deadline <= context.now }) else { return }
         let unsent = Set(promotions.map(\.number))
         for number in forwarded.keys.sorted() {
@@ -400,7 +400,7 @@ struct Reconfiguration {
 
     /// Answers the client of the change with this ID, which has been applied or refused.
     private func answer(_ id: UInt64, _ refusal: MembershipError?, _ context: MemberContext) {
-        guard id != 0, case .membership(let address, let answer)? = context.proposals.pending.remove(id) else {
+        guard id != 0, case .membership(let address, let answer)? = context.proposals.awaitingApply.remove(id) else {
             return
         }
         if let refusal {
@@ -420,7 +420,7 @@ struct Reconfiguration {
     }
 
     private func respond(
-        _ answer: PendingRequests.MembershipAnswer, to address: RequestToken, _ context: MemberContext
+        _ answer: RequestsAwaitingApply.MembershipAnswer, to address: RequestToken, _ context: MemberContext
     ) {
         let members = context.listedMembers
         switch answer {

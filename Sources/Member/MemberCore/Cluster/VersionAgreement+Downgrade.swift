@@ -64,15 +64,15 @@ extension VersionAgreement {
     }
 
     private func proposeDowngrade(
-        _ info: DowngradeInfo, _ waiter: PendingRequests.Waiter, _ deadline: Instant, _ context: MemberContext
+        _ info: DowngradeInfo, _ waiter: RequestsAwaitingApply.Waiter, _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
         assert(info.isEnabled != context.applier.cluster.downgrade.isEnabled, "the downgrade has begun or ended before")
         assert(!info.isEnabled || info.target != nil, "members cannot decode the target \(info.targetText)")
-        guard context.proposals.pending.count < MemberLimits.pendingRequests else { throw .tooManyRequests }
+        guard context.proposals.awaitingApply.count < MemberLimits.pendingRequests else { throw .tooManyRequests }
         let id = context.ids.next()
         let message = InternalRequestEncoder.downgrade(enabled: info.isEnabled, target: info.targetText)
         context.proposals.queue(ProposalKind.downgradeInfoSet.entry(message, requestID: id), id)
-        context.proposals.pending.insert(id, waiter, since: context.now, deadline: deadline)
+        context.proposals.awaitingApply.insert(id, waiter, since: context.now, deadline: deadline)
     }
 
     func answerDowngrade(to address: RequestToken, _ context: MemberContext) {

@@ -140,7 +140,7 @@ struct VersionAgreement {
     }
 
     /// An own proposal has been applied.
-    mutating func applied(_ proposal: PendingRequests.OwnProposal, _ context: MemberContext) {
+    mutating func applied(_ proposal: RequestsAwaitingApply.OwnProposal, _ context: MemberContext) {
         switch proposal {
         case .publish:
             let configuration = context.configuration
@@ -169,7 +169,7 @@ struct VersionAgreement {
     }
 
     /// An own proposal has expired: it is proposed again when it is due.
-    mutating func expired(_ proposal: PendingRequests.OwnProposal) {
+    mutating func expired(_ proposal: RequestsAwaitingApply.OwnProposal) {
         switch proposal {
         case .publish:
             assert(hasPublished && !isPublished, "a publication has expired that is not pending")

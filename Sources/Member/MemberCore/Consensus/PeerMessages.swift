@@ -7,7 +7,7 @@ internal import RaftCore
 /// Raft messages to and from the peers.
 struct PeerMessages {
     private var commitIndexes = CommitIndexCoalescer()
-    var heldProposals = HeldProposals()
+    var proposalsAwaitingLeader = ProposalsAwaitingLeader()
     private var lostLog: LostLogCheck = LostLogCheck()
     private var forkedLog: ForkedLogCheck = ForkedLogCheck()
     private var contention: HeartbeatContention
@@ -115,7 +115,7 @@ struct PeerMessages {
             case .commitOutOfRange(let commit, let last):
                 lostLog.heartbeatRefused(commit: commit, lastIndex: last, context)
             case .proposal(let reason):
-                if heldProposals.hold(message, refusedFor: reason, context) { return }
+                if proposalsAwaitingLeader.hold(message, refusedFor: reason, context) { return }
                 // The follower's client tries again, or its deadline ends the request.
                 context.log(.debug, "dropped a forwarded proposal", ["error": "\(error)"])
             // A member that was removed, or is not yet added, still responds.

@@ -137,7 +137,7 @@ struct Leases {
             guard let number = context.proposeAsLeader([(.leaseCheckpoint, message)])?.first else {
                 return context.responses.refuse(waiter.address, .timeout)
             }
-            context.proposals.pending.insert(
+            context.proposals.awaitingApply.insert(
                 number, .renewal(waiter), since: context.now, deadline: waiter.deadline)
         case .renewed(let seconds):
             context.metrics.leases.renewed += 1

@@ -144,7 +144,7 @@ extension Member {
         do {
             applied = try context.applier.apply(
                 entry, header: context.header, &entries.budget,
-                isAwaited: { context.proposals.pending.contains($0) }, into: &context.scratch)
+                isAwaited: { context.proposals.awaitingApply.contains($0) }, into: &context.scratch)
         } catch {
             throw context.cannotApply(entry, error)
         }
@@ -158,7 +158,8 @@ extension Member {
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }
-        guard applied.requestID != 0, let (waiter, since) = context.proposals.pending.take(applied.requestID) else {
+        guard applied.requestID != 0, let (waiter, since) = context.proposals.awaitingApply.take(applied.requestID)
+        else {
             return true
         }
         if let reads = applied.reads {
@@ -175,7 +176,7 @@ extension Member {
     }
 
     /// Performs the reads of a transaction whose changes have been applied, and answers its client.
-    private func finish(_ reads: ReadRun, for waiter: PendingRequests.Waiter, until deadline: Instant) {
+    private func finish(_ reads: ReadRun, for waiter: RequestsAwaitingApply.Waiter, until deadline: Instant) {
         switch waiter {
         case .client(let address): ranges.finish(reads, for: address, until: deadline, context)
         case .nestedTxn(let address): ranges.finish(reads, for: address, until: deadline, isNested: true, context)
@@ -199,7 +200,7 @@ extension Member {
     }
 
     /// Ends what has waited for the entry, other than a client's plain change.
-    private func complete(_ waiter: PendingRequests.Waiter, _ applied: AppliedEntry) {
+    private func complete(_ waiter: RequestsAwaitingApply.Waiter, _ applied: AppliedEntry) {
         switch waiter {
         case .client: preconditionFailure("answered before")
         case .nestedTxn(let address):

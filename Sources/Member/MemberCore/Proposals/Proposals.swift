@@ -12,7 +12,7 @@ struct Proposals {
     /// Of this iteration, or of earlier ones while no leader is known.
     private var entries: [[UInt8]] = []
     private var ids: [UInt64] = []
-    var pending = PendingRequests()
+    var awaitingApply = RequestsAwaitingApply()
     /// The last request that raft has taken, and the term in which it did.
     private var lastSubmitted: (id: UInt64, term: Term)?
     /// The last one of former terms, until their deadlines have been shortened.
@@ -59,7 +59,7 @@ struct Proposals {
     /// Lets the clients' changes that raft took before `term` expire at `deadline`, once. IDs increase.
     mutating func limit(before term: Term, to deadline: Instant) {
         noteTerm(term)
-        if let last = lastOfFormerTerms.take() { pending.limitClients(through: last, to: deadline) }
+        if let last = lastOfFormerTerms.take() { awaitingApply.limitClients(through: last, to: deadline) }
     }
 
     private mutating func removeAll() {
@@ -71,7 +71,7 @@ struct Proposals {
     mutating func dropAbandoned() {
         guard !entries.isEmpty else { return }
         assert(queuedIDs.count == entries.count, "two queued entries have the same ID")
-        let kept = entries.indices.filter { pending.contains(ids[$0]) }
+        let kept = entries.indices.filter { awaitingApply.contains(ids[$0]) }
         guard kept.count < entries.count else { return }
         entries = kept.map { entries[$0] }
         ids = kept.map { ids[$0] }
@@ -99,11 +99,11 @@ extension MemberContext {
 
     /// Queues an entry of the member's own.
     /// - Parameter entry: makes the entry for a request ID.
-    func propose(own: PendingRequests.OwnProposal, until deadline: Instant, _ entry: (UInt64) -> [UInt8]) {
+    func propose(own: RequestsAwaitingApply.OwnProposal, until deadline: Instant, _ entry: (UInt64) -> [UInt8]) {
         assert(deadline > now, "a proposal of the member has expired before it is made")
         let id = ids.next()
         proposals.queue(entry(id), id)
-        proposals.pending.insert(id, .own(own), since: now, deadline: deadline)
+        proposals.awaitingApply.insert(id, .own(own), since: now, deadline: deadline)
     }
 
     /// Proposes changes that only a leader makes, now or not at all.

@@ -129,7 +129,7 @@ extension Member {
     }
 
     private func checkChangesUnderWay() throws(EtcdError) {
-        let waiting = context.proposals.pending.count + reconfiguration.forwardedCount + transfers.count
+        let waiting = context.proposals.awaitingApply.count + reconfiguration.forwardedCount + transfers.count
         guard waiting < MemberLimits.pendingRequests else { throw .tooManyRequests }
     }
 
@@ -238,7 +238,7 @@ extension Member {
         _ deadline: Instant
     ) throws(EtcdError) {
         assert(deadline > context.now, "a request that has expired is proposed")
-        guard context.proposals.pending.count < MemberLimits.pendingRequests,
+        guard context.proposals.awaitingApply.count < MemberLimits.pendingRequests,
             context.node.committed - context.node.applied <= MemberLimits.unappliedEntries,
             !isApplyQueueFull
         else { throw .tooManyRequests }
@@ -252,7 +252,7 @@ extension Member {
         guard entry.count <= context.configuration.maxRequestBytes else { throw .requestTooLarge }
         context.proposals.queue(entry, id)
         window.begin(id, bytes: entry.count, at: context.now)
-        context.proposals.pending.insert(
+        context.proposals.awaitingApply.insert(
             id, isNested ? .nestedTxn(address) : .client(address), since: context.now, deadline: deadline)
     }
 }

@@ -3,7 +3,7 @@ internal import Platform
 
 /// Changes that wait for the ``ChangeWindow``. Their clients take turns by bytes (self-clocked fair queueing, Golestani
 /// 1994), and the changes of one client keep their order.
-struct WaitingChanges {
+struct ChangesAwaitingWindow {
     struct Change {
         var request: ClientRequest
         var sink: SinkID

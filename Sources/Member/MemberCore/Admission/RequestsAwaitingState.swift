@@ -3,7 +3,7 @@ internal import MartletEtcdProto
 internal import Platform
 
 /// Requests that wait until the member's state changes, in the order of their arrival.
-struct HeldRequests {
+struct RequestsAwaitingState {
     struct Held {
         var request: ClientRequest
         var sink: SinkID

@@ -3,7 +3,7 @@ internal import MartletEtcdProto
 package import Platform
 
 /// Proposals that wait to be applied, by request ID.
-package struct PendingRequests {
+package struct RequestsAwaitingApply {
     /// What waits for a proposal.
     package enum Waiter: Sendable {
         case client(RequestToken)

@@ -5,7 +5,7 @@ internal import RaftCore
 /// Proposals that followers have forwarded while leadership was changing hands. Raft drops them, and their clients
 /// would wait for a timeout: a follower cannot send one again, since it cannot know that the first is lost. So the
 /// member that has it keeps it, and passes it on once.
-struct HeldProposals {
+struct ProposalsAwaitingLeader {
     private static let byteLimit: Int = 64 << 20
     /// Counted for each entry besides its data.
     private static let entryBytes: Int = 128

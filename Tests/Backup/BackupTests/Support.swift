@@ -83,7 +83,7 @@ func eventually(
     _ context: @autoclosure () -> String = "", _ condition: () async throws -> Bool,
     sourceLocation: SourceLocation = #_sourceLocation
 ) async throws {
-    let end = ContinuousClock.now + .seconds(60)
+    let end = ContinuousClock.now + patience
     while try await !condition() {
         try #require(ContinuousClock.now < end, "\(context())", sourceLocation: sourceLocation)
         try await Task.sleep(for: .milliseconds(50))

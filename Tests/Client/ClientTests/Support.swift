@@ -104,7 +104,7 @@ func failure(of body: () async throws -> Void) async -> ClientError? {
 }
 
 func eventually(_ condition: () async throws -> Bool, sourceLocation: SourceLocation = #_sourceLocation) async throws {
-    let end = ContinuousClock.now + .seconds(20)
+    let end = ContinuousClock.now + patience
     while try await !condition() {
         try #require(ContinuousClock.now < end, sourceLocation: sourceLocation)
         try await Task.sleep(for: .milliseconds(10))

@@ -7,6 +7,7 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
     case isolate, deaf, mute, cutLink, split, slowNetwork, lossyNetwork
     case slowDisk, stalledDisk, failedSync, fullDisk, bitRot, clockDrift, clockJump
     case crashInSnapshot, crashInRestore, crashInLogCut, crashInMembershipChange, crashInReclaim, crashInStart
+    case unevenDisk, unevenNetwork
 
     /// The operation in which it ends a process.
     var interruptedOperation: DiskOperation? {
@@ -37,6 +38,8 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
         case .cutLink: "Two members do not reach each other; all others reach both."
         case .split: "Two members reach each other, and no other member."
         case .slowNetwork: "Messages take up to half a second."
+        case .unevenNetwork: "Most messages take some 10 ms, and one in a hundred takes more than a second."
+        case .unevenDisk: "Most syncs take some 10 ms, and one in a hundred takes more than a second."
         case .lossyNetwork: "Messages are lost, duplicated and reordered."
         case .slowDisk: "A disk needs a hundred times longer."
         case .stalledDisk: "A disk finishes nothing."

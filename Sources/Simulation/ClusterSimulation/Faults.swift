@@ -81,6 +81,7 @@ package final class Faults {
             world.cluster.memberClocks[target].setWallError(milliseconds: error)
         case .clockDrift: world.cluster.memberClocks[target].setDrift(perMille: random.next(below: 101) - 50)
         case .isolate, .deaf, .mute, .cutLink, .split, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk,
+            .unevenDisk, .unevenNetwork,
             .shortReign, .crashInSnapshot, .crashInRestore, .crashInLogCut, .crashInMembershipChange, .crashInReclaim,
             .crashInStart:
             break
@@ -121,7 +122,9 @@ package final class Faults {
         case .fullDisk: _ = world.cluster.healDisk(target)
         case .clockJump: world.cluster.memberClocks[target].setWallError(milliseconds: 0)
         case .clockDrift: world.cluster.memberClocks[target].setDrift(perMille: 0)
-        case .isolate, .deaf, .mute, .cutLink, .split, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk: break
+        case .isolate, .deaf, .mute, .cutLink, .split, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk,
+            .unevenDisk, .unevenNetwork:
+            break
         }
         applyToNetworkAndDisks()
     }
@@ -166,6 +169,7 @@ package final class Faults {
         for sender in 0..<count {
             for receiver in 0..<count { world.network[from: sender, to: receiver] = .init() }
             world.machines[sender].stalled = []
+            world.machines[sender].hasLongTail = false
             world.machines[sender].logLatency = World.usualLogLatency
             world.machines[sender].backendLatency = World.usualBackendLatency
         }
@@ -198,6 +202,14 @@ package final class Faults {
             case .slowDisk:
                 world.machines[i].logLatency = .milliseconds(5)...(.milliseconds(150))
                 world.machines[i].backendLatency = .milliseconds(50)...(.milliseconds(800))
+            case .unevenDisk:
+                world.machines[i].logLatency = .milliseconds(5)...(.milliseconds(15))
+                world.machines[i].hasLongTail = true
+            case .unevenNetwork:
+                for (sender, receiver) in (0..<count).flatMap({ [(i, $0), ($0, i)] }) {
+                    world.network[from: sender, to: receiver].latency = .milliseconds(5)...(.milliseconds(15))
+                    world.network[from: sender, to: receiver].hasLongTail = true
+                }
             case .stalledDisk: world.machines[i].stalled = [.log, .backend]
             default: break
             }

@@ -31,6 +31,12 @@
   workloads: {registers: 5, bank: 2, lists: 2, watches: 6}
   faults: {slowDisk: 4, stalledDisk: 4, failedSync: 8, fullDisk: 6, powerLoss: 9, bitRot: 9}
 
+- name: tails
+  about: Disks and links are quick most of the time, and now and then a hundred times slower.
+  settings: defaults
+  workloads: {registers: 5, bank: 2, watches: 4, locks: 2}
+  faults: {unevenDisk: 1.5, unevenNetwork: 3, kill: 12}
+
 - name: sicknesses
   about: One member at a time has a slow, hanging or full disk, or little processor time, for up to two minutes.
   settings: defaults
@@ -117,4 +123,5 @@
   faults:
     {kill: 8, powerLoss: 8, powerLossAtSync: 8, restart: 15, blackout: 20, pause: 9, isolate: 8, deaf: 9, mute: 9,
      cutLink: 9, slowNetwork: 9, lossyNetwork: 9, slowDisk: 9, stalledDisk: 9, failedSync: 15, fullDisk: 15, bitRot: 20,
-     split: 9, clockDrift: 9, clockJump: 15, crashInSnapshot: 15, crashInRestore: 9, crashInLogCut: 15, crashInStart: 9}
+     split: 9, clockDrift: 9, clockJump: 15, crashInSnapshot: 15, crashInRestore: 9, crashInLogCut: 15, crashInStart: 9,
+     unevenDisk: 15, unevenNetwork: 15}

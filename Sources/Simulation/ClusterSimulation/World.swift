@@ -30,6 +30,8 @@ package final class World {
         /// How long a write and sync of the log takes, and a commit of the backend.
         var logLatency = World.usualLogLatency
         var backendLatency = World.usualBackendLatency
+        /// Whether both are multiplied by `SeededGenerator.longTailedFactor()`.
+        var hasLongTail: Bool = false
         /// The threads whose disk finishes nothing.
         var stalled: Set<DiskThread> = []
         /// An error of the disk has been injected, and may end the process.
@@ -199,7 +201,8 @@ package final class World {
         _ i: Int, _ thread: DiskThread, _ latency: ClosedRange<Duration>, _ finish: @escaping () -> Void
     ) {
         let process = machines[i].process
-        scheduler.schedule(after: draw(latency)) { [unowned self] in
+        let factor: Int = machines[i].hasLongTail ? random.longTailedFactor() : 1
+        scheduler.schedule(after: draw(latency) * factor) { [unowned self] in
             guard machines[i].process == process else { return }
             if machines[i].stalled.contains(thread) || machines[i].isPaused {
                 return finishLater(i, thread, .milliseconds(5)...(.milliseconds(10)), finish)
@@ -335,6 +338,7 @@ package final class World {
         machines[i].stalled = former.stalled
         machines[i].logLatency = former.logLatency
         machines[i].backendLatency = former.backendLatency
+        machines[i].hasLongTail = former.hasLongTail
         log.add(.ended(i))
         loseCalls(at: i)
     }

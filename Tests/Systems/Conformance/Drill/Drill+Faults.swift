@@ -104,7 +104,8 @@ extension Drill {
         case .starved: "it waits for the processor"
         case .steppingClock: "clock drift"
         case .replacedCertificates: "reloaded TLS files"
-        case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .pausing, .pausingLinks, .nearlyFullDisk, .restored:
+        case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .pausing, .pausingLinks, .unevenDisk, .unevenLinks,
+            .nearlyFullDisk, .restored:
             nil
         }
     }
@@ -122,7 +123,7 @@ extension Drill {
         case .slowDisk: try #require(faulty.stall).begin(sick.options, milliseconds: Int(row.delay / .milliseconds(1)))
         case .hangingDisk: try #require(faulty.stall).begin(sick.options)
         case .nearlyFullDisk: for member in row.sick { try await leaveLittleSpace(at: member) }
-        case .pausing, .pausingLinks: break
+        case .pausing, .pausingLinks, .unevenDisk, .unevenLinks: break
         case .pausingDisk, .fullDisk, .fullDataDisk, .starved, .steppingClock, .replacedCertificates, .restored: break
         }
     }
@@ -149,9 +150,18 @@ extension Drill {
             try await Task.sleep(for: .seconds(3))
             try await tracedStall.end(servers(row.sick))
             return try await Task.sleep(for: .seconds(2))
+        case .unevenDisk:
+            try await tracedStall.begin(servers(row.sick), delay: DrillRow.unevenDelay(in: round))
+            try await Task.sleep(for: .milliseconds(400) + DrillRow.unevenDelay(in: round))
+            return try await tracedStall.end(servers(row.sick))
+        case .unevenLinks:
+            for member in row.sick { try await faulty.isolate(member) }
+            try await Task.sleep(for: DrillRow.unevenDelay(in: round))
+            try await faulty.network.heal()
         case .steppingClock: try clock.set(sick.options, ahead: round / 12 % 2 == 0 ? 3_600 : -3_600)
         case .replacedCertificates: try await replaceCertificates(round)
-        case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .pausing, .pausingLinks, .nearlyFullDisk, .restored:
+        case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .pausing, .pausingLinks,
+            .nearlyFullDisk, .restored:
             break
         }
         try await Task.sleep(for: .milliseconds(500))
@@ -162,14 +172,14 @@ extension Drill {
         case .frozen: try sick.resume()
         case .silent: try await faulty.network.heal()
         case .slowLink: for member in row.sick { try await faulty.network.endSlowness(member) }
-        case .slowDisk, .hangingDisk, .pausingDisk:
+        case .slowDisk, .hangingDisk, .pausingDisk, .unevenDisk:
             guard isTraced else { return try #require(faulty.stall).end(sick.options) }
             try await tracedStall.end(servers(row.sick))
             guard tracedStall.hasDelayedSync else { throw Failed(description: "strace has delayed no sync") }
         case .fullDisk, .fullDataDisk: try disk.free()
         case .nearlyFullDisk: for member in row.sick { try await resizeDisk(of: member, toLeave: 256 << 20) }
         case .steppingClock: try clock.set(sick.options, ahead: 0)
-        case .starved, .pausing, .pausingLinks, .replacedCertificates, .restored: break
+        case .starved, .pausing, .pausingLinks, .unevenLinks, .replacedCertificates, .restored: break
         }
     }
 

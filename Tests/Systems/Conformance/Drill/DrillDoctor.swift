@@ -22,7 +22,9 @@ struct DrillDoctor: Sendable {
             case .slowDisk, .hangingDisk, .pausingDisk, .fullDisk, .fullDataDisk: "disk"
             case .starved: "slow"
             case .steppingClock: "clock"
-            case .pausing, .pausingLinks, .nearlyFullDisk, .slowLink, .replacedCertificates, .restored: nil
+            case .pausing, .pausingLinks, .unevenDisk, .unevenLinks, .nearlyFullDisk, .slowLink, .replacedCertificates,
+                .restored:
+                nil
             }
     }
 

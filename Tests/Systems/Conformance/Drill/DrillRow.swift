@@ -11,6 +11,8 @@ struct DrillRow {
         case pausingDisk = "pausing disk"
         /// The processes stand still, or their links lose all packets, for each of ``DrillRow/pauses`` in turn.
         case pausing, pausingLinks = "pausing links"
+        /// Each round of the fault delays the syncs, or loses all packets, for ``DrillRow/unevenDelay(in:)``.
+        case unevenDisk = "uneven disk", unevenLinks = "uneven links"
         /// Less than a segment of the log is free.
         case nearlyFullDisk = "nearly full disk"
         case starved, steppingClock = "stepping clock", replacedCertificates = "replaced certificates", restored
@@ -77,9 +79,14 @@ struct DrillRow {
         case .slowDisk: .milliseconds(isCompared ? 1_200 : 300)
         case .starved: .milliseconds(400)
         case .slowLink: .milliseconds(30)
+        case .unevenDisk: Self.unevenDelay(in: 0)
         default: .zero
         }
     }
+
+    /// A long tail that is the same for Martlet and etcd: every second round has twice the delay or more, every fourth
+    /// four times, and so on.
+    static func unevenDelay(in round: Int) -> Duration { .milliseconds(50 << min(5, (round + 1).trailingZeroBitCount)) }
 
     /// From half an election timeout to three, and most often just above one.
     static let pauses: [Duration] = [500, 1_000, 1_200, 1_200, 1_200, 2_000, 3_000].map { .milliseconds($0) }
@@ -92,6 +99,8 @@ struct DrillRow {
             comparing(.cluster, .slowDisk, seconds: 30, hasFewPuts: true),
             comparing(.followers, .slowDisk),
             comparing(.followers, .pausingDisk),
+            comparing(.cluster, .unevenDisk),
+            comparing(.leaderAndFollower, .unevenLinks),
             comparing(.leader, .pausing, seconds: 30),
             comparing(.followers, .pausing, seconds: 30),
             comparing(.cluster, .pausingLinks, seconds: 30),

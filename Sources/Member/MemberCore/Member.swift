@@ -24,10 +24,7 @@ package final class Member {
     var leases: Leases
     var watches = EventFeed()
     var quietSinks = QuietSinks()
-    var held = RequestsAwaitingState()
-    var window: ChangeWindow
-    var waiting: ChangesAwaitingWindow = ChangesAwaitingWindow()
-    var awaitingTokens = RequestsAwaitingTokens()
+    var admission: AdmissionQueues
     var reconfiguration = Reconfiguration()
     var transfers = LeadershipTransfers()
     var versions: VersionAgreement
@@ -49,7 +46,7 @@ package final class Member {
     {
         context = MemberContext(restored, configuration, now: now, unixMilliseconds: unixMilliseconds)
         ranges = RangeReads(configuration, now: now)
-        window = ChangeWindow(size: configuration.changeWindowBytes)
+        admission = AdmissionQueues(configuration)
         leases = Leases(configuration)
         versions = VersionAgreement(assumed: restored.assumedVersion, now: now)
         snapshots = SnapshotCoordinator(configuration, index: restored.snapshotIndex)
@@ -195,7 +192,7 @@ package final class Member {
         // The read index that confirms leadership serves all of them.
         for waiter in leases.retry(context) {
             rounds.enqueue(
-                unlimited: .init(
+                .init(
                     address: waiter.address, body: .lease(waiter.request), deadline: waiter.deadline,
                     identity: waiter.identity))
         }
@@ -266,8 +263,8 @@ package final class Member {
     private var nextIteration: Instant {
         let hasWork =
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests
-            || awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
-            || !waiting.isEmpty && isWindowOpen
+            || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
+            || !admission.awaitingWindow.isEmpty && isWindowOpen
         if hasWork { return context.now }
         var next = min(ticks.timer, commits.nextCommit(after: context.now) ?? ticks.timer)
         for due in [messages.due, compaction.due(context), ranges.due, rounds.nextDeadline, integrity.hashes.due] {
@@ -413,7 +410,7 @@ package final class Member {
         transfers.refuseAll(.stopped, context)
         reconfiguration.refuseAll(.stopped, context)
         assert(
-            context.proposals.awaitingApply.count + awaitingTokens.count + transfers.count
+            context.proposals.awaitingApply.count + admission.count + transfers.count
                 + reconfiguration.forwardedCount
                 == 0, "a client waits for a member that cannot continue")
     }

@@ -63,8 +63,10 @@ public struct MemberConfiguration: Sendable {
     /// make them smaller.
     package var readSlice = KeyValueStore.readSlice
     package var applySlice = MemberLimits.readsPerIteration
-    /// How many reads may wait for their slices. Tests make it smaller.
-    package var queuedReads: Int = MemberLimits.pendingRequests
+    /// See `AdmissionLimits.requests`. Tests make it smaller.
+    package var maxWaitingRequests: Int = AdmissionLimits.requests
+    /// `--client-memory-bytes`, from which the memory for unfinished responses follows.
+    package var clientMemoryBytes: Int = AdmissionLimits.defaultBudget
     /// The fewest rows in the backend's file for which a range is answered with a plan; nil if the sinks take none.
     package var plannedRangeRows: Int?
     /// Whether no row counts as being in memory. For tests, whose disks are in memory.
@@ -197,20 +199,13 @@ public struct FoundingMember: Sendable, Equatable {
     }
 }
 
-/// The limits of a member's queues. Requests above a limit are refused with etcd's error.
+/// The sizes and times of a member's own work. The limits for its clients' requests are in `AdmissionLimits`.
 public enum MemberLimits {
     /// Keys and rows that a compaction may process in one iteration, whatever `--compaction-batch-limit` says: some
     /// milliseconds, in which the member sends no heartbeats.
     public static let compactionSlice = 10_000
-    /// Events from clients and peers that may wait for the member's loop. A batch of requests is one event. Events from
-    /// the member's own threads are accepted above the limit.
-    public static let mailboxEvents = 16_384
-    /// Pending requests of clients: proposed and not yet applied, or waiting for a read index.
-    public static let pendingRequests = 65_536
     /// Bytes of small changes that may be under way beside the ``ChangeWindow``; one may have an eighth of them.
     static let smallChangesBytes: Int = 256 << 10
-    /// Requests that may wait until the entry that created their token is applied.
-    public static let requestsAwaitingTokens = 4096
     /// How long the creation of a watch or the renewal of a lease waits for a member that does not serve it yet. Its
     /// stream ends then, and its client opens another one.
     public static let streamHold: Duration = .seconds(60)
@@ -218,8 +213,6 @@ public enum MemberLimits {
     public static let longestRead: Duration = .seconds(300)
     /// The longest deadline that a client may set for a change of the membership or a leadership transfer.
     public static let membershipWait: Duration = .seconds(60)
-    /// Committed entries that may wait to be applied before proposals are refused (etcd's value).
-    public static let unappliedEntries = 5000
     /// Bytes of proposals that may be in the log and not committed.
     public static let uncommittedLogBytes: UInt64 = 256 << 20
     /// Bytes of entries that a leader sends to a follower beyond what that has acknowledged or has in memory.
@@ -239,25 +232,15 @@ public enum MemberLimits {
     /// How long a commit index waits for entries to go into the log with. A member that starts without a quorum applies
     /// no more than its log calls committed.
     package static let heldCommitIndexDuration: Duration = .milliseconds(500)
-    /// Pending hashes of the store.
-    public static let awaitedHashes = 64
     /// The read budget of one iteration for clients, and that for applied entries, in units of `ReadBudget`: some 10 ms
     /// of work. Longer reads continue in slices in later iterations.
     public static let readsPerIteration = 10_000
-    /// Bytes of unfinished responses above which only the longest one is continued, until it is sent.
-    public static let heldResponseBytes = 256 << 20
-    /// Bytes of the response to a range that are read before it is sent. The rest of a longer one is only measured, and
-    /// read when the client takes it.
-    public static let keptRangeBytes = 16 << 20
-    /// How long compactions wait for a client that takes such a response.
+    /// How long compactions wait for a client that takes a long range in parts.
     package static let pinDuration: Duration = .seconds(300)
     /// The same if a client waits for the compaction or for a defragmentation, or if space is scarce.
     package static let urgentPinDuration: Duration = .seconds(5)
-    /// Ranges that other threads read at a time, and the bytes of each. The member reads the others itself.
+    /// Ranges that other threads read at a time. The member reads the others itself.
     package static let rangePlans: Int = 16
-    package static let plannedRangeBytes: Int = keptRangeBytes
-    /// Copies of the backend that clients may wait for.
-    public static let awaitedCopies = 1024
 }
 
 /// The versions that this server implements.

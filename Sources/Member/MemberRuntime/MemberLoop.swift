@@ -135,7 +135,7 @@ public final class MemberLoop: PeerHost {
             onReady: onReady, onFailure: onFailure, onRemoved: onRemoved, onLeft: { left.unpark() })
         log = driver.logThread
         worker = try FlatCombiner(
-            named: "member", limit: MemberLimits.mailboxEvents, threads: platform.threads, clock: platform.clock,
+            named: "member", limit: AdmissionLimits.mailboxEvents, threads: platform.threads, clock: platform.clock,
             state: driver
         ) { driver, batch, taker in driver.iterate(&batch, taker) }
         self.inbox = inbox

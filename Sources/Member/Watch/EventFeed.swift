@@ -177,7 +177,8 @@ public struct EventFeed: Sendable {
                 read.batch.last >= store.currentRevision || read.batch.bytes.count >= Self.answerBytes
                 || (read.slices >= Self.answerSlices && read.batch.last >= read.batch.first)
             if isWhole, isEnough { return (read.sink, .changes(read.batch)) }
-            reads.append(read)
+            // A large revision is finished first, so that the sinks do not each have a part of it in memory.
+            reads.insert(read, at: read.batch.bytes.count >= Self.answerBytes ? 0 : reads.count)
             return nil
         } catch {
             guard case .rejected(.compacted) = error else { throw error }

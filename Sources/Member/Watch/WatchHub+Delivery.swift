@@ -72,14 +72,15 @@ extension WatchHub {
         return false
     }
 
-    private mutating func send(_ responses: [[UInt8]], to number: Int, _ watcher: Watcher) {
-        for response in responses {
-            let isFirst = streams[watcher.stream]?.append { out in
-                out.append(contentsOf: response)
-                WatchResponse.appendID(watcher.id, to: &out)
-            }
-            if isFirst ?? false { streamsWithOutput.append(watcher.stream) }
+    private mutating func send(_ events: (response: [UInt8], rest: Fragments?), to number: Int, _ watcher: Watcher) {
+        let isFirst = streams[watcher.stream]?.append { out in
+            // Without room for the ID, a large response would be copied once more.
+            if out.isEmpty { out.reserveCapacity(events.response.count + WatchResponse.idBytes) }
+            out.append(contentsOf: events.response)
+            WatchResponse.appendID(watcher.id, to: &out)
         }
+        if isFirst ?? false { streamsWithOutput.append(watcher.stream) }
+        if let rest = events.rest { streams[watcher.stream]?.continueLast(with: rest, id: watcher.id) }
         watchers[number]?.hasSent = true
     }
 

@@ -102,12 +102,13 @@ public struct WatchHub: Sendable {
         leaveIfUnwatched()
     }
 
-    /// Reports that all output of a stream has been sent, so that its parked watches continue.
-    /// - Returns: whether watches were parked; otherwise nothing has changed.
+    /// Reports that all output of a stream has been sent, so that its next fragment or its parked watches follow.
+    /// - Returns: whether the stream was blocked; otherwise nothing has changed.
     @discardableResult
     public mutating func drained(_ stream: Int) -> Bool {
         guard let isBlocked = streams[stream]?.isBlocked(limits) else { return false }
         streams[stream]?.unsentBytes = 0
+        if streams[stream]?.appendNextFragment(limits) == true { streamsWithOutput.append(stream) }
         guard isBlocked, let parked = streams[stream]?.parked.removeAll() else { return false }
         for watcher in parked { place(watcher) }
         return true
@@ -122,6 +123,9 @@ public struct WatchHub: Sendable {
         streams[stream]?.awaitsRoom = false
         for watcher in streams[stream]?.parked.removeAll() ?? [] { place(watcher) }
     }
+
+    /// Bytes that stay in memory after the stream's output has been taken, for the fragments that follow it.
+    public func heldBytes(of stream: Int) -> Int { streams[stream]?.heldBytes ?? 0 }
 
     /// Back-pressure: whether a stream accepts further requests. If not, check again after its output has been sent or
     /// the member has answered.

@@ -92,9 +92,17 @@ struct WatchStream: Sendable {
     var awaitedProgress: Int64?
     private var bytes: [UInt8] = []
     private var messages: [Range<Int>] = []
+    /// A response that is being sent in fragments, the ID of its watch, and the responses behind it. etcd's client
+    /// loses the fragments that it has if another response comes between them.
+    private var unfinished: (fragments: Fragments, id: Int64, behind: [[UInt8]])?
     private var nextID: Int64 = 0
 
-    func isBlocked(_ limits: WatchLimits) -> Bool { awaitsRoom || unsentBytes > limits.unsentBytes }
+    func isBlocked(_ limits: WatchLimits) -> Bool {
+        awaitsRoom || unsentBytes > limits.unsentBytes || unfinished != nil
+    }
+
+    /// Bytes that stay in memory for fragments that are not made yet.
+    var heldBytes: Int { unfinished?.fragments.heldBytes ?? 0 }
 
     func isFree(_ id: Int64) -> Bool { watchers[id] == nil && !compacted.contains(id) }
 
@@ -108,11 +116,39 @@ struct WatchStream: Sendable {
     /// Appends a response.
     /// - Returns: whether it is the first waiting response.
     mutating func append(_ encode: (inout [UInt8]) -> Void) -> Bool {
+        if unfinished != nil {
+            var response: [UInt8] = []
+            encode(&response)
+            unfinished?.behind.append(response)
+            return false
+        }
         let start = bytes.count
         encode(&bytes)
         unsentBytes += bytes.count - start
         messages.append(start..<bytes.count)
         return messages.count == 1
+    }
+
+    /// The response that was appended last continues with these fragments.
+    mutating func continueLast(with fragments: Fragments, id: Int64) {
+        precondition(unfinished == nil, "the fragments of two responses would mix")
+        unfinished = (fragments, id, [])
+    }
+
+    /// Appends the next fragment, if there is one, and behind the last one the responses that have waited.
+    /// - Returns: whether it is the first waiting response.
+    mutating func appendNextFragment(_ limits: WatchLimits) -> Bool {
+        guard var rest = unfinished.take() else { return false }
+        let isFirst: Bool = append { out in
+            rest.fragments.appendNext(to: &out, limits)
+            WatchResponse.appendID(rest.id, to: &out)
+        }
+        if rest.fragments.isEmpty {
+            for response in rest.behind { _ = append { $0.append(contentsOf: response) } }
+        } else {
+            unfinished = rest
+        }
+        return isFirst
     }
 
     mutating func takeOutput() -> (bytes: [UInt8], messages: [Range<Int>]) {

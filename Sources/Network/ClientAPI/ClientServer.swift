@@ -1,3 +1,4 @@
+internal import Base
 public import Logging
 public import MartletConnections
 internal import MartletHTTP2
@@ -27,9 +28,8 @@ public final class ClientServer: Sendable {
         public var maxConcurrentStreams = UInt32.max
         /// Operations in one list of a transaction.
         public var maxTxnOperations = 128
-        /// Memory, in bytes, for the requests and responses of all clients together; more are refused as too many
-        /// requests.
-        public var clientMemory = 512 << 20
+        /// Memory, in bytes, for the requests and responses of all clients together.
+        public var clientMemory = AdmissionLimits.defaultBudget
         /// Interval of progress notifications for watchers without events, if their clients request them.
         public var watchProgressInterval = Duration.seconds(600)
         /// Shortest time between two pings of a client.
@@ -233,8 +233,10 @@ extension ClientServer.Configuration {
     /// Bytes that a gRPC message may have on top of a request, for its other fields.
     private static let messageOverhead = 512 << 10
 
-    /// There must be room for some of the largest requests.
-    var memoryLimit: Int { max(clientMemory, 32 * (maxRequestBytes + Self.messageOverhead)) }
+    /// The budget that `clientMemory` gives.
+    package var memoryLimit: Int {
+        AdmissionLimits.budget(clientMemory, largestMessage: maxRequestBytes + Self.messageOverhead)
+    }
 
     func limits(_ memory: MemoryBudget) -> CallLimits {
         var limits = CallLimits()
@@ -262,15 +264,10 @@ extension ClientServer.Configuration {
         let never = TimeAmount.hours(24 * 365 * 100)
         var http2 = HTTP2ServerConfiguration()
         http2.memory = memory
-        // The budget lets one client have as much as it leaves to the others.
-        http2.maxQueuedResponseBytes = max(http2.maxQueuedResponseBytes, memoryLimit / 2)
         http2.maxMessageBytes = maxRequestBytes + Self.messageOverhead
         http2.reusesPort = reusesPorts
         http2.tracesCalls = tracer != nil
         http2.maxConcurrentStreams = maxConcurrentStreams == 0 ? .max : maxConcurrentStreams
-        // The largest request then takes one round trip.
-        http2.streamWindow = min(
-            max(http2.streamWindow, Int32(clamping: http2.maxMessageBytes)), http2.connectionWindow)
         http2.keepaliveMinTime = TimeAmount(keepaliveMinTime)
         // At least a second, as in grpc-go.
         http2.keepaliveInterval = keepaliveInterval == .zero ? never : TimeAmount(max(keepaliveInterval, .seconds(1)))

@@ -82,7 +82,11 @@ public final class MemoryShare {
     }
 
     /// Bytes that remain for the whole process.
-    private var left: Int { budget.limit - budget.used.load(ordering: .relaxed) - (used - published) }
+    public var left: Int { budget.limit - budget.used.load(ordering: .relaxed) - (used - published) }
+
+    /// What a response of `bytes` counts as. It is in memory before it is counted, so a refusal would save little. One
+    /// of any size therefore fits while the budget is nearly free, and a second one has to wait for it.
+    public func charge(forResponse bytes: Int) -> Int { min(bytes, budget.limit / 20 * 7) }
 
     /// Whether memory is short enough to disconnect clients that do not read.
     public var isShort: Bool { left < budget.limit / 4 || budget.isAwaited }
@@ -97,12 +101,10 @@ public final class MemoryShare {
     }
 
     /// Like ``hasRoom(for:adding:)``, for output that can wait. It is stricter, so that what cannot wait still finds
-    /// room. True for an amount that no waiting would make room for: it is refused when it is queued.
+    /// room.
     public func hasRoomToSpare(for share: Int, adding more: Int) -> Bool {
         let (left, limit) = (left - more, budget.limit)
-        if share <= max(left - limit / 8, left / 16, limit / Self.guaranteedParts / 2) || more > limit / 8 * 3 {
-            return true
-        }
+        if share <= max(left - limit / 8, left / 16, limit / Self.guaranteedParts / 2) { return true }
         if left < limit / 4 || share / 2 < more { budget.requestRelief(isAwaited: true) }
         return false
     }

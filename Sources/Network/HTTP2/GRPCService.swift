@@ -1,3 +1,5 @@
+public import Base
+
 /// Implements the calls: one instance for each event loop, on which all methods are called.
 public protocol GRPCService: AnyObject {
     /// Resolves a `:path` such as `/etcdserverpb.KV/Range`. Known methods are cached for each loop; unknown paths are
@@ -33,9 +35,13 @@ public protocol GRPCService: AnyObject {
     /// can send the next. Not called after the end or a cancellation. Messages queued before this returns still need a
     /// ``ServerConnection/flush()``.
     func drained(_ stream: StreamID, on connection: ServerConnection)
+
+    /// A limit of the server has refused a call. Only for counting: the service must not use the connection here.
+    func refused(_ reason: RefusalReason)
 }
 
 extension GRPCService {
+    public func refused(_ reason: RefusalReason) {}
     public var takesHTTP: Bool { false }
     public func drained(_ stream: StreamID, on connection: ServerConnection) {}
     public func drain() {}

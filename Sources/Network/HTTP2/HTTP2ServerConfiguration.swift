@@ -1,3 +1,4 @@
+internal import Base
 public import MartletConnections
 public import NIOCore
 
@@ -7,28 +8,24 @@ public struct HTTP2ServerConfiguration: Sendable {
     public var maxMessageBytes = 1_572_864 + 524_288
     /// Announced to clients as SETTINGS_MAX_CONCURRENT_STREAMS. etcd: `--max-concurrent-streams`.
     public var maxConcurrentStreams = UInt32.max
-    /// Connections on each event loop; further ones are closed at once.
-    public var maxConnectionsPerLoop = 100_000
 
-    /// The most streams that one connection may actually have open, whatever is announced; more are refused
-    /// (REFUSED_STREAM, which clients may retry).
-    public var maxOpenStreams = 100_000
-    /// The same for all connections of an event loop; a single one may have at most as many as remain for the others.
-    public var maxOpenStreamsPerLoop = 400_000
-    /// Bytes of unfinished requests, their metadata included, that one connection may hold; a call that exceeds it is
-    /// refused.
-    public var maxHeldRequestBytes = 256 << 20
-    /// Bytes of responses that one connection may hold while its client does not read; further responses are replaced
-    /// by an error.
-    public var maxQueuedResponseBytes = 256 << 20
-    /// The budget for both, for all clients of the process; may be shared with other servers.
-    public var memory = MemoryBudget(limit: 512 << 20)
+    /// The streams that the connections of an event loop may actually have open, whatever is announced. A single one
+    /// may have as many as remain for the others. More are refused (REFUSED_STREAM, which clients may retry).
+    public var maxOpenStreamsPerLoop = AdmissionLimits.streamsPerLoop
+    /// The budget for unfinished requests and unread responses, for all clients of the process; may be shared with
+    /// other servers.
+    public var memory = MemoryBudget(limit: AdmissionLimits.defaultBudget) {
+        didSet { laneBudgets = Lane.budgets(within: memory.limit) }
+    }
+    /// The budgets for the calls in progress, by ``Lane/Kind``.
+    private(set) var laneBudgets: [MemoryBudget] = Lane.budgets(within: AdmissionLimits.defaultBudget)
     /// Bytes of one request's headers, counted as RFC 9113 section 10.5.1 does: name, value and 32 for each.
     public var maxHeaderListBytes = 64 << 10
 
-    /// Flow-control window of each stream and of the whole connection, in bytes.
-    public var streamWindow: Int32 = 1 << 20
-    public var connectionWindow: Int32 = 16 << 20
+    /// Flow-control window of a new stream, in bytes: what a client may send of a request before it is admitted.
+    public var streamWindow: Int32 = 128 << 10
+    /// The same for the whole connection: what a client may still send after the server has narrowed its windows.
+    public var connectionWindow: Int32 = 4 << 20
     /// Bytes put into one write to the socket.
     public var maxWriteBytes = 256 << 10
 

@@ -14,6 +14,8 @@ package struct MessageReader {
     package private(set) var bytes: [UInt8] = []
     /// Bytes were received after the end of the message.
     package private(set) var hasSurplus = false
+    /// The rest of the message may be long in coming, so the buffer keeps little room for it.
+    var isFrugal: Bool = false
 
     package init() {}
 
@@ -21,6 +23,8 @@ package struct MessageReader {
     package var format: UInt8 { UInt8(truncatingIfNeeded: prefix >> 32) }
     /// Nothing has been received.
     package var isEmpty: Bool { prefixCount == 0 }
+    /// The length that the prefix names; nil before that is complete.
+    var announcedBytes: Int? { prefixCount == Self.prefixBytes ? length : nil }
     package var isComplete: Bool { prefixCount == Self.prefixBytes && bytes.count == length }
     /// The whole buffer counts against the client's memory: the allocator gives its unwritten part to nobody else.
     package var heldBytes: Int { bytes.capacity }
@@ -54,7 +58,8 @@ package struct MessageReader {
         if count > 0 {
             // An array would double beyond the message's end.
             if bytes.count + count > bytes.capacity {
-                bytes.reserveCapacity(min(length, Self.growth * (bytes.count + count)))
+                let arrived: Int = bytes.count + count
+                bytes.reserveCapacity(min(length, isFrugal ? arrived + arrived / 4 : Self.growth * arrived))
             }
             bytes.append(contentsOf: chunk[index..<index + count])
             index += count

@@ -95,6 +95,9 @@ private func didReceive(_ frame: UnsafePointer<nghttp2_frame>, on server: Server
         server.didReceivePing(UInt64(bigEndian: payload), isAcknowledgement: isAcknowledgement)
     case NGHTTP2_RST_STREAM.rawValue, NGHTTP2_WINDOW_UPDATE.rawValue, NGHTTP2_GOAWAY.rawValue:
         break
+    // nghttp2 takes no more acknowledgements than the server has sent settings.
+    case NGHTTP2_SETTINGS.rawValue where header.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0:
+        break
     default:
         server.didReceiveIdleFrame()
     }

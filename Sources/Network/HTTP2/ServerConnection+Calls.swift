@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletConnections
 internal import NIOCore
 
@@ -7,9 +8,9 @@ extension ServerConnection {
     func didBeginRequest(_ stream: StreamID) {
         headSlot = -1
         guard !isSentAway else { return }
-        guard openStreams < configuration.maxOpenStreams,
-            ServerLoop.isFair(openStreams + 1, of: loop.openStreams + 1, limit: configuration.maxOpenStreamsPerLoop)
+        guard ServerLoop.isFair(openStreams + 1, of: loop.openStreams + 1, limit: configuration.maxOpenStreamsPerLoop)
         else {
+            loop.service.refused(.streams)
             session.submitReset(stream, error: ErrorCode.refusedStream)
             return
         }
@@ -61,7 +62,7 @@ extension ServerConnection {
         streams[slot].endHeaders(
             method: head.method, encoding: head.encoding, deadline: deadline, metadata: metadata(),
             metadataBytes: head.metadata.count, held: &heldRequestBytes)
-        if holdsTooMuch { return respond(to: slot, with: .tooManyHeldBytes) }
+        if holdsTooMuch { return respond(to: slot, with: refusalOfRequest()) }
         if let deadline {
             if deadline <= now { return respond(to: slot, with: .deadlinePassed) }
             noteDeadline(deadline)
@@ -80,7 +81,7 @@ extension ServerConnection {
         streams[slot].endHeaders(
             method: -1, encoding: .identity, deadline: nil, metadata: nil, metadataBytes: head.listBytes,
             held: &heldRequestBytes)
-        if holdsTooMuch { return respond(to: slot, with: .tooManyHeldBytes, httpStatus: 429) }
+        if holdsTooMuch { return respond(to: slot, with: refusalOfRequest(), httpStatus: 429) }
         streamEvents.append(.opened(streams[slot].beginExchange(head.request)))
     }
 
@@ -98,34 +99,33 @@ extension ServerConnection {
     where Bytes.Index == Int {
         let slot = isSentAway ? nil : session.slot(of: stream)
         if let slot, streams[slot].isExchange { return receiveMessages(slot, bytes) }
-        session.consume(bytes.count, of: stream)
-        guard let slot else { return }
-        let action = streams[slot].receive(bytes, limit: configuration.maxMessageBytes, held: &heldRequestBytes)
-        if holdsTooMuch {
-            respond(to: slot, with: .tooManyHeldBytes)
-        } else {
-            perform(action, slot)
+        // The stream's window opens with the call's admission.
+        guard let slot else { return session.consume(bytes.count, of: nil) }
+        let arrival = streams[slot].receive(bytes, limit: configuration.maxMessageBytes, held: &heldRequestBytes)
+        if case .surplus = arrival { session.consumeWithheld(bytes.count, of: stream) }
+        session.consume(bytes.count, of: nil)
+        guard streams[slot].isReceivingMessage else { return }
+        if holdsTooMuch { return respond(to: slot, with: refusalOfRequest()) }
+        switch arrival {
+        case .nothing, .whole, .surplus: break
+        case .part: askForAdmission(slot)
+        case .refusal(let status): respond(to: slot, with: status)
         }
     }
 
-    /// Whether unfinished requests take too much memory.
-    var holdsTooMuch: Bool {
-        heldRequestBytes > configuration.maxHeldRequestBytes || !loop.memory.hasRoom(for: heldBytes)
+    /// Whether unfinished requests take too much memory, although the client is slowed down.
+    var holdsTooMuch: Bool { !loop.memory.hasRoom(for: heldBytes) }
+
+    func refusalOfRequest() -> GRPCStatus {
+        loop.service.refused(.requestMemory)
+        return .tooManyHeldBytes
     }
 
     func didEndRequest(_ stream: StreamID) {
         guard let slot = session.slot(of: stream) else { return }
         if streams[slot].isExchange { return endMessages(slot) }
-        let action = streams[slot].endRequest(limit: configuration.maxMessageBytes, held: &heldRequestBytes)
-        perform(action, slot)
-    }
-
-    private func perform(_ action: ServerStream.Action, _ slot: Int) {
-        switch action {
-        case .nothing: break
-        case .refuse(let status): respond(to: slot, with: status)
-        case .handOver(let call): calls.append(call)
-        }
+        streams[slot].requestEnded = true
+        if streams[slot].isReceivingMessage { askForAdmission(slot) }
     }
 
     /// Responds with trailers only. The stream is reset afterwards if the client is still sending.
@@ -141,6 +141,7 @@ extension ServerConnection {
             return
         }
         let requestEnded = streams[slot].requestEnded
+        leaveLane(slot)
         streams[slot].finish(held: &heldRequestBytes)
         pings.noteServerSentData()
         let submitted = session.submitTrailersOnly(stream, httpStatus: httpStatus, status: status)
@@ -171,6 +172,7 @@ extension ServerConnection {
         guard let slot else { return }
         if headSlot == slot { headSlot = -1 }
         endReservation(slot)
+        leaveLane(slot)
         if streams[slot].close(held: &heldRequestBytes, queued: &queuedResponseBytes) { cancellations.append(stream) }
         openStreams -= 1
         freeSlots.append(slot)

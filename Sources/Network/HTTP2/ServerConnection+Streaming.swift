@@ -83,7 +83,7 @@ extension ServerConnection {
     private func changeRequest<R>(_ slot: Int, _ body: (Exchange) throws(GRPCStatus) -> R) -> R? {
         do throws(GRPCStatus) {
             let result = try streams[slot].withRequest(held: &heldRequestBytes, body)
-            guard !holdsTooMuch else { throw .tooManyHeldBytes }
+            guard !holdsTooMuch else { throw refusalOfRequest() }
             return result
         } catch {
             cancellations.append(streams[slot].id)

@@ -1,3 +1,4 @@
+internal import Base
 internal import Logging
 internal import MartletConnections
 public import NIOCore
@@ -11,6 +12,7 @@ public import NIOCore
 /// 2. `heldRequestBytes`, `queuedResponseBytes` and `reservedBytes` are the sums over all open slots, and counted with
 ///   the loop's memory.
 /// 3. The service receives a call once, and its cancellation at most once and only before it has responded.
+/// 4. A lane counts the admitted requests that are still arriving, `collectedRequests`, and the service's work.
 public final class ServerConnection {
     /// Identifies the connection on its event loop; not reused for the next 2^32 connections.
     public let id: UInt32
@@ -32,8 +34,23 @@ public final class ServerConnection {
         didSet { loop.memory.add(heldRequestBytes - oldValue) }
     }
     var queuedResponseBytes = 0 {
-        didSet { loop.memory.add(queuedResponseBytes - oldValue) }
+        didSet {
+            loop.memory.add(queuedResponseBytes - oldValue)
+            if uncountedBytes > 0, queuedResponseBytes <= uncountedBytes { uncountedBytes = 0 }
+        }
     }
+    /// The part of one very large response that does not count: see `MemoryShare.charge(forResponse:)`.
+    private var uncountedBytes: Int = 0 {
+        didSet { loop.memory.add(oldValue - uncountedBytes) }
+    }
+    /// By ``Lane/Kind``.
+    var lanes: [Lane]
+    /// The sizes of the calls that were admitted since the last hand-over to the service.
+    var collectedRequests: [Int] = []
+    var hasNarrowWindows: Bool = false
+    /// The loop asks the connection at intervals to admit its queued calls.
+    var awaitsAdmission: Bool = false
+    var stallTimer: Scheduled<Void>?
     /// Bytes kept free for responses that are being produced.
     var reservedBytes = 0 {
         didSet { loop.memory.add(reservedBytes - oldValue) }
@@ -83,9 +100,6 @@ public final class ServerConnection {
     /// GOAWAY with an error is queued; further input is ignored.
     private(set) var isSentAway = false
 
-    /// Bytes of this client's requests that are in progress, counted by the service. Not used by the connection itself.
-    public var workBytes = 0
-
     var configuration: HTTP2ServerConfiguration { loop.configuration }
 
     init(id: UInt32, loop: ServerLoop, takesHTTP: Bool, isSecure: Bool, context: ChannelHandlerContext)
@@ -94,6 +108,7 @@ public final class ServerConnection {
         limitsPings = !(isSecure && takesHTTP)
         self.id = id
         self.loop = loop
+        lanes = loop.laneShares.map { Lane(share: $0) }
         self.takesHTTP = takesHTTP && loop.service.takesHTTP
         self.context = context
         let configuration = loop.configuration
@@ -153,16 +168,18 @@ public final class ServerConnection {
     /// - Returns: false when there is no room now; nothing has changed then.
     public func reserve(_ bytes: Int, for stream: StreamID) -> Bool {
         guard let slot = streamingSlot(stream) else { return true }
-        let more = bytes - streams[slot].reservedBytes
-        if more > 0 {
-            let others = queuedResponseBytes + reservedBytes - streams[slot].reservedBytes
-            guard others == 0 || others + bytes <= configuration.maxQueuedResponseBytes / 8 * 7,
-                loop.memory.hasRoomToSpare(for: heldBytes + more, adding: more)
-            else { return false }
-        }
-        streams[slot].reservedBytes = bytes
-        reservedBytes += more
+        let more: Int = loop.memory.charge(forResponse: bytes) - streams[slot].reservedBytes
+        guard more <= 0 || loop.memory.hasRoomToSpare(for: heldBytes + more, adding: more) else { return false }
+        hold(bytes, for: stream)
         return true
+    }
+
+    /// Like ``reserve(_:for:)``, for bytes that the service has in memory already.
+    public func hold(_ bytes: Int, for stream: StreamID) {
+        guard let slot = streamingSlot(stream) else { return }
+        let charge: Int = loop.memory.charge(forResponse: bytes)
+        reservedBytes += charge - streams[slot].reservedBytes
+        streams[slot].reservedBytes = charge
     }
 
     func endReservation(_ slot: Int) {
@@ -172,18 +189,20 @@ public final class ServerConnection {
     }
 
     /// Bytes that the server holds in memory for the client.
-    var heldBytes: Int { heldRequestBytes + queuedResponseBytes + reservedBytes + bufferedBytes }
+    var heldBytes: Int { heldRequestBytes + queuedResponseBytes - uncountedBytes + reservedBytes + bufferedBytes }
 
     /// Counts a message that is about to be queued.
     /// - Returns: false when there is no room for it.
     func queue(_ message: ArraySlice<UInt8>, in slot: Int, hasPrefix: Bool = true) -> Bool {
         endReservation(slot)
         let bytes = message.count + (hasPrefix ? MessageReader.prefixBytes : 0)
-        let share = queuedResponseBytes + bytes
-        guard message.count <= UInt32.max, share <= configuration.maxQueuedResponseBytes,
-            loop.memory.hasRoom(for: heldBytes + bytes, adding: bytes)
-        else { return false }
-        queuedResponseBytes = share
+        let charge: Int = uncountedBytes == 0 ? loop.memory.charge(forResponse: bytes) : bytes
+        guard message.count <= UInt32.max, loop.memory.hasRoom(for: heldBytes + charge, adding: charge) else {
+            loop.service.refused(.responseMemory)
+            return false
+        }
+        if charge < bytes { uncountedBytes = bytes - charge }
+        queuedResponseBytes += bytes
         return true
     }
 
@@ -244,6 +263,7 @@ public final class ServerConnection {
 
     func endOfRead() {
         isReading = false
+        adjustWindows()
         guard context != nil else { return }
         withdrawCancelledCalls()
         reportCancellations()
@@ -257,6 +277,7 @@ public final class ServerConnection {
             batch.removeAll(keepingCapacity: true)
             if context != nil { swap(&batch, &calls) }
         }
+        releaseCollected()
         handOverStreamEvents()
         write()
     }
@@ -322,6 +343,11 @@ public final class ServerConnection {
         isClosing = true
         keepaliveTask?.cancel()
         deadlineTimer.cancel()
+        stallTimer?.cancel()
+        releaseCollected()
+        for slot in streams.indices { leaveLane(slot) }
+        for lane in lanes.indices { lanes[lane].queue = [] }
+        hasNarrowWindows = false
         withdrawCancelledCalls()
         reportCancellations()
         withdrawUnopenedStreams()

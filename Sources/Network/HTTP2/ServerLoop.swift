@@ -11,6 +11,8 @@ final class ServerLoop {
 
     /// The connections' share of the memory for all clients.
     let memory: MemoryShare
+    /// The same for the calls in progress, by ``Lane/Kind``.
+    let laneShares: [MemoryShare]
     /// Open streams of all connections; see ``isFair(_:of:limit:)``.
     var openStreams = 0
 
@@ -19,6 +21,8 @@ final class ServerLoop {
     private var nextID: UInt32 = 0
     private var dirty: [ServerConnection] = []
     private var flushing: [ServerConnection] = []
+    /// The connections with calls that wait for admission, in the order of their next turns.
+    private var waiting: [ServerConnection] = []
     /// New connections are refused.
     private(set) var isDraining = false
 
@@ -28,6 +32,7 @@ final class ServerLoop {
         self.configuration = configuration
         paths = PathTable(service: service)
         memory = MemoryShare(of: configuration.memory)
+        laneShares = configuration.laneBudgets.map { MemoryShare(of: $0) }
         let bound = NIOLoopBound(WeakLoop(loop: self), eventLoop: eventLoop)
         memory.whenShort { [eventLoop] in eventLoop.execute { bound.value.loop?.disconnectIdlest() } }
     }
@@ -48,7 +53,7 @@ final class ServerLoop {
     /// Registers a connection under an ID that the last 2^32 connections of this loop did not have.
     /// - Returns: false when it must not be served.
     func register(_ make: (UInt32) throws -> ServerConnection) rethrows -> ServerConnection? {
-        guard !isDraining, connections.count < configuration.maxConnectionsPerLoop else { return nil }
+        guard !isDraining else { return nil }
         while connections[nextID] != nil { nextID &+= 1 }
         let connection = try make(nextID)
         connections[nextID] = connection
@@ -61,6 +66,34 @@ final class ServerLoop {
     /// Whether one connection may use `share` of a resource of which all connections use `all`, its own share included:
     /// at most as much as remains; see ``MemoryShare/hasRoom(for:adding:)``.
     static func isFair(_ share: Int, of all: Int, limit: Int) -> Bool { share <= limit - all }
+
+    var hasWaitingConnections: Bool { !waiting.isEmpty }
+
+    /// Any event loop may make room in a lane, so the connections ask again at intervals.
+    func awaitAdmission(_ connection: ServerConnection) {
+        guard !connection.awaitsAdmission else { return }
+        connection.awaitsAdmission = true
+        waiting.append(connection)
+        if waiting.count == 1 { scheduleAdmission() }
+    }
+
+    private func scheduleAdmission() {
+        // A crowd that waits for a member without a leader takes a fixed part of the loop's time.
+        let delay: TimeAmount = .milliseconds(2) + .microseconds(10 * Int64(waiting.count))
+        eventLoop.assumeIsolated().scheduleTask(in: delay) { [self] in
+            var served: [ServerConnection] = []
+            var passedOver: [ServerConnection] = []
+            for connection in waiting {
+                let hasAdmitted: Bool = connection.admitQueued()
+                if hasAdmitted || !connection.hasQueuedCalls { connection.endOfRead() }
+                connection.awaitsAdmission = connection.hasQueuedCalls
+                guard connection.awaitsAdmission else { continue }
+                if hasAdmitted { served.append(connection) } else { passedOver.append(connection) }
+            }
+            waiting = passedOver + served
+            if !waiting.isEmpty { scheduleAdmission() }
+        }
+    }
 
     /// Writes the connection's queued data at the end of this iteration of the event loop.
     func scheduleFlush(_ connection: ServerConnection) {

@@ -21,12 +21,16 @@ struct ServerStream {
         case finished
     }
 
-    /// What to do after an event.
-    enum Action {
+    /// What the bytes of a unary request have brought.
+    enum Arrival {
+        /// The length is not known yet, or the call has ended.
         case nothing
-        /// Pass the call to the service.
-        case handOver(UnaryCall)
-        case refuse(GRPCStatus)
+        /// The message is incomplete.
+        case part
+        case whole
+        /// Bytes behind the message, which are dropped.
+        case surplus
+        case refusal(GRPCStatus)
     }
 
     private(set) var state = State.free
@@ -41,7 +45,15 @@ struct ServerStream {
     var reservedBytes = 0
     /// Set with the client's END_STREAM.
     var requestEnded = false
+    /// The length that a unary request has announced.
+    private(set) var requestBytes: Int = 0
+    var place: LanePlace = .none
+    /// The client has got the window for its whole request.
+    var hasOpenWindow: Bool = false
 
+    var isReceivingMessage: Bool {
+        if case .receivingMessage = state { true } else { false }
+    }
     var isOpen: Bool {
         if case .free = state { false } else { true }
     }
@@ -90,6 +102,7 @@ struct ServerStream {
         self.id = id
         requestEnded = false
         hasSentData = false
+        (requestBytes, hasOpenWindow) = (0, false)
         state = .receivingHeaders
     }
 
@@ -111,17 +124,20 @@ struct ServerStream {
         state = .receivingMessage(MessageReader())
     }
 
-    mutating func receive<Chunk: RandomAccessCollection<UInt8>>(_ chunk: Chunk, limit: Int, held: inout Int) -> Action
+    mutating func receive<Chunk: RandomAccessCollection<UInt8>>(_ chunk: Chunk, limit: Int, held: inout Int) -> Arrival
     where Chunk.Index == Int {
         // Taken out of the enum and put back, so that the message buffer is not copied.
         switch replaceState(with: .finished) {
         case .receivingMessage(var reader):
             held -= reader.heldBytes
+            reader.isFrugal = !place.isCounted
             let tooLarge = reader.append(chunk, limit: limit)
             held += reader.heldBytes
             state = .receivingMessage(reader)
-            if let tooLarge { return .refuse(.messageTooLarge(tooLarge, limit: limit)) }
-            return .nothing
+            if let tooLarge { return .refusal(.messageTooLarge(tooLarge, limit: limit)) }
+            guard let length = reader.announcedBytes else { return .nothing }
+            requestBytes = length
+            return reader.hasSurplus ? .surplus : reader.isComplete ? .whole : .part
         case .finished:
             return .nothing
         case .free, .receivingHeaders, .handedOver, .responding, .streaming, .exchanging:
@@ -129,34 +145,26 @@ struct ServerStream {
         }
     }
 
-    /// The client's END_STREAM.
-    mutating func endRequest(limit: Int, held: inout Int) -> Action {
-        requestEnded = true
-        switch replaceState(with: .finished) {
-        case .receivingMessage(let reader):
-            held -= reader.heldBytes
-            if reader.isEmpty {
-                return .refuse(GRPCStatus(code: GRPCStatus.unknown, message: "EOF"))
-            }
-            guard reader.isComplete else {
-                return .refuse(GRPCStatus(code: GRPCStatus.unknown, message: "unexpected EOF"))
-            }
-            if reader.hasSurplus {
-                let message = "cardinality violation: received multiple request messages for a unary call"
-                return .refuse(GRPCStatus(code: GRPCStatus.internal, message: message))
-            }
-            do throws(GRPCStatus) {
-                let message = try reader.message(encoding: encoding, limit: limit)
-                state = .handedOver
-                return .handOver(
-                    UnaryCall(stream: id, method: method, message: message, deadline: deadline, metadata: metadata))
-            } catch {
-                return .refuse(error)
-            }
-        case .finished:
-            return .nothing
-        case .free, .receivingHeaders, .handedOver, .responding, .streaming, .exchanging:
-            preconditionFailure("nghttp2 ended a request in front of its headers or twice")
+    /// Takes the call for the service, after the client's END_STREAM.
+    mutating func endRequest(limit: Int, held: inout Int) -> Result<UnaryCall, GRPCStatus> {
+        guard case .receivingMessage(let reader) = replaceState(with: .finished) else {
+            preconditionFailure("a call is admitted that has ended")
+        }
+        held -= reader.heldBytes
+        guard reader.isComplete else {
+            return .failure(GRPCStatus(code: GRPCStatus.unknown, message: reader.isEmpty ? "EOF" : "unexpected EOF"))
+        }
+        if reader.hasSurplus {
+            let message = "cardinality violation: received multiple request messages for a unary call"
+            return .failure(GRPCStatus(code: GRPCStatus.internal, message: message))
+        }
+        do throws(GRPCStatus) {
+            let message = try reader.message(encoding: encoding, limit: limit)
+            state = .handedOver
+            return .success(
+                UnaryCall(stream: id, method: method, message: message, deadline: deadline, metadata: metadata))
+        } catch {
+            return .failure(error)
         }
     }
 

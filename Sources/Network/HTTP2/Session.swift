@@ -222,6 +222,11 @@ final class Session {
         _ = nghttp2_session_consume_stream(pointer, stream, count)
     }
 
+    /// Lets the other side send `count` bytes more on a stream.
+    func widenWindow(of stream: StreamID, by count: Int32) {
+        _ = nghttp2_submit_window_update(pointer, UInt8(NGHTTP2_FLAG_NONE.rawValue), stream, count)
+    }
+
     /// `error` is a code of RFC 9113 section 7.
     func submitReset(_ stream: StreamID, error: UInt32) {
         nghttp2_submit_rst_stream(pointer, UInt8(NGHTTP2_FLAG_NONE.rawValue), stream, error)
@@ -229,10 +234,11 @@ final class Session {
 
     // MARK: The connection
 
-    /// `settings` are pairs of identifier and value; `window` is the connection's.
-    func submitSettings(_ settings: [(UInt32, UInt32)], window: Int32) throws(HTTP2Error) {
+    /// `settings` are pairs of identifier and value; `window` is the connection's, if it is to change.
+    func submitSettings(_ settings: [(UInt32, UInt32)], window: Int32? = nil) throws(HTTP2Error) {
         let entries = settings.map { nghttp2_settings_entry(settings_id: Int32($0.0), value: $0.1) }
         try Self.check(nghttp2_submit_settings(pointer, UInt8(NGHTTP2_FLAG_NONE.rawValue), entries, entries.count))
+        guard let window else { return }
         try Self.check(
             nghttp2_session_set_local_window_size(pointer, UInt8(NGHTTP2_FLAG_NONE.rawValue), 0, window))
     }

@@ -1,3 +1,4 @@
+internal import Base
 internal import FoundationEssentials
 internal import MartletConnections
 internal import MartletEtcdProto
@@ -60,6 +61,9 @@ final class ProxyService: GRPCService {
     private let renewals: Renewals
     private let memory: MemoryShare
     private var calls: [CallKey: any ProxiedCall] = [:]
+    /// By connection, the memory of the calls that may last until their own client makes another one. They do not count
+    /// as its work, or that other call would wait behind them.
+    private var lastingBytes: [UInt32: Int] = [:]
 
     init(_ settings: GRPCProxy.Settings, _ upstream: Upstream, _ counters: ProxyCounters, memory: MemoryBudget) {
         self.settings = settings
@@ -90,8 +94,8 @@ final class ProxyService: GRPCService {
             message: "grpc-proxy: the response is larger than max (\(limit)); a change may have been applied")
     }
 
-    func connectionOpened(_ connection: ServerConnection) {}
-    func connectionClosed(_ connection: ServerConnection) {}
+    func connectionOpened(_ connection: ServerConnection) { lastingBytes[connection.id] = 0 }
+    func connectionClosed(_ connection: ServerConnection) { lastingBytes[connection.id] = nil }
 
     func receive(_ received: inout [UnaryCall], on connection: ServerConnection) {
         for call in received {
@@ -109,13 +113,29 @@ final class ProxyService: GRPCService {
                 downstream.end(.undecodable)
                 continue
             }
-            let bytes: Int = request.count + Relay.overhead
-            guard memory.hasRoom(for: connection.workBytes + bytes, adding: bytes) else {
+            let isLasting: Bool = definition.serverStreaming || ["Lock", "Campaign"].contains(definition.name)
+            let bytes: Int = request.count + AdmissionLimits.callBytes
+            guard !isLasting || memory.hasRoom(for: lastingBytes[connection.id, default: 0] + bytes, adding: bytes)
+            else {
                 downstream.end(GRPCStatus(code: GRPCStatus.resourceExhausted, message: "etcdserver: too many requests"))
                 continue
             }
+            memory.add(bytes)
+            if isLasting {
+                lastingBytes[connection.id]? += bytes
+            } else {
+                connection.beginWork(requestBytes: request.count)
+            }
             calls[CallKey(connection: connection.id, stream: call.stream)] = Relay(
-                call, request, path, isStreamed: definition.serverStreaming, downstream, memory)
+                call, request, path, isStreamed: definition.serverStreaming, downstream
+            ) { [unowned self] in
+                memory.add(-bytes)
+                if isLasting {
+                    lastingBytes[connection.id]? -= bytes
+                } else {
+                    connection.endWork(requestBytes: request.count)
+                }
+            }
         }
     }
 
@@ -146,14 +166,12 @@ final class ProxyService: GRPCService {
 
 /// A call with one request, passed on once and never repeated.
 private final class Relay: ProxiedCall {
-    /// The memory of a call besides its request.
-    static let overhead: Int = 8 << 10
     /// A client that gives up after this time may have met a member that takes no changes.
     private static let longWait: TimeAmount = .milliseconds(500)
 
     private let downstream: Downstream
-    private let memory: MemoryShare
-    private let bytes: Int
+    /// Releases its memory in the accounts.
+    private let release: () -> Void
     private let path: String
     private let request: [UInt8]
     private let start: NIODeadline = .now()
@@ -161,15 +179,12 @@ private final class Relay: ProxiedCall {
 
     init(
         _ call: UnaryCall, _ request: [UInt8], _ path: String, isStreamed: Bool, _ downstream: Downstream,
-        _ memory: MemoryShare
+        release: @escaping () -> Void
     ) {
         self.downstream = downstream
-        self.memory = memory
+        self.release = release
         self.path = path
         self.request = request
-        bytes = request.count + Self.overhead
-        memory.add(bytes)
-        downstream.connection.workBytes += bytes
         let bound: [(name: String, value: String)] =
             call.metadata?.maxStaleness.map { [("martlet-max-staleness-ms", String(decoding: $0, as: UTF8.self))] }
             ?? []
@@ -203,7 +218,6 @@ private final class Relay: ProxiedCall {
     func close() {
         if upstream?.isOpen == true, .now() - start >= Self.longWait { doubt() }
         upstream.take()?.cancel()
-        memory.add(-bytes)
-        downstream.connection.workBytes -= bytes
+        release()
     }
 }

@@ -177,6 +177,7 @@ extension ServerConfiguration {
         var member = MemberConfiguration()
         // For fewer, waking a thread costs more than reading them.
         member.plannedRangeRows = 64
+        member.clientMemoryBytes = clientServer.memoryLimit
         member.name = name
         member.dataDirectory = resolvedDataDirectory
         member.walDirectory = walDirectory.isEmpty ? nil : walDirectory

@@ -153,7 +153,7 @@ package final class SimulatedMember {
     }
 
     /// The sink's threads do what waits for them.
-    package func readPlans(limit: Int = MemberLimits.plannedRangeBytes) {
+    package func readPlans(limit: Int = .max) {
         for (callID, plan) in plans {
             if let response = plan.read(limit: limit) {
                 responses[callID] = .success(response)

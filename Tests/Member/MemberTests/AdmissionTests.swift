@@ -188,7 +188,7 @@ import Testing
     @Test func aFloodOfHeldRequestsIsRefused() throws {
         let cluster = try SimulatedCluster(3)
         cluster.cutOff = [0]
-        let last = UInt64(MemberLimits.pendingRequests)
+        let last = UInt64(AdmissionLimits.requests)
         cluster[0].post((0...last).map { ClientRequest(callID: $0, body: .status) })
         try cluster.step()
         #expect(cluster[0].answered == 1 && cluster[0].responses[last] == .failure(.tooManyRequests))

@@ -171,7 +171,7 @@ import Testing
         member.post(try (0..<rows).map { ClientRequest(callID: UInt64($0), body: try KV.put("k\($0)", "v")) })
         #expect(member.run { $0.answered == rows })
         for i in 0..<rows { _ = member.takeResponse(UInt64(i)) }
-        let limit = UInt64(MemberLimits.awaitedHashes)
+        let limit = UInt64(AdmissionLimits.awaitedHashes)
         let deadline = member.clock.now() + .milliseconds(1)
         member.post(
             (0...limit).map {

@@ -55,6 +55,17 @@ import Testing
         #expect(cluster[leader].responses.values.allSatisfy { (try? $0.get()) != nil })
     }
 
+    @Test("shows in the time that changes wait")
+    func waitsAreCounted() throws {
+        let cluster = try cluster()
+        let member = cluster[try #require(cluster.leader)]
+        #expect(member.core.statistics().changeWaits.counts.reduce(0, +) == 0)
+        try flood(member, calls: 100..<300)
+        #expect(try cluster.run { _ in member.answered == 200 })
+        let waits = member.core.statistics().changeWaits
+        #expect((180..<200).contains(waits.counts.reduce(0, +)) && waits.sum > 0)
+    }
+
     @Test("ends with its calls, so that it overwrites no later change")
     func cancellation() throws {
         let cluster = try cluster()

@@ -1,3 +1,4 @@
+import Base
 import ClusterSimulation
 import Foundation
 import MartletEtcdProto
@@ -27,8 +28,18 @@ import Testing
         #expect(cluster[0].responses[2] == .failure(.timeout))
     }
 
-    @Test func anAppliedChangeIsNotRefusedForAFullQueue() throws {
-        let cluster = try SimulatedCluster(1) { ($0.readSlice, $0.applySlice, $0.queuedReads) = (2, 2, 2) }
+    @Test func moreLongReadsThanPlacesAllEnd() throws {
+        let cluster = try SimulatedCluster(1) { $0.readSlice = 2 }
+        #expect(try cluster.run { $0[0].isReady })
+        cluster[0].post(try (0..<3).map { ClientRequest(callID: $0, body: try KV.put("k\($0)", "v")) })
+        #expect(try cluster.run { $0[0].answered == 3 })
+        cluster[0].post(try (100..<170).map { ClientRequest(callID: $0, body: try KV.all()) })
+        #expect(try cluster.run { $0[0].answered == 73 })
+        #expect(try (100..<170).allSatisfy { try KV.pairs(try #require(cluster[0].responses[$0]).get()).count == 3 })
+    }
+
+    @Test func aChangeIsRefusedOnlyBeforeItIsProposed() throws {
+        let cluster = try SimulatedCluster(1) { ($0.readSlice, $0.applySlice, $0.maxWaitingRequests) = (20, 2, 300) }
         #expect(try cluster.run { $0[0].isReady })
         cluster[0].post(try (100..<400).map { ClientRequest(callID: $0, body: try KV.put("k\($0)", "v")) })
         #expect(try cluster.run { $0[0].answered == 300 })
@@ -40,12 +51,12 @@ import Testing
             ]
         }
         let change = ClientRequest.Body.txn(try txn.serializedBytes(), .write)
-        cluster[0].post(try (1...3).map { ClientRequest(callID: $0, body: try KV.all()) })
-        #expect(try cluster.run { $0[0].responses[3] == .failure(.tooManyRequests) })
-        cluster[0].post((4...6).map { ClientRequest(callID: $0, body: change) })
-        #expect(try cluster.run { $0[0].answered == 306 })
-        #expect(cluster[0].core.revision == revision + 3)
+        cluster[0].post(try (1000..<1298).map { ClientRequest(callID: $0, body: try KV.all()) })
+        cluster[0].post((4...6).map { ClientRequest(callID: $0, client: 1, body: change) })
+        #expect(try cluster.run { $0[0].responses[4] != nil && $0[0].responses[5] != nil })
+        #expect(cluster[0].core.revision == revision + 2)
         for callID: UInt64 in [4, 5] { _ = try #require(cluster[0].responses[callID]).get() }
-        #expect(cluster[0].responses[6] == .failure(.timeout))
+        #expect(cluster[0].responses[6] == .failure(.tooManyRequests))
+        #expect(cluster[0].core.statistics().refusals == [.requests: 1])
     }
 }

@@ -241,6 +241,28 @@ extension Etcdserverpb_WatchResponse {
         #expect(Set(responses.map(\.header.revision)) == [6])
     }
 
+    @Test func aFragmentIsMadeWhenTheOneBeforeIsReadAndNothingComesBetween() throws {
+        var limits = WatchLimits()
+        limits.fragmentBytes = 100
+        let watches = try TestWatches(limits: limits)
+        let stream = watches.hub.open()
+        var subject = WatchSubject(KeyRange(key: [0], rangeEnd: [0]))
+        subject.allowsFragments = true
+        for _ in 0..<2 { watches.hub.receive(.create(WatchDescription(subject)), on: stream) }
+        try watches.settle()
+        _ = watches.take(stream)
+        for i in 0..<3 { try watches.store.put("k\(i)", String(repeating: "v", count: 60)) }
+        try watches.runMember()
+        try watches.runHub()
+        #expect(watches.responses[stream]?.count == 1 && watches.hub.heldBytes(of: stream) > 0)
+        watches.hub.receive(.cancel(0), on: stream)
+        try watches.settle()
+        let responses = watches.take(stream)
+        #expect(responses.map(\.watchID) == [0, 0, 0, 0, 1, 1, 1])
+        #expect(responses.map(\.fragment) == [true, true, false, false, true, true, false] && responses[3].canceled)
+        #expect(watches.hub.heldBytes(of: stream) == 0)
+    }
+
     /// Watches that wait, for the client to read or for a later revision, go in no more time for being many: with a
     /// search for each this takes minutes.
     @Test(.timeLimit(.minutes(1))) func manyWatchesEndTogether() throws {

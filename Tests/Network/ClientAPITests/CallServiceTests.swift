@@ -118,37 +118,18 @@ import Testing
         #expect(
             a.events == [.fail(1, error.code.rawValue, error.message), .fail(3, error.code.rawValue, error.message)])
         #expect(service.callsUnderWay == 0)
+        #expect(service.counters.refusals == [.mailbox: 2] && a.workBytes == 0)
     }
 
-    @Test func refusesWhenTooManyAreUnderWay() {
-        var limits = CallLimits()
-        limits.callsUnderWay = 2
-        let service = makeService(loop, member, limits: limits)
+    @Test func aCallCountsAsWorkUntilTheMemberAnswersThoughItIsCancelled() {
+        let service = makeService(loop, member)
         let a = FakeConnection(id: 1)
-        receive(service, a, (0..<3).map { call(Int32(2 * $0 + 1), .range, keyed("k")) })
-        #expect(a.events == [.fail(5, 2, "etcdserver: too many requests")])
-        #expect(member.submissions.map(\.count) == [2])
-    }
-
-    /// Each leaves for others what it takes itself.
-    @Test func oneClientDoesNotTakeAllPlaces() {
-        var limits = CallLimits()
-        limits.memory = MemoryBudget(limit: 1 << 20)
-        let service = makeService(loop, member, limits: limits)
-        let greedy = FakeConnection(id: 1)
-        let polite = FakeConnection(id: 2)
-        receive(service, greedy, (0..<200).map { call(Int32(2 * $0 + 1), .put, keyed("k")) })
-        let refusals = greedy.events.count {
-            if case .fail(_, 2, "etcdserver: too many requests") = $0 { true } else { false }
-        }
-        #expect((130...140).contains(refusals))
-        receive(service, polite, (0..<20).map { call(Int32(2 * $0 + 1), .put, keyed("k")) })
-        #expect(polite.events.isEmpty)
-        // Its places come free with the answers.
+        receive(service, a, [call(1, .put, keyed("k")), call(3, .put, keyed("k"))])
+        service.cancelled(1, on: a)
+        #expect(a.workBytes == 2 * keyed("k").count)
         member.answer(member.submissions[0].map { ($0.callID, .success([])) })
         loop.run()
-        #expect(greedy.workBytes == 0)
-        #expect(polite.workBytes > 0)
+        #expect(a.workBytes == 0)
     }
 
     @Test func theMemberHearsOfLongReadsThatAreCancelled() throws {
@@ -321,17 +302,14 @@ import Testing
 @Suite struct TicketTableTests {
     @Test(arguments: [UInt64](1...5)) func findsWhatWaitsAndNothingElse(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
-        var table = PendingCalls<Int>(limit: 16)
+        var table = PendingCalls<Int>()
         var waiting: [(callID: UInt64, value: Int)] = []
         var gone: [UInt64] = []
         for step in 0..<2000 {
             if Bool.random(using: &random) {
                 let callID = table.insert(step)
-                #expect((callID == nil) == (waiting.count == 16), "seed \(seed)")
-                if let callID {
-                    #expect(!gone.contains(callID) && !waiting.contains { $0.callID == callID }, "seed \(seed)")
-                    waiting.append((callID, step))
-                }
+                #expect(!gone.contains(callID) && !waiting.contains { $0.callID == callID }, "seed \(seed)")
+                waiting.append((callID, step))
             } else if let index = waiting.indices.randomElement(using: &random) {
                 let (callID, value) = waiting.remove(at: index)
                 #expect(table.remove(callID) == value, "seed \(seed)")

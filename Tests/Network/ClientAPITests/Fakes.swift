@@ -104,6 +104,9 @@ final class FakeConnection: CallConnection {
 
     func client(of stream: StreamID) -> UInt32 { id }
     func reserve(_ bytes: Int, for stream: StreamID) -> Bool { bytes <= room }
+    func hold(_ bytes: Int, for stream: StreamID) {}
+    func beginWork(requestBytes: Int) { workBytes += requestBytes }
+    func endWork(requestBytes: Int) { workBytes -= requestBytes }
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>) { events.append(.respond(stream, Array(message))) }
     func send(_ stream: StreamID, message: ArraySlice<UInt8>) { events.append(.send(stream, Array(message))) }
     func send(_ stream: StreamID, piece: ArraySlice<UInt8>, left: Int) {

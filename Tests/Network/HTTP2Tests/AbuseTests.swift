@@ -1,3 +1,4 @@
+import Base
 import Foundation
 import HTTP2TestSupport
 import MartletConnections
@@ -96,7 +97,7 @@ private let calm: UInt32 = 11
 
     @Test func refusesStreamsAboveTheLimit() throws {
         var configuration = HTTP2ServerConfiguration()
-        configuration.maxOpenStreams = 10
+        configuration.maxOpenStreamsPerLoop = 20
         let connection = try RawConnection(configuration)
         _ = try connection.send(Frame.hello)
         var frames: [ReceivedFrame] = []
@@ -104,6 +105,7 @@ private let calm: UInt32 = 11
         #expect(connection.service.received.count == 10)
         #expect(CallResult(frames, stream: 21).reset == 7)
         #expect(CallResult(frames, stream: 23).reset == 7)
+        #expect(connection.service.refusals == [.streams, .streams])
         connection.service.release()
         connection.loop.run()
         #expect(CallResult(try connection.received(), stream: 19).grpc == "0")
@@ -112,7 +114,7 @@ private let calm: UInt32 = 11
 
     @Test func limitsUnfinishedRequests() throws {
         var configuration = HTTP2ServerConfiguration()
-        configuration.maxHeldRequestBytes = 10_000
+        configuration.memory = MemoryBudget(limit: 20_000)
         let connection = try RawConnection(configuration)
         _ = try connection.send(Frame.hello)
         var frames: [ReceivedFrame] = []
@@ -125,23 +127,26 @@ private let calm: UInt32 = 11
         #expect(statuses == [nil, nil, nil, "8", "8"])
         // The others are still good, and make room when they end.
         #expect(CallResult(try connection.send(Frame.data(1, [1], end: true))).grpc == "0")
-        let late = try connection.send(Call.unary(11, echo, [UInt8](repeating: 2, count: 3000)))
+        var late = try connection.send(Call.unary(11, echo, [UInt8](repeating: 2, count: 3000)))
+        // So small a budget has room for one call at a time, and two that never end are ahead of this one.
+        late += try connection.advance(MemoryShare.patience * 3)
         #expect(CallResult(late, stream: 11).grpc == "0")
     }
 
     @Test("An unfinished request counts with its whole buffer, and a mere announcement with nothing")
     func buffersCount() throws {
         var configuration = HTTP2ServerConfiguration()
-        configuration.maxHeldRequestBytes = 20_000
+        configuration.memory = MemoryBudget(limit: 20_000)
         let connection = try RawConnection(configuration)
         _ = try connection.send(Frame.hello)
-        let statuses = try [0, 0, 0, 1000, 1000, 1000].enumerated().map { index, arrived in
+        let statuses = try [0, 0, 0, 3000, 3000, 3000].enumerated().map { index, arrived in
             let stream = UInt32(2 * index + 1)
             let body = Call.message(pattern(arrived), length: 8000)
             let frames = try connection.send(Frame.headers(stream, Call.fields(echo)) + Frame.data(stream, body))
             return CallResult(frames, stream: stream).grpc
         }
         #expect(statuses == [nil, nil, nil, nil, nil, "8"])
+        #expect(connection.service.refusals == [.requestMemory])
     }
 
     /// Each of these would have all that there is for the connections of a loop.
@@ -243,7 +248,7 @@ private let calm: UInt32 = 11
     /// A client that opens no window gets no more than the limit queued.
     @Test func limitsQueuedAnswers() throws {
         var configuration = HTTP2ServerConfiguration()
-        configuration.maxQueuedResponseBytes = 100_000
+        configuration.memory = MemoryBudget(limit: 200_000)
         let connection = try RawConnection(configuration)
         _ = try connection.send(Frame.preface + Frame.settings([(4, 0)]))
         var frames: [ReceivedFrame] = []
@@ -297,15 +302,6 @@ private let calm: UInt32 = 11
         #expect(connection.isOpen)
         _ = try connection.advance(.seconds(10))
         #expect(!connection.isOpen)
-    }
-
-    @Test func closesConnectionsAboveTheLimit() throws {
-        var configuration = HTTP2ServerConfiguration()
-        configuration.maxConnectionsPerLoop = 0
-        let connection = try RawConnection(configuration)
-        _ = try connection.send(Frame.hello)
-        #expect(!connection.isOpen)
-        #expect(connection.service.opened == 0)
     }
 }
 

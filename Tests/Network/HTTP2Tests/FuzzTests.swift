@@ -1,5 +1,6 @@
 import Base
 import HTTP2TestSupport
+import MartletConnections
 import MartletHTTP2
 import NIOCore
 import NIOEmbedded
@@ -10,9 +11,8 @@ import Testing
     private static func limits() -> HTTP2ServerConfiguration {
         var configuration = HTTP2ServerConfiguration()
         configuration.maxMessageBytes = 5000
-        configuration.maxOpenStreams = 50
-        configuration.maxHeldRequestBytes = 20_000
-        configuration.maxQueuedResponseBytes = 50_000
+        configuration.maxOpenStreamsPerLoop = 100
+        configuration.memory = MemoryBudget(limit: 100_000)
         configuration.resetBurst = 200
         return configuration
     }

@@ -1,4 +1,5 @@
 import HTTP2TestSupport
+import MartletConnections
 import MartletHTTP2
 import Testing
 
@@ -39,7 +40,7 @@ import Testing
     /// A client that does not take the answer: it is told by a reset, since it would not look for gRPC's status.
     @Test func unreadAnswersAreLimited() throws {
         var configuration = HTTP2ServerConfiguration()
-        configuration.maxQueuedResponseBytes = 100_000
+        configuration.memory = MemoryBudget(limit: 200_000)
         let connection = try RawConnection(configuration, takesHTTP: true)
         _ = try connection.send(Frame.hello + Frame.headers(1, Self.fields) + Frame.headers(3, Self.fields))
         var frames: [ReceivedFrame] = []

@@ -76,6 +76,23 @@ import Testing
         #expect((isCompressed ? try Gzip.decompress(message, limit: count) : message) == pattern(count))
     }
 
+    @Test func oneResponseAtATimeMayExceedTheBudget() throws {
+        var configuration = HTTP2ServerConfiguration()
+        configuration.memory = MemoryBudget(limit: 100_000)
+        let first = try RawConnection(configuration)
+        _ = try first.send(Frame.hello)
+        var frames = try first.send(Call.unary(1, sized, size(300_000)))
+        let second = try RawConnection(beside: first)
+        _ = try second.send(Frame.hello + Call.unary(1, TestService.Method.hold.path, [1]))
+        let waiting = try #require(second.service.connection)
+        #expect(!waiting.reserve(300_000, for: 1))
+        #expect(CallResult(try second.send(Call.unary(3, sized, size(300_000))), stream: 3).grpc == "8")
+        #expect(CallResult(try second.send(Call.unary(5, sized, size(10_000))), stream: 5).grpc == "0")
+        frames += try first.send(Frame.windowUpdate(0, 1 << 20) + Frame.windowUpdate(1, 1 << 20))
+        #expect(CallResult(frames).body == Call.message(pattern(300_000)))
+        #expect(waiting.reserve(300_000, for: 1))
+    }
+
     @Test func reservationsStopBeforeResponsesAreRefused() throws {
         var configuration = HTTP2ServerConfiguration()
         configuration.memory = MemoryBudget(limit: 100_000)

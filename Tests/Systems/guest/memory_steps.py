@@ -21,9 +21,9 @@ def limit(folder: Path) -> None:
     for key in keys:
         request(member.port, "/v3/kv/put", f'{{"key": "{key}", "value": "{value}"}}')
 
-    # A response may take half of the clients' budget: an eighth of the limit, and 256 MiB without one.
+    # A response in JSON may take the clients' budget: a quarter of the limit, and 512 MiB without one.
     try:
-        member.call("kv/range", limit=LIMIT // 8 // VALUE_BYTES + 4, **EVERYTHING)
+        member.call("kv/range", limit=LIMIT // 4 // VALUE_BYTES + 4, **EVERYTHING)
         raise Failure("the clients' budget does not follow the limit")
     except OSError as error:
         expect("--client-memory-bytes" in str(error), str(error))

@@ -133,7 +133,6 @@ struct ProxyProcess {
         }
         let memory: Int = min(max(flags.number("client-memory-bytes"), 32 * settings.maxRequestBytes), 1 << 50)
         settings.server.memory = MemoryBudget(limit: memory)
-        settings.server.maxQueuedResponseBytes = max(settings.server.maxQueuedResponseBytes, memory / 2)
         settings.server.keepaliveMinTime = time("grpc-keepalive-min-time") ?? .zero
         settings.server.keepaliveInterval = max(time("grpc-keepalive-interval") ?? never, .seconds(1))
         settings.server.keepaliveTimeout = time("grpc-keepalive-timeout") ?? never

@@ -7,6 +7,7 @@ struct ChangesAwaitingWindow {
     struct Change {
         var request: ClientRequest
         var sink: SinkID
+        var since: Instant
         var deadline: Instant
 
         var address: RequestToken { RequestToken(sink: sink, callID: request.callID, client: request.client) }

@@ -28,7 +28,23 @@ extension Member {
     func admit(_ requests: [ClientRequest], from sink: SinkID) {
         let state: MemberState = state
         releaseHeld(in: state)
-        for request in requests { admit(request, from: sink, in: state) }
+        // Many requests are answered at once, so the queues are counted again before one is refused.
+        var room: Int = 0
+        for request in requests {
+            if room <= 0 { room = context.configuration.maxWaitingRequests - waitingRequests }
+            guard room > 0 || request.mayExceedLimit(in: state) else {
+                turnAway(request, context.refusal(.requests), from: sink)
+                continue
+            }
+            room -= 1
+            admit(request, from: sink, in: state)
+        }
+    }
+
+    /// The requests in all queues of the member, except those of maintenance, which have smaller limits.
+    private var waitingRequests: Int {
+        admission.count + context.proposals.awaitingApply.count + rounds.count + ranges.count + leases.forwardedCount
+            + reconfiguration.forwardedCount + transfers.count
     }
 
     /// - Parameters:
@@ -40,38 +56,42 @@ extension Member {
     ) {
         switch state == .serving ? .serve : state.admission(of: request) {
         case .serve:
-            if !hasTurn, !waiting.isEmpty || !isWindowOpen, let cost = costOfWaiting(copy request, from: sink) {
+            if !hasTurn, !admission.awaitingWindow.isEmpty || !isWindowOpen,
+                let cost = costOfWaiting(copy request, from: sink)
+            {
                 return awaitTurn(request, cost, from: sink)
             }
             accept(request, from: sink)
         case .refuse(let error): turnAway(request, error, from: sink)
         case .hold:
-            guard held.count < MemberLimits.pendingRequests else {
-                return turnAway(request, .tooManyRequests, from: sink)
-            }
             let streamLimit: Instant? = request.body.isPartOfStream ? context.now + MemberLimits.streamHold : nil
             let until: Instant? = limit ?? request.deadline ?? streamLimit
-            held.append(RequestsAwaitingState.Held(request: request, sink: sink, until: until), in: state)
+            admission.awaitingState.append(
+                RequestsAwaitingState.Held(request: request, sink: sink, until: until), in: state)
         }
     }
 
-    var hasReleasableRequests: Bool { !held.isEmpty && held.state != state }
+    var hasReleasableRequests: Bool { !admission.awaitingState.isEmpty && admission.awaitingState.state != state }
 
     /// Judges the held requests again if the state has changed.
     func releaseHeld(in state: @autoclosure () -> MemberState) {
-        if held.isEmpty { return }
+        if admission.awaitingState.isEmpty { return }
         let state: MemberState = state()
-        if held.state == state { return }
+        if admission.awaitingState.state == state { return }
         expireHeld()
-        for each in held.takeAll() { admit(each.request, from: each.sink, in: state, heldUntil: each.until) }
+        for each in admission.awaitingState.takeAll() {
+            admit(each.request, from: each.sink, in: state, heldUntil: each.until)
+        }
     }
 
     func expireHeld() {
-        for (each, error) in held.takeEnded(at: context.now) { turnAway(each.request, error, from: each.sink) }
+        for (each, error) in admission.awaitingState.takeEnded(at: context.now) {
+            turnAway(each.request, error, from: each.sink)
+        }
     }
 
     func refuseHeld(_ error: EtcdError) {
-        for each in held.takeAll() { turnAway(each.request, error, from: each.sink) }
+        for each in admission.awaitingState.takeAll() { turnAway(each.request, error, from: each.sink) }
     }
 
     /// - Returns: nil unless the request is a change of keys or leases that has to wait for the window.
@@ -84,26 +104,30 @@ extension Member {
         default: return nil
         }
         // A client's changes keep their order: a revocation may release the lock under which the others were sent.
-        return window.isSmall(cost) && !waiting.contains(ClientKey(sink: sink, client: request.client)) ? nil : cost
+        return admission.window.isSmall(cost) && !isApplyBehind
+            && !admission.awaitingWindow.contains(ClientKey(sink: sink, client: request.client)) ? nil : cost
     }
 
     private func awaitTurn(_ request: consuming ClientRequest, _ cost: Int, from sink: SinkID) {
-        guard waiting.count + context.proposals.awaitingApply.count < MemberLimits.pendingRequests else {
-            return turnAway(request, .tooManyRequests, from: sink)
-        }
         let deadline: Instant = min(request.deadline ?? context.requestLimit, context.requestLimit)
-        waiting.append(ChangesAwaitingWindow.Change(request: request, sink: sink, deadline: deadline), cost: cost)
+        admission.awaitingWindow.append(
+            ChangesAwaitingWindow.Change(request: request, sink: sink, since: context.now, deadline: deadline),
+            cost: cost)
     }
 
-    var isWindowOpen: Bool { window.isOpen && !isBackendBehind }
+    var isWindowOpen: Bool { admission.window.isOpen && !isBackendBehind && !isApplyBehind }
+
+    /// The window forgets changes that take long, so it alone would let the unapplied entries grow.
+    private var isApplyBehind: Bool { context.node.committed - context.node.applied > AdmissionLimits.unappliedEntries }
 
     /// Lets the changes go on that the window has room for. The member's state judges them again.
     func releaseChanges() {
-        if waiting.isEmpty { return }
+        if admission.awaitingWindow.isEmpty { return }
         let state: MemberState = state
         releaseHeld(in: state)
         // A member that sends clients away does so at once.
-        while isWindowOpen || !state.servesClients, let change = waiting.takeNext() {
+        while isWindowOpen || !state.servesClients, let change = admission.awaitingWindow.takeNext() {
+            noteWait(of: change)
             guard change.deadline > context.now else {
                 context.responses.refuse(change.address, .timeout)
                 continue
@@ -115,12 +139,19 @@ extension Member {
     }
 
     func expireChanges() {
-        for change in waiting.takeExpired(at: context.now) { context.responses.refuse(change.address, .timeout) }
-        window.expire(after: context.configuration.electionTimeout, at: context.now)
+        for change in admission.awaitingWindow.takeExpired(at: context.now) {
+            noteWait(of: change)
+            context.responses.refuse(change.address, .timeout)
+        }
+        admission.window.expire(after: context.configuration.electionTimeout, at: context.now)
+    }
+
+    private func noteWait(of change: ChangesAwaitingWindow.Change) {
+        context.metrics.changeWaits.observe((context.now - change.since).inSeconds)
     }
 
     func refuseChanges(_ error: EtcdError) {
-        while let change = waiting.takeNext() { context.responses.refuse(change.address, error) }
+        while let change = admission.awaitingWindow.takeNext() { context.responses.refuse(change.address, error) }
     }
 
     /// Fails a call, or ends the stream of a watch.
@@ -129,6 +160,26 @@ extension Member {
             return context.responses.report(.answer(.unavailable(error), to: id, context.header), to: sink)
         }
         context.responses.refuse(RequestToken(sink: sink, callID: request.callID, client: request.client), error)
+    }
+}
+
+extension MemberContext {
+    /// Counts a refusal.
+    /// - Returns: the client's error.
+    func refusal(_ reason: RefusalReason) -> EtcdError {
+        metrics.refusals[reason, default: 0] += 1
+        return .tooManyRequests
+    }
+}
+
+extension ClientRequest {
+    /// Whether the request joins no queue, or continues a call that was admitted.
+    fileprivate func mayExceedLimit(in state: MemberState) -> Bool {
+        if case .hold = state.admission(of: self) { return false }
+        switch body {
+        case .cancel, .probe(false), .watch(.changes), .watch(.leave), .status, .rangePart: return true
+        default: return false
+        }
     }
 }
 

@@ -23,7 +23,6 @@ struct RequestsAwaitingState {
     var count: Int { held.count }
 
     mutating func append(_ request: Held, in state: MemberState) {
-        assert(held.count < MemberLimits.pendingRequests, "more requests are held than may be")
         assert(held.isEmpty || self.state == state, "a request would overtake those that an earlier state holds")
         self.state = state
         held.append(request)

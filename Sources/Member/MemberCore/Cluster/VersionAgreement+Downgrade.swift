@@ -51,7 +51,7 @@ extension VersionAgreement {
         if action == DowngradeAction.cancel {
             // As in etcd since 3.6: it is no error to cancel a downgrade that was never begun.
             guard isUnderWay else { return answerDowngrade(to: address, context) }
-            return try proposeDowngrade(.none, .downgrade(address), deadline, context)
+            return proposeDowngrade(.none, .downgrade(address), deadline, context)
         }
         guard let current = context.applier.cluster.version else { throw .clusterVersionUnavailable }
         let target = try Self.target(text)
@@ -59,16 +59,15 @@ extension VersionAgreement {
         assert(target < current, "a downgrade from \(current) leads to \(target)")
         guard !isUnderWay else { throw .downgradeInProgress }
         guard action == DowngradeAction.enable else { return answerDowngrade(to: address, context) }
-        try proposeDowngrade(
+        proposeDowngrade(
             DowngradeInfo(isEnabled: true, targetText: "\(target)"), .downgrade(address), deadline, context)
     }
 
     private func proposeDowngrade(
         _ info: DowngradeInfo, _ waiter: RequestsAwaitingApply.Waiter, _ deadline: Instant, _ context: MemberContext
-    ) throws(EtcdError) {
+    ) {
         assert(info.isEnabled != context.applier.cluster.downgrade.isEnabled, "the downgrade has begun or ended before")
         assert(!info.isEnabled || info.target != nil, "members cannot decode the target \(info.targetText)")
-        guard context.proposals.awaitingApply.count < MemberLimits.pendingRequests else { throw .tooManyRequests }
         let id = context.ids.next()
         let message = InternalRequestEncoder.downgrade(enabled: info.isEnabled, target: info.targetText)
         context.proposals.queue(ProposalKind.downgradeInfoSet.entry(message, requestID: id), id)
@@ -110,13 +109,8 @@ extension VersionAgreement {
             })
         else { return }
         context.log(.info, "the cluster has been downgraded", ["cluster-version": "\(target)"])
-        do throws(EtcdError) {
-            try proposeDowngrade(
-                .none, .own(.downgradeEnd), context.now + context.configuration.requestTimeout, context)
-            isEndingDowngrade = true
-        } catch {
-            context.log(.warn, "failed to cancel downgrade", ["error": "\(error)"])
-        }
+        proposeDowngrade(.none, .own(.downgradeEnd), context.now + context.configuration.requestTimeout, context)
+        isEndingDowngrade = true
     }
 
     private func serverVersion(of id: MemberID, _ context: MemberContext) -> SemanticVersion? {

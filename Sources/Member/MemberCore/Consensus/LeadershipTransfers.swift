@@ -28,7 +28,6 @@ struct LeadershipTransfers {
     mutating func accept(
         to target: MemberID, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
-        assert(transfers.count < MemberLimits.pendingRequests, "more transfers than requests may wait")
         assert(deadline > context.now, "a request that has expired is accepted")
         guard context.node.isLeader else { throw .notLeader }
         guard let member = context.applier.cluster[target], !member.isLearner else { throw .badLeaderTransferee }

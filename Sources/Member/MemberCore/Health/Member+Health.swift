@@ -30,7 +30,7 @@ extension Member {
     /// that hangs is for the ``HealthPolicy`` to judge.
     var isBackendBehind: Bool {
         context.applier.backend.isCommitting
-            && backendBacklogBytes + window.bytes >= context.configuration.backendBacklogBytes / 8 * 5
+            && backendBacklogBytes + admission.window.bytes >= context.configuration.backendBacklogBytes / 8 * 5
             && commits.stall(at: context.now) < context.configuration.electionTimeout * 4
     }
 

@@ -30,7 +30,7 @@ struct IntegrityChecks {
     var hasEnteredQuarantine = false
 
     init(_ configuration: MemberConfiguration, now: Instant) {
-        hashes = StoreHashes(limit: MemberLimits.awaitedHashes, now: now)
+        hashes = StoreHashes(limit: AdmissionLimits.awaitedHashes, now: now)
         state = DataIntegrity(
             IntegrityConfiguration(
                 comparisonInterval: configuration.corruptionCheckInterval,
@@ -232,7 +232,9 @@ extension IntegrityChecks {
         _ request: [UInt8], for address: RequestToken, until deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
         assert(deadline > context.now, "a request that has expired waits for a hash")
-        guard hashes.accept(request, for: address, until: deadline, at: context.now) else { throw .tooManyRequests }
+        guard hashes.accept(request, for: address, until: deadline, at: context.now) else {
+            throw context.refusal(.maintenance)
+        }
     }
 
     /// Computes a slice of the hashes that are requested.

@@ -110,10 +110,11 @@ struct Leases {
         context.responses.answer(address, with: message[...])
     }
 
+    var forwardedCount: Int { forwarded.count }
+
     /// Forwards a client's request to the leader, or to the next one if there is none.
     mutating func accept(_ waiter: LeaseWaiter, _ context: MemberContext) throws(EtcdError) {
         guard !waiter.request.isForwarded else { throw .notPrimaryLessor }
-        guard forwarded.count < MemberLimits.pendingRequests else { throw .tooManyRequests }
         forward(waiter, context)
     }
 

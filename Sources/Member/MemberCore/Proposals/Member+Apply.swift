@@ -52,7 +52,7 @@ extension Member {
         context.leader.id = state.leader
         context.leader.term = term
         messages.leaderChanged()
-        window.leaderChanged()
+        admission.window.leaderChanged()
         context.health.leaderChanged()
         leases.leadershipChanged(context)
         if state.leader != .none {
@@ -67,7 +67,7 @@ extension Member {
         if state.leader == .none { context.leader.lostAt = context.now }
         for read in rounds.takeUnconfirmed() {
             guard case .lease(let lease) = read.body else {
-                rounds.enqueue(unlimited: read)
+                rounds.enqueue(read)
                 continue
             }
             // The next leader answers it, and does not check the client's rights: this member has to know them.
@@ -154,7 +154,7 @@ extension Member {
             return false
         }
         // Also if its client has given up: the change was in the way of others until now.
-        window.end(applied.requestID)
+        admission.window.end(applied.requestID)
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }

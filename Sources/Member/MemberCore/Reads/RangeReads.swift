@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletApply
 internal import MartletEtcdProto
 internal import MartletMVCC
@@ -12,7 +13,9 @@ struct RangeReads {
     private let sliceUnits: Int
     private var cold: ColdRows
     private var queue = ReadQueue()
-    private let queueLimit: Int
+    /// See `AdmissionLimits`.
+    private let unfinishedBytes: Int
+    private let keptBytes: Int
     private var pinnedRevisions = RevisionPins()
     private let plannedRows: Int?
     /// One for each plan that a sink has not finished with.
@@ -24,14 +27,17 @@ struct RangeReads {
     init(_ configuration: MemberConfiguration, now: Instant) {
         precondition(configuration.readSlice > 0, "no read would make progress")
         sliceUnits = configuration.readSlice
-        queueLimit = configuration.queuedReads
+        unfinishedBytes = AdmissionLimits.unfinishedResponseBytes(of: configuration.clientMemoryBytes)
+        keptBytes = AdmissionLimits.keptRangeBytes(of: configuration.clientMemoryBytes)
         plannedRows = configuration.plannedRangeRows
         nextSlice = now
         cold = ColdRows(now: now)
     }
 
+    var count: Int { queue.count }
+
     /// When the next slice is due; nil while nothing waits.
-    var due: Instant? { queue.hasNext(holding: MemberLimits.heldResponseBytes) ? nextSlice : nil }
+    var due: Instant? { queue.hasNext(holding: unfinishedBytes) ? nextSlice : nil }
 
     mutating func beginIteration() { budget = ReadBudget(units: MemberLimits.readsPerIteration) }
 
@@ -193,12 +199,6 @@ struct RangeReads {
         assert(read.body != nil || read.run != nil, "there is nothing to read for a request")
         assert(!read.isNested || read.body == nil, "a nested transaction would be read again, and not from its entry")
         assert(read.age == nil || read.body != nil, "the response to a change has a staleness limit")
-        // Clients repeat a call after `too many requests`. So the reads of applied changes have room of their own, and
-        // beyond it an error that leaves the outcome open.
-        let isApplied: Bool = read.body == nil
-        guard queue.count < (isApplied ? 2 * queueLimit : queueLimit) else {
-            return context.responses.refuse(read.address, isApplied ? .timeout : .tooManyRequests)
-        }
         if queue.isEmpty { nextSlice = context.now + Self.pause }
         queue.append(read)
     }
@@ -210,7 +210,7 @@ struct RangeReads {
         guard context.now >= nextSlice, !queue.isEmpty else { return }
         nextSlice = context.now + Self.pause
         budget = ReadBudget(units: sliceUnits)
-        while !budget.isSpent, var read = queue.takeNext(holding: MemberLimits.heldResponseBytes) {
+        while !budget.isSpent, var read = queue.takeNext(holding: unfinishedBytes) {
             step(&read, context)
             queue.refill()
         }
@@ -248,11 +248,11 @@ struct RangeReads {
     private mutating func step(_ run: ReadRun, _ context: MemberContext) throws(StoreError) -> Bool {
         let store: KeyValueStore = context.applier.store
         guard cold.isCold(at: context.now) else {
-            return try run.step(in: store, &budget, keeping: MemberLimits.keptRangeBytes)
+            return try run.step(in: store, &budget, keeping: keptBytes)
         }
         var slice: ReadBudget = self.slice(at: context.now)
         defer { budget.use(slice) }
-        return try run.step(in: store, &slice, keeping: MemberLimits.keptRangeBytes)
+        return try run.step(in: store, &slice, keeping: keptBytes)
     }
 
     /// The rows that reads wait for, unless others are being fetched.

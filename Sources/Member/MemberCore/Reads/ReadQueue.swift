@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
@@ -18,6 +19,9 @@ struct AwaitedRead {
 
     /// Whether the rows of its next slice are in memory; see ``ColdRows``.
     enum Rows { case unchecked, missing, requested, fetched }
+
+    /// Whether it has been among the active reads of the ``ReadQueue``. It then stays there until it ends.
+    var hasPlace: Bool = false
 
     fileprivate var waitsForRows: Bool { rows == .missing || rows == .requested }
 }
@@ -47,10 +51,12 @@ struct ReadQueue {
 
     mutating func append(_ read: AwaitedRead) {
         let client = read.address.client
-        if waiting[client] == nil, hasPlace(for: client) { return putBack(read) }
+        if read.hasPlace || waiting[client] == nil && hasPlace(for: client) { return putBack(read) }
         if waiting[client] == nil { waitingClients.append(client) }
         var read: AwaitedRead = read
         read.rows = .unchecked
+        // Only the memory of active reads is bounded, so this one begins again when it gets a place.
+        if read.body != nil { read.run = nil }
         waiting[client, default: FIFO()].append(read)
         waitingCount += 1
         checkInvariants()
@@ -90,6 +96,7 @@ struct ReadQueue {
     /// Returns an unfinished read from `takeNext` to the queue.
     mutating func putBack(_ read: AwaitedRead) {
         active.append(read)
+        active[active.count - 1].hasPlace = true
         if !roundRobin.contains(read.address.client) { roundRobin.append(read.address.client) }
         checkInvariants()
     }
@@ -123,7 +130,7 @@ struct ReadQueue {
 
     /// Ends a read at its next slice. Most cancellations are of other calls, so old ones make room.
     mutating func cancel(_ address: RequestToken) {
-        if cancelled.count >= MemberLimits.pendingRequests { cancelled = [] }
+        if cancelled.count >= AdmissionLimits.requests { cancelled = [] }
         cancelled.insert(address)
     }
 

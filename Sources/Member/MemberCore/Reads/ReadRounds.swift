@@ -21,19 +21,12 @@ struct ReadRounds {
     /// When the next bounded read is refused.
     var nextDeadline: Instant? { bounded.nextDeadline }
 
-    mutating func enqueue(_ read: LinearizableReads.Read) throws(EtcdError) {
-        try checkRoom()
-        linearizable.enqueue(read)
-    }
+    var count: Int { linearizable.count + bounded.count + awaitingLog.count }
 
-    /// Enqueues requests whose number is limited elsewhere, or that have waited here before.
-    mutating func enqueue(unlimited read: LinearizableReads.Read) { linearizable.enqueue(read) }
+    mutating func enqueue(_ read: LinearizableReads.Read) { linearizable.enqueue(read) }
 
     /// Takes in a read that is to show that the log works, also in a cluster without changes.
-    mutating func enqueue(behindWrite read: LinearizableReads.Read) throws(EtcdError) {
-        try checkRoom()
-        awaitingLog.append((read, nil))
-    }
+    mutating func enqueue(behindWrite read: LinearizableReads.Read) { awaitingLog.append((read, nil)) }
 
     /// The write for such reads, if new ones have come. Raft must have nothing ready.
     mutating func takeWrite(_ context: MemberContext) -> WALWork? {
@@ -57,15 +50,9 @@ struct ReadRounds {
         awaitingLog.removeAll { isMeant($0.read) }
     }
 
-    private func checkRoom() throws(EtcdError) {
-        guard linearizable.count + bounded.count + awaitingLog.count < MemberLimits.pendingRequests else {
-            throw .tooManyRequests
-        }
-    }
-
     /// Takes in a read with a bound on the state's age.
     /// - Returns: the age, if the state is new enough already; nil if the read waits for a read index.
-    mutating func enqueue(_ read: BoundedReads.Read, _ context: MemberContext) throws(EtcdError) -> StateAge? {
+    mutating func enqueue(_ read: BoundedReads.Read, _ context: MemberContext) -> StateAge? {
         assert(read.limit > .zero, "no state is that new: the read has to wait for a read index of its own")
         if let asOf = linearizable.stateAsOf {
             assert(asOf <= context.now, "the state is confirmed for a time to come")
@@ -75,7 +62,6 @@ struct ReadRounds {
                 return age
             }
         }
-        try checkRoom()
         bounded.enqueue(read)
         return nil
     }

@@ -105,35 +105,3 @@ extension AuthOperation {
         }
     }
 }
-
-/// Requests whose simple tokens were created by entries that this member has not applied yet: a client may log in at
-/// one member and continue at another.
-struct RequestsAwaitingTokens {
-    struct Waiting {
-        var request: ClientRequest
-        var sink: SinkID
-        /// The entry that created the token.
-        var index: UInt64
-    }
-
-    private var waiting: [Waiting] = []
-
-    var count: Int { waiting.count }
-
-    mutating func append(_ request: Waiting) {
-        assert(waiting.count < MemberLimits.requestsAwaitingTokens, "more requests wait for tokens than may")
-        assert(request.request.deadline != nil, "a request without a deadline could wait for ever")
-        waiting.append(request)
-    }
-
-    func hasReady(applied: UInt64) -> Bool { waiting.contains { $0.index <= applied } }
-
-    /// Removes the requests whose entry has been applied, and returns them in the order of their arrival.
-    mutating func takeReady(applied: UInt64) -> [Waiting] { take { $0.index <= applied } }
-
-    mutating func take(where isLeaving: (Waiting) -> Bool) -> [Waiting] {
-        if waiting.isEmpty { return [] }
-        defer { waiting.removeAll(where: isLeaving) }
-        return waiting.filter(isLeaving)
-    }
-}

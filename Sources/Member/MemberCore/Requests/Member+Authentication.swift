@@ -23,9 +23,8 @@ extension Member {
                 process(request, from: sink)
             case .later(let index):
                 assert(index > context.appliedIndex.rawValue, "the token is made by an entry that is applied already")
-                guard awaitingTokens.count < MemberLimits.requestsAwaitingTokens else { throw .tooManyRequests }
                 request.deadline = request.deadline.map { min($0, context.requestLimit) } ?? context.requestLimit
-                awaitingTokens.append(.init(request: copy request, sink: sink, index: index))
+                admission.awaitingTokens.append(.init(request: copy request, sink: sink, index: index))
             }
         } catch {
             refuse(request, error, from: sink)
@@ -34,7 +33,7 @@ extension Member {
 
     /// Continues with requests whose tokens are valid here now.
     func acceptAwaitingTokens() {
-        for waiting in awaitingTokens.takeReady(applied: context.appliedIndex.rawValue) {
+        for waiting in admission.awaitingTokens.takeReady(applied: context.appliedIndex.rawValue) {
             admit([waiting.request], from: waiting.sink)
         }
     }
@@ -48,7 +47,9 @@ extension Member {
     func refuseAwaitingTokens(
         _ error: EtcdError, where isLeaving: (RequestsAwaitingTokens.Waiting) -> Bool = { _ in true }
     ) {
-        for waiting in awaitingTokens.take(where: isLeaving) { refuse(waiting.request, error, from: waiting.sink) }
+        for waiting in admission.awaitingTokens.take(where: isLeaving) {
+            refuse(waiting.request, error, from: waiting.sink)
+        }
     }
 
     private func refuse(_ request: ClientRequest, _ error: EtcdError, from sink: SinkID) {

@@ -38,12 +38,12 @@ extension Member {
                     guard error == .permissionDenied || error == .userNotFound, request.isDecidedByQuorum,
                         context.quarantine == nil
                     else { throw error }
-                    return try awaitReadIndex(request, address, deadline, isAuthorized: false)
+                    return awaitReadIndex(request, address, deadline, isAuthorized: false)
                 }
             }
             if let limit = request.maxStaleness, request.body.readsKeys {
-                if limit > .zero { return try acceptBounded(request, limit: limit, address, deadline) }
-                return try awaitReadIndex(request, address, deadline)
+                if limit > .zero { return acceptBounded(request, limit: limit, address, deadline) }
+                return awaitReadIndex(request, address, deadline)
             }
             try dispatch(request, address, deadline)
         } catch {
@@ -61,13 +61,13 @@ extension Member {
             if command.isSerializable {
                 ranges.answerRange(command, in: bytes, to: address, until: readLimit(request), nil, context)
             } else {
-                try awaitReadIndex(request, address, deadline)
+                awaitReadIndex(request, address, deadline)
             }
         case .rangeStream(let bytes):
             if try context.decode({ () throws(WireError) in try RangeCommand(bytes) }).isSerializable {
                 answer(request.body, to: address, until: readLimit(request))
             } else {
-                try awaitReadIndex(request, address, deadline)
+                awaitReadIndex(request, address, deadline)
             }
         case .probe(false):
             if request.requiresLeader { watches.reportLeaderLoss(to: address.sink) }
@@ -75,7 +75,7 @@ extension Member {
         case .txn(_, .serializableRead), .rangePart, .memberList(false), .status, .leases:
             answer(request.body, to: address, until: readLimit(request))
         case .txn(_, .linearizableRead), .memberList(true), .probe(true):
-            try awaitReadIndex(request, address, deadline)
+            awaitReadIndex(request, address, deadline)
         case .put(let bytes): try propose(.put, bytes, request, address, deadline)
         case .deleteRange(let bytes): try propose(.deleteRange, bytes, request, address, deadline)
         case .txn(let bytes, .write): try propose(.txn, bytes, request, address, deadline)
@@ -83,7 +83,7 @@ extension Member {
         case .alarm(let bytes):
             if try context.decode({ () throws(WireError) in try AlarmCommand(bytes) }).action == .get {
                 // `endpoint health` relies on that: etcd puts this request into its log.
-                return try rounds.enqueue(behindWrite: pendingRead(request, address, deadline))
+                return rounds.enqueue(behindWrite: pendingRead(request, address, deadline))
             }
             try context.checkAlarm(bytes)
             try propose(.alarm, bytes, request, address, deadline)
@@ -93,12 +93,10 @@ extension Member {
         case .hashKV(let bytes): try integrity.acceptHash(bytes, for: address, until: deadline, context)
         case .downgrade(let message):
             try VersionAgreement.checkDowngrade(message, context)
-            try awaitReadIndex(request, address, deadline)
+            awaitReadIndex(request, address, deadline)
         case .memberAdd, .memberRemove, .memberUpdate, .memberPromote:
-            try checkChangesUnderWay()
             try reconfiguration.accept(request.body, address, deadline, context)
         case .moveLeader(let target):
-            try checkChangesUnderWay()
             try transfers.accept(to: target, address, deadline, context)
         case .leaseGrant(let bytes):
             try propose(.leaseGrant, try Leases.namingLease(bytes, context), request, address, deadline)
@@ -106,7 +104,7 @@ extension Member {
             try propose(.leaseRevoke, InternalRequestEncoder.leaseRevoke(id), request, address, deadline)
         case .lease(let lease):
             // The leader answers when it has confirmed that it leads, and has applied what was committed before.
-            if context.node.isLeader { return try awaitReadIndex(request, address, deadline) }
+            if context.node.isLeader { return awaitReadIndex(request, address, deadline) }
             try leases.accept(
                 LeaseWaiter(request: lease, address: address, deadline: deadline, identity: request.identity),
                 context)
@@ -117,7 +115,7 @@ extension Member {
             try propose(.authenticate, command.encoded, request, address, deadline)
         case .auth(.localAdministrator): answer(request.body, to: address, until: deadline)
         case .auth(.userName): context.responses.answer(address, with: request.identity.user[...])
-        case .auth: try awaitReadIndex(request, address, deadline)
+        case .auth: awaitReadIndex(request, address, deadline)
         case .watch, .cancel: preconditionFailure("handled before")
         }
     }
@@ -128,14 +126,9 @@ extension Member {
         return request.deadline.map { min($0, limit) } ?? limit
     }
 
-    private func checkChangesUnderWay() throws(EtcdError) {
-        let waiting = context.proposals.awaitingApply.count + reconfiguration.forwardedCount + transfers.count
-        guard waiting < MemberLimits.pendingRequests else { throw .tooManyRequests }
-    }
-
     private func cancel(_ address: RequestToken) {
-        held.cancel(address)
-        if waiting.cancel(address) || integrity.cancelHash(for: address) {
+        admission.awaitingState.cancel(address)
+        if admission.awaitingWindow.cancel(address) || integrity.cancelHash(for: address) {
             context.responses.refuse(address, .canceled)
         } else {
             ranges.cancel(address)
@@ -146,9 +139,9 @@ extension Member {
 
     private func awaitReadIndex(
         _ request: ClientRequest, _ address: RequestToken, _ deadline: Instant, isAuthorized: Bool = true
-    ) throws(EtcdError) {
+    ) {
         assert(deadline > context.now, "a request that has expired waits for a read index")
-        try rounds.enqueue(pendingRead(request, address, deadline, isAuthorized: isAuthorized))
+        rounds.enqueue(pendingRead(request, address, deadline, isAuthorized: isAuthorized))
     }
 
     private func pendingRead(
@@ -164,11 +157,11 @@ extension Member {
     /// - Parameter limit: how old the state may be; above zero.
     private func acceptBounded(
         _ request: ClientRequest, limit: Duration, _ address: RequestToken, _ deadline: Instant
-    ) throws(EtcdError) {
+    ) {
         let read = BoundedReads.Read(
             address: address, body: request.body, identity: request.identity, limit: limit,
             deadline: min(deadline, context.now + limit))
-        if let age = try rounds.enqueue(read, context) {
+        if let age = rounds.enqueue(read, context) {
             answer(request.body, to: address, until: deadline, age)
         }
     }
@@ -238,10 +231,7 @@ extension Member {
         _ deadline: Instant
     ) throws(EtcdError) {
         assert(deadline > context.now, "a request that has expired is proposed")
-        guard context.proposals.awaitingApply.count < MemberLimits.pendingRequests,
-            context.node.committed - context.node.applied <= MemberLimits.unappliedEntries,
-            !isApplyQueueFull
-        else { throw .tooManyRequests }
+        guard !isApplyQueueFull else { throw context.refusal(.diskBacklog) }
         try space.check(kind, message, context)
         let isNested = kind == .txn ? try context.mustNest(message) : false
         let message = isNested ? NestedTxn.request(message) : message
@@ -251,7 +241,7 @@ extension Member {
         let entry = kind.entry(message, requestID: id, identity: identity)
         guard entry.count <= context.configuration.maxRequestBytes else { throw .requestTooLarge }
         context.proposals.queue(entry, id)
-        window.begin(id, bytes: entry.count, at: context.now)
+        admission.window.begin(id, bytes: entry.count, at: context.now)
         context.proposals.awaitingApply.insert(
             id, isNested ? .nestedTxn(address) : .client(address), since: context.now, deadline: deadline)
     }

@@ -148,7 +148,7 @@ struct BackendCommits {
     mutating func requestCopy(
         for address: RequestToken, toHash: Bool, _ context: MemberContext
     ) throws(EtcdError) {
-        guard copies.count + copiesUnderWay < MemberLimits.awaitedCopies else { throw .tooManyRequests }
+        guard copies.count + copiesUnderWay < AdmissionLimits.awaitedCopies else { throw context.refusal(.maintenance) }
         copies.append(
             BackendCopyOrder(
                 address: address, index: context.applier.backend.consistentIndex,
@@ -178,7 +178,7 @@ struct BackendCommits {
         copiesUnderWay += ready.count
         let backend = context.applier.backend
         assert(copies.allSatisfy { $0.index <= backend.consistentIndex }, "a copy waits for what is not applied")
-        assert(copies.count + copiesUnderWay <= MemberLimits.awaitedCopies, "more copies than clients may wait for")
+        assert(copies.count + copiesUnderWay <= AdmissionLimits.awaitedCopies, "more copies than clients may wait for")
         return ready
     }
 

@@ -34,7 +34,7 @@ struct Defragmentation {
     var awaitsCommit: Bool { if case .awaitingCommit = stage { true } else { isRequested } }
 
     mutating func accept(_ address: RequestToken, _ context: MemberContext) throws(EtcdError) {
-        guard waiting.count < MemberLimits.awaitedCopies else { throw .tooManyRequests }
+        guard waiting.count < AdmissionLimits.awaitedCopies else { throw context.refusal(.maintenance) }
         waiting.append((address, context.applier.store.compactRevision))
     }
 

@@ -44,6 +44,10 @@ public struct MemberStatistics: Sendable {
     public var matches: [(member: MemberID, index: LogIndex)] = []
     public var proposalsPending = 0
     public var proposalsFailed: UInt64 = 0
+    /// Requests that a limit has refused.
+    public var refusals: [RefusalReason: UInt64] = [:]
+    /// How long changes have waited for the window, in seconds; those that did not wait are left out.
+    public var changeWaits: Histogram = Histogram(from: 0.001, doubling: 14)
     public var leaderChanges: UInt64 = 0
     public var readIndexesFailed: UInt64 = 0
     public var readIndexesSlow: UInt64 = 0

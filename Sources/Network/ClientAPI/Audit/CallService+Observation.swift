@@ -56,7 +56,7 @@ extension CallService {
             holder.name = Array(bytes[response.range])
             if holder.name.isEmpty { holder.retry = .now() + .seconds(1) }
         }
-        guard let callID = pendingCalls.insert(waiter) else { return holder }
+        let callID: UInt64 = pendingCalls.insert(waiter)
         holder.retry = nil
         requests.append(ClientRequest(callID: callID, body: .auth(.userName), credentials: .simpleToken(token)))
         return holder

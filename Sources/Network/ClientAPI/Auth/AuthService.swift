@@ -21,7 +21,7 @@ struct AuthService {
         let request = try AuthRequests.decode(Etcdserverpb_AuthenticateRequest.self, message)
         while true {
             let revision: UInt64
-            do { revision = try await check(request, bytes: message.count) } catch {
+            do { revision = try await check(request) } catch {
                 // Other failures, such as a timeout, say nothing about the credentials.
                 if let reason = error as? EtcdError, reason == .authFailed || reason == .noPasswordUser {
                     logger.warning("invalid authentication was requested", metadata: ["user": "\(request.name)"])
@@ -45,9 +45,9 @@ struct AuthService {
     }
 
     /// - Returns: the revision of users and roles at which the password was right.
-    private func check(_ request: Etcdserverpb_AuthenticateRequest, bytes: Int) async throws -> UInt64 {
+    private func check(_ request: Etcdserverpb_AuthenticateRequest) async throws -> UInt64 {
         let account = try Account(await member.auth(.account(Array(request.name.utf8))))
-        guard try await passwords.isRight(Array(request.password.utf8), account.password, requestBytes: bytes) else {
+        guard try await passwords.isRight(Array(request.password.utf8), account.password) else {
             throw EtcdError.authFailed
         }
         return account.revision
@@ -56,7 +56,7 @@ struct AuthService {
     func addUser(_ message: [UInt8]) async throws -> [UInt8] {
         var request = try AuthRequests.decode(Etcdserverpb_AuthUserAddRequest.self, message)
         request.hashedPassword =
-            request.options.noPassword ? "" : try await hash(request.password, requestBytes: message.count)
+            request.options.noPassword ? "" : try await hash(request.password)
         request.password = ""
         return try await member.auth(.change(.authUserAdd, request.serializedBytes()))
     }
@@ -65,17 +65,17 @@ struct AuthService {
     func changePassword(_ message: [UInt8]) async throws -> [UInt8] {
         var request = try AuthRequests.decode(Etcdserverpb_AuthUserChangePasswordRequest.self, message)
         if !request.password.isEmpty {
-            request.hashedPassword = try await hash(request.password, requestBytes: message.count)
+            request.hashedPassword = try await hash(request.password)
         }
         request.password = ""
         return try await member.auth(.change(.authUserChangePassword, request.serializedBytes()))
     }
 
     /// - Returns: bcrypt text in base64, as the log holds it.
-    private func hash(_ password: String, requestBytes: Int) async throws -> String {
+    private func hash(_ password: String) async throws -> String {
         // Only administrators may cause the cost of a hash.
         _ = try await member.auth(.administrator)
-        return Data(try await passwords.hash(Array(password.utf8), requestBytes: requestBytes)).base64EncodedString()
+        return Data(try await passwords.hash(Array(password.utf8))).base64EncodedString()
     }
 }
 

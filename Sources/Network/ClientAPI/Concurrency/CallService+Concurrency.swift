@@ -32,11 +32,13 @@ extension CallService {
         }
         let end: @Sendable (Result<[UInt8]?, any Error>) -> Void = { result in
             eventLoop.execute {
+                if !method.waitsForOtherCalls { bound.value.service.endWork(message.count, on: bound.value.connection) }
                 bound.value.service.observe(method, of: bound.value.origin, request: message, result)
                 bound.value.service.composedEnded(
                     key, method, since: start, result, throughGateway: throughGateway, on: bound.value.connection)
             }
         }
+        if !method.waitsForOtherCalls { beginWork(message.count, on: connection) }
         composed[key] = Task.detached {
             do {
                 end(
@@ -135,7 +137,7 @@ extension CallService {
             let body = try body(self)
             let mayBeHeld = !member.servesClients
             if mayBeHeld, composed[call]?.isCancelled ?? true { throw .canceled }
-            guard let callID = pendingCalls.insert(.local(promise)) else { throw .tooManyRequests }
+            let callID: UInt64 = pendingCalls.insert(.local(promise))
             if mayBeHeld { cancellable[call] = ClientRequest(callID: callID, client: client, body: .cancel) }
             let requiresLeader = awaitingLeader.remove(call) != nil
             requests = [
@@ -149,6 +151,11 @@ extension CallService {
         }
         return promise.futureResult
     }
+}
+
+extension Method {
+    /// Whether the call may last until its own client makes another one, which must not wait behind it.
+    fileprivate var waitsForOtherCalls: Bool { self == .lock || self == .campaign || self == .observe }
 }
 
 private enum ComposedCalls {

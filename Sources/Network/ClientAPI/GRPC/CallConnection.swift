@@ -1,3 +1,4 @@
+internal import Base
 package import MartletConnections
 package import MartletHTTP2
 package import NIOCore
@@ -6,8 +7,9 @@ package import NIOCore
 package protocol CallConnection: AnyObject, SendableMetatype {
     /// Identifies the connection on its event loop.
     var id: UInt32 { get }
-    /// Bytes of memory for the client's requests that the member is working on.
-    var workBytes: Int { get set }
+    /// See ``ServerConnection/beginWork(requestBytes:)``.
+    func beginWork(requestBytes: Int)
+    func endWork(requestBytes: Int)
     /// The client behind a stream, as ``ClientRequest/client`` names it.
     func client(of stream: StreamID) -> UInt32
     var remoteAddress: SocketAddress? { get }
@@ -15,6 +17,7 @@ package protocol CallConnection: AnyObject, SendableMetatype {
     func remoteAddress(of stream: StreamID) -> SocketAddress?
     /// See ``ServerConnection/reserve(_:for:)``.
     func reserve(_ bytes: Int, for stream: StreamID) -> Bool
+    func hold(_ bytes: Int, for stream: StreamID)
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>)
     func send(_ stream: StreamID, message: ArraySlice<UInt8>)
     func send(_ stream: StreamID, piece: ArraySlice<UInt8>, left: Int)
@@ -42,14 +45,7 @@ extension ServerConnection: CallConnection {
 /// The limits of the calls of one event loop.
 package struct CallLimits: Sendable {
     /// The memory budget for requests that are in progress.
-    package var memory = MemoryBudget(limit: 512 << 20)
-    /// Calls that may be in progress at the member; more are refused as too many requests.
-    package var callsUnderWay = 1 << 20
-    /// Responses that may be computed on other threads at a time, each of which may read the whole backend; more are
-    /// refused as too many requests.
-    package var workUnderWay = 4
-    /// Reads that may wait for room for their responses; the responses of further ones are queued or refused.
-    package var postponedReads = 16_384
+    package var memory = MemoryBudget(limit: AdmissionLimits.defaultBudget)
     /// Operations in one list of a transaction. etcd: `--max-txn-ops`.
     package var txnOperations = 128
     /// Slower calls are logged. etcd: `--warning-unary-request-duration`.

@@ -1,3 +1,5 @@
+internal import Base
+internal import MartletConnections
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import MartletMemberCore
@@ -17,9 +19,8 @@ private let readers: NIOThreadPool = {
 extension CallService {
     /// The call remains pending meanwhile.
     func read(_ plan: RangePlan, for callID: UInt64) {
-        let result: EventLoopFuture<[UInt8]?> = readers.runIfActive(eventLoop: eventLoop) {
-            plan.read(limit: MemberLimits.plannedRangeBytes)
-        }
+        let limit: Int = AdmissionLimits.keptRangeBytes(of: limits.memory.limit)
+        let result: EventLoopFuture<[UInt8]?> = readers.runIfActive(eventLoop: eventLoop) { plan.read(limit: limit) }
         result.assumeIsolated().whenComplete { [self] result in
             if let message = try? result.get() {
                 return pass(ResponseBatch.Response(callID: callID, range: message.indices), message, nil, .now())
@@ -30,7 +31,7 @@ extension CallService {
                 request.deadline = call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) }
             }
             if submit([request]) { return }
-            pass(ResponseBatch.Response(callID: callID, range: 0..<0, error: .tooManyRequests), [], nil, .now())
+            pass(ResponseBatch.Response(callID: callID, range: 0..<0, error: refusal(.mailbox)), [], nil, .now())
         }
     }
 }

@@ -2,25 +2,23 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 
-// Reads whose response finds no room. It is dropped, and read again when there is room: waiting takes no memory then.
+// Reads whose response finds no room. It is dropped, and read again when there is room: only its request waits.
 extension CallService {
     /// Bytes. Smaller responses are queued in any case.
     static var smallResponse: Int { 4 << 10 }
-    /// Bytes. Waiting requests are outside the budget, so only small ones may wait.
-    static var largestPostponedRequest: Int { 4 << 10 }
 
     /// - Returns: false when the response is to be sent now.
     func postpone(_ call: Call, responseBytes: Int) -> Bool {
-        guard call.mayBePostponed, !call.connection.reserve(responseBytes, for: call.stream),
-            postponed.count < limits.postponedReads
-        else { return false }
+        guard call.mayBePostponed, !call.connection.reserve(responseBytes, for: call.stream) else { return false }
         // Calls that each keep a part of the room would wait for each other.
         _ = call.connection.reserve(0, for: call.stream)
         let key: CallKey = CallKey(connection: call.connection.id, stream: call.stream)
         postponed[key] = call
+        beginWork(call.requestBytes, on: call.connection)
         waitingOutput.wait(key, on: call.connection, bytes: responseBytes) { [unowned self] in
             // An earlier waiter's turn may have ended this call.
             guard postponed.removeValue(forKey: key) != nil else { return }
+            endWork(call.requestBytes, on: call.connection)
             let again: UnaryCall = UnaryCall(
                 stream: call.stream, method: call.method.rawValue, message: call.message, deadline: call.deadline,
                 metadata: call.metadata)
@@ -36,6 +34,7 @@ extension CallService {
     /// - Returns: false when it was not postponed.
     func cancelPostponed(_ key: CallKey) -> Bool {
         guard let call = postponed.removeValue(forKey: key) else { return false }
+        endWork(call.requestBytes, on: call.connection)
         let now: NIODeadline = .now()
         let isLate: Bool = call.deadline.map { $0 <= now } ?? false
         counters.finish(call.method, isLate ? .deadlineExceeded : .cancelled, after: now - call.start)

@@ -74,7 +74,7 @@ extension CallService {
     /// As in etcd such a stream is refused when it is opened at a member without a leader, even if it stays idle. An
     /// open one outlasts an election.
     private func checkLeader(for key: CallKey) {
-        guard let callID = pendingCalls.insert(.openedStream(key)) else { return endStream(key, .tooManyRequests) }
+        let callID: UInt64 = pendingCalls.insert(.openedStream(key))
         requests.append(ClientRequest(callID: callID, body: .probe(linearizable: false), requiresLeader: true))
     }
 
@@ -97,8 +97,9 @@ extension CallService {
             do throws(WireError) { id = LeaseID(try WireMessage(message).signed(1)) } catch {
                 throw .malformedRequest
             }
-            guard let callID = pendingCalls.insert(.keepAlive(stream)) else { throw .tooManyRequests }
-            stream.begin()
+            let callID: UInt64 = pendingCalls.insert(.keepAlive(stream))
+            keepAlives.renewals += 1
+            stream.begin(among: keepAlives.renewals)
             requests.append(
                 ClientRequest(
                     callID: callID, body: .lease(LeaseRequest(.keepAlive, of: id)),
@@ -110,12 +111,17 @@ extension CallService {
 
     /// Processes a response of the member, which may arrive after the end of the call.
     func renewed(_ stream: KeepAliveStream<Connection>, _ result: Result<ArraySlice<UInt8>, EtcdError>) {
+        keepAlives.renewals -= 1
         guard !stream.isClosed else { return }
         switch result {
         case .success(let message):
             stream.connection.send(stream.key.stream, message: message)
             counters.send(.leaseKeepAlive, bytes: message.count)
-            if stream.finish() { endKeepAlive(stream, nil) } else { stream.connection.flush() }
+            if stream.finish(among: keepAlives.renewals) {
+                endKeepAlive(stream, nil)
+            } else {
+                stream.connection.flush()
+            }
         case .failure(let error): endKeepAlive(stream, error)
         }
     }

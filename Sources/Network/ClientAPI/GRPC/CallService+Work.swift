@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
@@ -6,7 +7,9 @@ internal import NIOPosix
 // Responses that take long to compute, on threads that may block.
 extension CallService {
     func workOut(_ work: @escaping @Sendable () throws(EtcdError) -> [UInt8], for call: Call) {
-        guard workUnderWay < limits.workUnderWay else { return finish(call, .failure(.tooManyRequests)) }
+        guard workUnderWay < AdmissionLimits.fileHashesPerLoop else {
+            return finish(call, .failure(refusal(.maintenance)))
+        }
         workUnderWay += 1
         let result = NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { Result(catching: work) }
         result.assumeIsolated().whenComplete { [self] result in

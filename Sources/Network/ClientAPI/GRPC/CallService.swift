@@ -1,3 +1,4 @@
+package import Base
 package import Logging
 internal import MartletBackend
 internal import MartletConnections
@@ -8,9 +9,6 @@ package import MartletMemberCore
 internal import MartletWatch
 package import NIOCore
 internal import Platform
-
-/// Besides its request: see `Call.memory`.
-private let bytesOfEachCall = 8 << 10
 
 /// Serves the calls of one event loop: checks them, submits those of one read to the member together, and sends the
 /// responses. Used on that loop only.
@@ -50,10 +48,6 @@ package final class CallService<Connection: CallConnection> {
         /// Whether its response may be dropped, and read again when there is room for it.
         var mayBePostponed = false
         var origin = CallOrigin()
-
-        /// Memory for the request while it is in progress. The constant covers the call's stream, its entries in
-        /// several tables, and its response. The member copies only the changes within its `ChangeWindow`.
-        fileprivate var memory: Int { requestBytes + bytesOfEachCall }
     }
 
     /// The parsed metadata of a call.
@@ -74,7 +68,7 @@ package final class CallService<Connection: CallConnection> {
     var certificateNames: [UInt32: String] = [:]
     private let siblings: @Sendable () -> EventLoopFuture<CallCounters>
     private var sink: LoopSink?
-    var pendingCalls: PendingCalls<Waiter>
+    var pendingCalls: PendingCalls<Waiter> = PendingCalls()
     private let memory: MemoryShare
     private var cancellations: Set<CallKey> = []
     /// The cancellations for calls that read many keys, or that may wait in the member.
@@ -119,7 +113,6 @@ package final class CallService<Connection: CallConnection> {
         observation = limits.observesCalls ? CallObservation(audit: limits.audit) : nil
         self.logger = logger
         self.siblings = siblings
-        pendingCalls = PendingCalls(limit: limits.callsUnderWay)
         memory = MemoryShare(of: limits.memory)
         waitingOutput = WaitingOutput(eventLoop: eventLoop)
         counters = CallCounters(measuresCalls: limits.measuresCalls)
@@ -235,10 +228,10 @@ extension CallService {
             (handed.message, handed.metadata) = (call.message, call.metadata)
             handed.origin = origin
             if limits.audit != nil, let change = body.canonicalChange { handed.message = change }
-            handed.mayBePostponed = requestBytes <= Self.largestPostponedRequest && body.readsKeys
+            handed.mayBePostponed = body.readsKeys
             if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
             let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
-            let callID = try register(handed)
+            let callID = register(handed)
             if readsMany || mayBeHeld || body.changesKeys {
                 cancellable[CallKey(connection: connection.id, stream: call.stream)] = ClientRequest(
                     callID: callID, client: connection.client(of: call.stream), body: .cancel)
@@ -257,19 +250,31 @@ extension CallService {
         }
     }
 
-    /// Assigns an ID to a call, if its request fits into memory and into its client's share of it.
-    func register(_ call: Call) throws(EtcdError) -> UInt64 {
-        let share = call.connection.workBytes + call.memory
-        guard memory.hasRoom(for: share, adding: call.memory), let callID = pendingCalls.insert(.call(call)) else {
-            throw .tooManyRequests
-        }
-        count(call, call.memory)
-        return callID
+    /// Assigns an ID to a call that goes to the member.
+    func register(_ call: Call) -> UInt64 {
+        beginWork(call.requestBytes, on: call.connection)
+        return pendingCalls.insert(.call(call))
     }
 
-    private func count(_ call: Call, _ bytes: Int) {
-        memory.add(bytes)
-        call.connection.workBytes += bytes
+    /// Counts a call in progress with its client and in the budget. The member copies only the changes within its
+    /// `ChangeWindow`.
+    func beginWork(_ requestBytes: Int, on connection: Connection) {
+        memory.add(requestBytes + AdmissionLimits.callBytes)
+        connection.beginWork(requestBytes: requestBytes)
+    }
+
+    func endWork(_ requestBytes: Int, on connection: Connection) {
+        memory.add(-requestBytes - AdmissionLimits.callBytes)
+        connection.endWork(requestBytes: requestBytes)
+    }
+
+    package func refused(_ reason: RefusalReason) { counters.refusals[reason, default: 0] += 1 }
+
+    /// Counts a refusal.
+    /// - Returns: the client's error.
+    func refusal(_ reason: RefusalReason) -> EtcdError {
+        refused(reason)
+        return .tooManyRequests
     }
 
     private func forgetCancellation(_ call: Call) {
@@ -283,7 +288,7 @@ extension CallService {
         // The only call on this loop is served faster by the loop itself than by a thread that must be woken.
         let isAccepted = sink.attending { member.submit(requests, sink: sink, isIdle: pendingCalls.count == 1) }
         if isAccepted { return processResponses() }
-        for request in requests { fail(request.callID, with: .tooManyRequests) }
+        for request in requests { fail(request.callID, with: refusal(.mailbox)) }
     }
 
     /// Submits requests to the member; may be called while responses are being processed.
@@ -421,7 +426,7 @@ extension CallService {
         case .inner(let receive): receive(response, bytes)
         case .call(let call):
             observe(call, response, bytes, now)
-            count(call, -call.memory)
+            endWork(call.requestBytes, on: call.connection)
             forgetCancellation(call)
             if isCancelled(call, now) {
                 response.snapshot?.copy.close()
@@ -494,7 +499,7 @@ extension CallService {
         case .inner(let receive): receive(.init(callID: callID, range: 0..<0, error: error), [])
         case .call(let call):
             observe(call.method, of: call.origin, request: call.message, .failure(error))
-            count(call, -call.memory)
+            endWork(call.requestBytes, on: call.connection)
             forgetCancellation(call)
             call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             counters.finish(call.method, error.code)
@@ -545,10 +550,7 @@ extension CallService {
 extension CallService: MemberProbe {
     package func probe(linearizable: Bool) -> EventLoopFuture<EtcdError?> {
         let promise = eventLoop.makePromise(of: EtcdError?.self)
-        guard let callID = pendingCalls.insert(.probe(promise)) else {
-            promise.succeed(.tooManyRequests)
-            return promise.futureResult
-        }
+        let callID: UInt64 = pendingCalls.insert(.probe(promise))
         let request = ClientRequest(
             callID: callID, body: .probe(linearizable: linearizable),
             deadline: Instant(nanoseconds: (NIODeadline.now() + limits.probeTimeout).uptimeNanoseconds))
@@ -556,7 +558,7 @@ extension CallService: MemberProbe {
         if sink.attending({ member.submit([request], sink: sink, isIdle: false) }) {
             processResponses()
         } else {
-            fail(callID, with: .tooManyRequests)
+            fail(callID, with: refusal(.mailbox))
         }
         return promise.futureResult
     }

@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
@@ -5,9 +6,6 @@ internal import NIOCore
 /// One call of `etcdserverpb.Lease/LeaseKeepAlive`, and the number of its renewals in progress. Used on its event loop
 /// only. Pending renewals refer to it, so that a response needs no lookup.
 final class KeepAliveStream<Connection: CallConnection> {
-    /// Renewals of one call that may be in progress before its client has to wait.
-    private static var limit: Int { 4096 }
-
     let key: CallKey
     let connection: Connection
     let client: StreamClient
@@ -26,18 +24,19 @@ final class KeepAliveStream<Connection: CallConnection> {
     }
 
     /// A renewal has been handed to the member.
-    func begin() {
+    /// - Parameter all: the renewals in progress on the event loop.
+    func begin(among all: Int) {
         underWay += 1
-        guard underWay >= Self.limit, !isPaused else { return }
+        guard all >= AdmissionLimits.renewalsPerLoop, !isPaused else { return }
         isPaused = true
         connection.pauseReading(key.stream)
     }
 
     /// The response to a renewal has been sent.
     /// - Returns: whether the call is over with it.
-    func finish() -> Bool {
+    func finish(among all: Int) -> Bool {
         underWay -= 1
-        if isPaused, underWay <= Self.limit / 2 {
+        if isPaused, underWay == 0 || all <= AdmissionLimits.renewalsPerLoop / 2 {
             isPaused = false
             connection.resumeReading(key.stream)
         }
@@ -55,6 +54,8 @@ final class KeepAliveStream<Connection: CallConnection> {
 /// The calls of `etcdserverpb.Lease/LeaseKeepAlive` on one event loop.
 struct KeepAliveStreams<Connection: CallConnection> {
     private var streams: [CallKey: KeepAliveStream<Connection>] = [:]
+    /// The renewals that the member is working on, also for calls that have ended.
+    var renewals: Int = 0
 
     subscript(key: CallKey) -> KeepAliveStream<Connection>? { streams[key] }
 

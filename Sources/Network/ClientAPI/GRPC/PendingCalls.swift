@@ -6,25 +6,18 @@ package struct PendingCalls<Element> {
         var element: Element?
     }
 
-    /// The most calls that may wait.
-    package let limit: Int
     private var slots: [Slot] = []
     private var free: [UInt32] = []
     package private(set) var count = 0
 
-    /// - Parameter limit: the most calls that may wait, at most 2^32 − 1.
-    package init(limit: Int) {
-        precondition(limit > 0 && limit <= Int(UInt32.max))
-        self.limit = limit
-    }
+    package init() {}
 
-    /// - Returns: nil when the table is full. O(1).
-    package mutating func insert(_ element: Element) -> UInt64? {
+    /// O(1).
+    package mutating func insert(_ element: Element) -> UInt64 {
         let index: Int
         if let last = free.popLast() {
             index = Int(last)
         } else {
-            guard slots.count < limit else { return nil }
             index = slots.count
             slots.append(Slot())
         }

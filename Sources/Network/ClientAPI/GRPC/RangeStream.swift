@@ -83,17 +83,11 @@ extension CallService {
 
     private func readPart(_ stream: RangeStream) {
         let call = stream.call
-        do throws(EtcdError) {
-            let callID = try register(call)
-            let request = ClientRequest(
-                callID: callID, client: call.connection.client(of: call.stream), body: .rangePart(stream.next),
-                deadline: call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) })
-            if submit([request]) { return }
-            fail(callID, with: .tooManyRequests)
-        } catch {
-            call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
-            counters.finish(call.method, error.code)
-        }
+        let request = ClientRequest(
+            callID: register(call), client: call.connection.client(of: call.stream), body: .rangePart(stream.next),
+            deadline: call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) })
+        if submit([request]) { return }
+        fail(request.callID, with: refusal(.mailbox))
         call.connection.flush()
     }
 

@@ -232,6 +232,7 @@ final class WatchStreams<Connection: CallConnection> {
         for (number, error) in hub.takeFailures() { fail(number, error) }
         submitFeedRequests()
         var taken: [Int] = []
+        let firstWithOutput: Int = changed.count
         hub.takeOutput { number, bytes, messages in
             changed.append(number)
             guard let stream = streams[number] else { return }
@@ -253,9 +254,18 @@ final class WatchStreams<Connection: CallConnection> {
                 taken.append(number)
             }
         }
+        for number in changed[firstWithOutput...] { holdFragments(of: number) }
         for number in taken { hub.drained(number) }
         pauseReading()
         if hub.hasWork { scheduleWork(in: .zero) }
+    }
+
+    /// Counts the events that stay in memory for a stream's further fragments as its client's.
+    private func holdFragments(of number: Int) {
+        let bytes: Int = hub.heldBytes(of: number)
+        guard bytes > 0, let stream = streams[number], let call = stream.call else { return }
+        stream.reservedBytes = bytes
+        stream.connection?.hold(bytes, for: call.stream)
     }
 
     /// Whether the hub may make responses of `bytes` for a stream. If not, the stream resumes when it may.

@@ -1,3 +1,4 @@
+internal import Base
 internal import Logging
 internal import MartletConnections
 internal import MartletEtcdProto
@@ -17,20 +18,18 @@ final class Gateway: CallConnection {
         /// values between them.
         var bodyBytes: Int { 8 * messageBytes }
         /// The budget for unfinished requests, and for responses that clients do not read.
-        var memory = MemoryBudget(limit: 512 << 20)
+        var memory = MemoryBudget(limit: AdmissionLimits.defaultBudget)
     }
 
     /// How long a large response pauses for other connections.
     private static let pause = TimeAmount.milliseconds(1)
 
     let id: UInt32 = 0
-    /// Each call counts as a client of its own, as a connection over HTTP/1.1 has one at a time: so there is nothing to
-    /// add up in `workBytes`.
+    /// Each call counts as a client of its own, as a connection over HTTP/1.1 has one at a time. So there is no work to
+    /// add up.
     func client(of stream: StreamID) -> UInt32 { UInt32(stream) }
-    var workBytes: Int {
-        get { 0 }
-        set {}
-    }
+    func beginWork(requestBytes: Int) {}
+    func endWork(requestBytes: Int) {}
     var remoteAddress: SocketAddress? { nil }
     func remoteAddress(of stream: StreamID) -> SocketAddress? { calls[stream]?.remoteAddress }
     let eventLoop: any EventLoop
@@ -92,6 +91,13 @@ final class Gateway: CallConnection {
             eventLoop.now - since >= MemoryShare.patience
         else { return }
         call.disconnect()
+    }
+
+    /// Whether a call may hold `bytes`, which are counted already. If not, the refusal is counted.
+    func hasRoom(for bytes: Int, upTo limit: Int = .max, else reason: RefusalReason) -> Bool {
+        if bytes <= limit, memory.hasRoom(for: memory.charge(forResponse: bytes)) { return true }
+        service.refused(reason)
+        return false
     }
 
     /// The number of calls in progress.
@@ -233,6 +239,8 @@ final class Gateway: CallConnection {
 
 extension Gateway {
     func reserve(_ bytes: Int, for stream: StreamID) -> Bool { calls[stream]?.reserve(bytes) ?? true }
+
+    func hold(_ bytes: Int, for stream: StreamID) { calls[stream]?.hold(bytes) }
 
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>) {
         calls.removeValue(forKey: stream)?.finish(.success, message)

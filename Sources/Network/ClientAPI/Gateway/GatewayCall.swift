@@ -75,7 +75,10 @@ final class GatewayCall {
 
     /// The call's part of the gateway's memory: text of its request, messages of its response.
     private var heldBytes = 0 {
-        didSet { gateway.memory.add(heldBytes - oldValue) }
+        didSet {
+            let memory: MemoryShare = gateway.memory
+            memory.add(memory.charge(forResponse: heldBytes) - memory.charge(forResponse: oldValue))
+        }
     }
     /// The part of `heldBytes` that is kept free for the next messages.
     private var reservedBytes = 0 {
@@ -155,7 +158,7 @@ extension GatewayCall {
         guard (messages?.count ?? body.readableBytes) + bytes.readableBytes <= limit else {
             return refuse(GRPCStatus(.resourceExhausted, "martlet: a message of more than \(limit) bytes of JSON"))
         }
-        guard gateway.memory.hasRoom(for: heldBytes) else { return refuse(.tooManyHeldBytes) }
+        guard gateway.hasRoom(for: heldBytes, else: .requestMemory) else { return refuse(.tooManyHeldBytes) }
         if messages != nil {
             messages?.append(bytes)
             readMessages()
@@ -246,10 +249,16 @@ extension GatewayCall {
     func reserve(_ bytes: Int) -> Bool {
         // The pieces of a message stay until the last one has come, so waiting would free nothing.
         guard !isOver, pieces.isEmpty else { return true }
-        let more = bytes - reservedBytes
-        guard more <= 0 || gateway.memory.hasRoomToSpare(for: heldBytes + more, adding: more) else { return false }
-        reservedBytes = bytes
+        let share: Int = gateway.memory.charge(forResponse: heldBytes - reservedBytes + bytes)
+        let more: Int = share - gateway.memory.charge(forResponse: heldBytes)
+        guard more <= 0 || gateway.memory.hasRoomToSpare(for: share, adding: more) else { return false }
+        hold(bytes)
         return true
+    }
+
+    /// See ``ServerConnection/hold(_:for:)``.
+    func hold(_ bytes: Int) {
+        if !isOver { reservedBytes = bytes }
     }
 
     /// The service's next message. It is written with the gateway's next iteration.
@@ -257,7 +266,7 @@ extension GatewayCall {
         guard !isOver, outcome == nil else { return }
         reservedBytes = 0
         heldBytes += message.count
-        guard gateway.memory.hasRoom(for: heldBytes) else { return refuse(.tooManyQueuedBytes) }
+        guard gateway.hasRoom(for: heldBytes, else: .responseMemory) else { return refuse(.tooManyQueuedBytes) }
         if current == nil { current = message } else { waiting.append(message) }
         awaitsDrained = true
     }
@@ -268,7 +277,8 @@ extension GatewayCall {
         guard !isOver, outcome == nil else { return false }
         reservedBytes = 0
         heldBytes += piece.count
-        guard gateway.memory.hasRoom(for: heldBytes) else {
+        // The rest is not in memory yet, so here a refusal does keep the process within its bounds.
+        guard gateway.hasRoom(for: heldBytes, upTo: gateway.limits.memory.limit, else: .responseMemory) else {
             refuse(.tooManyQueuedBytes)
             return false
         }
@@ -288,7 +298,7 @@ extension GatewayCall {
         if let message {
             heldBytes += message.count
             // A small one is written at once.
-            guard message.count < Self.pieceBytes || gateway.memory.hasRoom(for: heldBytes) else {
+            guard message.count < Self.pieceBytes || gateway.hasRoom(for: heldBytes, else: .responseMemory) else {
                 outcome = .tooManyQueuedBytes
                 return write()
             }

@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletHTTP2
 internal import MartletTLS
 internal import MartletUsage
@@ -115,6 +116,7 @@ final class HTTP2Services: GRPCService {
     func connectionOpened(_ connection: ServerConnection) { grpc.connectionOpened(connection) }
     func connectionClosed(_ connection: ServerConnection) { grpc.connectionClosed(connection) }
     func drain() { grpc.drain() }
+    func refused(_ reason: RefusalReason) { grpc.refused(reason) }
 
     func resolve(_ path: [UInt8]) -> MethodResolution {
         path.elementsEqual("/\(KeyUsage.method)".utf8) && routes.gateway != nil

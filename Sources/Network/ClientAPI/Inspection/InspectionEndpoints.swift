@@ -109,7 +109,7 @@ struct InspectionEndpoints {
         _ end: @escaping (Result<JSON, EtcdError>) -> Void
     ) {
         guard let observation = service.observation, observation.scans.count < Self.scanLimit else {
-            return end(.failure(EtcdError(.resourceExhausted, EtcdError.tooManyRequests.message)))
+            return end(.failure(EtcdError(.resourceExhausted, service.refusal(.maintenance).message)))
         }
         observation.scans.count += 1
         let finish: (Result<JSON, EtcdError>) -> Void = { result in

@@ -73,9 +73,7 @@ extension CallService {
         // Without a deadline the member would hold it for as long as it has not caught up.
         let end: NIODeadline = .now() + (timeout ?? limits.probeTimeout)
         let deadline: Instant = Instant(nanoseconds: end.uptimeNanoseconds)
-        guard let callID = pendingCalls.insert(.inner(receive)) else {
-            return receive(ResponseBatch.Response(callID: 0, range: 0..<0, error: .tooManyRequests), [])
-        }
+        let callID: UInt64 = pendingCalls.insert(.inner(receive))
         requests.append(ClientRequest(callID: callID, body: body, deadline: deadline, credentials: credentials.current))
         submit()
     }

@@ -32,6 +32,8 @@ package struct CallCounters: Sendable {
     package private(set) var bytesSent: UInt64 = 0
     /// Responses to bounded reads that were too old when they were to be sent.
     package var boundedReadsLate: UInt64 = 0
+    /// Calls that a limit has refused before they reached the member.
+    package var refusals: [RefusalReason: UInt64] = [:]
     /// Current gauges; see ``CallService/metrics``.
     package var watches = Watches()
     /// Calls by the client's version of the API, in order of first use.
@@ -121,6 +123,7 @@ package struct CallCounters: Sendable {
         bytesReceived += other.bytesReceived
         bytesSent += other.bytesSent
         boundedReadsLate += other.boundedReadsLate
+        refusals.merge(other.refusals, uniquingKeysWith: +)
         watches.streams += other.watches.streams
         watches.watchers += other.watches.watchers
         watches.behind += other.watches.behind

@@ -41,6 +41,7 @@ package struct MetricsPage: Sendable {
         addSickness(to: &out)
         addTLS(to: &out)
         addCalls(to: &out)
+        addAdmission(to: &out)
         addCallDurations(to: &out)
         addProcess(to: &out)
         return out.page

@@ -1,3 +1,4 @@
+import Base
 import MartletHTTP2
 import NIOCore
 import NIOHTTP1
@@ -24,6 +25,8 @@ final class TestService: GRPCService {
         case deaf
         /// Ends the call in success on its first message.
         case leave
+        /// Counts as work until the test finishes it.
+        case work
 
         var isStreaming: Bool { self == .chat || self == .deaf || self == .leave }
 
@@ -86,6 +89,9 @@ final class TestService: GRPCService {
                 connection.respond(call.stream, message: call.message[...])
             case .hold:
                 held.append((call.stream, connection))
+            case .work:
+                connection.beginWork(requestBytes: call.message.count)
+                working.append((call.stream, connection, call.message.count))
             case .size:
                 let count = call.message.reduce(0) { $0 << 8 | Int($1) }
                 connection.respond(call.stream, message: pattern(count)[...])
@@ -161,6 +167,21 @@ final class TestService: GRPCService {
         cancelled.append(stream)
         exchanges[stream] = nil
         streams[Key(connection: connection.id, stream: stream)] = nil
+    }
+
+    private(set) var working: [(stream: StreamID, connection: ServerConnection, bytes: Int)] = []
+    private(set) var refusals: [RefusalReason] = []
+
+    func refused(_ reason: RefusalReason) { refusals.append(reason) }
+
+    /// Answers the oldest calls of `work`.
+    func finishWork(_ count: Int = .max) {
+        for (stream, connection, bytes) in working.prefix(count) {
+            connection.endWork(requestBytes: bytes)
+            connection.respond(stream, message: [7])
+            connection.flush()
+        }
+        working.removeFirst(min(count, working.count))
     }
 
     /// Answers what is held.

@@ -39,6 +39,7 @@ import Testing
         "martlet_divergences_found_total", "martlet_server_quarantined", "martlet_disk_full",
         "martlet_disk_refusing_clients", "martlet_disk_stall_seconds", "martlet_server_commit_stalled",
         "martlet_server_slow_leader_transfers_total", "martlet_tls_reloads_failing",
+        "martlet_requests_refused_total", "martlet_change_wait_seconds",
         // Moments.
         "etcd_debugging_mvcc_slow_watcher_total", "etcd_mvcc_db_open_read_transactions",
         "etcd_server_proposals_pending", "etcd_server_snapshot_apply_in_progress_total", "martlet_disk_backlog_bytes",

@@ -1,0 +1,12 @@
+/// The requests that have reached the member and may not go on yet. Each queue is named for what it waits for. Their
+/// limits are in `AdmissionLimits`; `Member+Admission.swift` moves the requests through them.
+struct AdmissionQueues {
+    var awaitingState: RequestsAwaitingState = RequestsAwaitingState()
+    var awaitingWindow: ChangesAwaitingWindow = ChangesAwaitingWindow()
+    var awaitingTokens: RequestsAwaitingTokens = RequestsAwaitingTokens()
+    var window: ChangeWindow
+
+    init(_ configuration: MemberConfiguration) { window = ChangeWindow(size: configuration.changeWindowBytes) }
+
+    var count: Int { awaitingState.count + awaitingWindow.count + awaitingTokens.count }
+}

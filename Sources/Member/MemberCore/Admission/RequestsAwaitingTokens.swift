@@ -1,0 +1,37 @@
+/// Requests whose simple tokens were created by entries that this member has not applied yet: a client may log in at
+/// one member and continue at another.
+struct RequestsAwaitingTokens {
+    struct Waiting {
+        var request: ClientRequest
+        var sink: SinkID
+        /// The entry that created the token.
+        var index: UInt64
+    }
+
+    private var waiting: [Waiting] = []
+    /// A lower bound of their entries.
+    private var earliestIndex: UInt64 = .max
+
+    var count: Int { waiting.count }
+
+    mutating func append(_ request: Waiting) {
+        assert(request.request.deadline != nil, "a request without a deadline could wait for ever")
+        waiting.append(request)
+        earliestIndex = min(earliestIndex, request.index)
+    }
+
+    func hasReady(applied: UInt64) -> Bool { earliestIndex <= applied }
+
+    /// Removes the requests whose entry has been applied, and returns them in the order of their arrival.
+    mutating func takeReady(applied: UInt64) -> [Waiting] {
+        hasReady(applied: applied) ? take { $0.index <= applied } : []
+    }
+
+    mutating func take(where isLeaving: (Waiting) -> Bool) -> [Waiting] {
+        if waiting.isEmpty { return [] }
+        let leaving: [Waiting] = waiting.filter(isLeaving)
+        waiting.removeAll(where: isLeaving)
+        earliestIndex = waiting.lazy.map(\.index).min() ?? .max
+        return leaving
+    }
+}

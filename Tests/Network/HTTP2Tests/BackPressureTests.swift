@@ -1,0 +1,107 @@
+import Base
+import HTTP2TestSupport
+import MartletConnections
+import MartletHTTP2
+import NIOCore
+import NIOEmbedded
+import Testing
+
+/// Clients that send more at once than the budget holds are slowed down, and none is refused.
+@Suite struct BackPressureTests {
+    private static let budget = 4 << 20
+
+    private func client() throws -> InterleavingClient {
+        var configuration = HTTP2ServerConfiguration()
+        configuration.memory = MemoryBudget(limit: Self.budget)
+        (configuration.streamWindow, configuration.connectionWindow) = (65_535, 128 << 10)
+        let client = InterleavingClient(try RawConnection(configuration))
+        client.connection.service.remembersCalls = false
+        return client
+    }
+
+    @Test(arguments: UInt64(0)..<8) func everyBurstIsServedWithinTheLanes(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let first = try client()
+        let service = first.connection.service
+        let others = try (0..<random.next(below: 3)).map { _ in try RawConnection(beside: first.connection) }
+        let clients = [first] + others.map { InterleavingClient($0) }
+        let sizes = [0, 1019, 1020, 16_384, 16_385, 65_530, 65_531, 120_000]
+        for client in clients {
+            for _ in 0..<300 / clients.count { client.call(.work, bytes: sizes[random.next(below: sizes.count)]) }
+        }
+        var most = 0
+        for round in 0..<5000 where !clients.allSatisfy(\.isDone) {
+            for client in clients { try client.exchange() }
+            most = max(most, service.working.reduce(0) { $0 + $1.bytes })
+            // At first the service finishes nothing, as with a disk that pauses.
+            if round > 100 { service.finishWork(random.next(below: 8)) }
+        }
+        #expect(clients.allSatisfy { $0.isDone && Set($0.statuses.values) == ["0"] }, "seed \(seed)")
+        #expect(most < Self.budget / 4 && service.refusals.isEmpty, "seed \(seed)")
+        for client in clients { try client.exchange() }
+        #expect(clients.allSatisfy { $0.initialWindow == 65_535 }, "seed \(seed)")
+    }
+
+    @Test func largeRequestsKeepOutNeitherSmallOnesNorOtherClients() throws {
+        let greedy = try client()
+        for _ in 0..<100 { greedy.call(.work, bytes: 100_000) }
+        for _ in 0..<50 { try greedy.exchange() }
+        #expect(greedy.initialWindow < 65_535 && greedy.connection.service.working.count < 5)
+        let small = greedy.call(.echo, bytes: 5000)
+        let other = InterleavingClient(try RawConnection(beside: greedy.connection))
+        other.call(.work, bytes: 100_000)
+        for _ in 0..<10 { for client in [greedy, other] { try client.exchange() } }
+        #expect(greedy.statuses == [small: "0"])
+        #expect(Set(greedy.connection.service.working.map(\.connection.id)).count == 2)
+    }
+
+    @Test func requestsThatNeverArriveGiveUpTheirRoom() throws {
+        let honest = try client()
+        let announcement = Frame.headers(1, Call.fields(TestService.Method.work.path))
+        let silent = try RawConnection(beside: honest.connection)
+        _ = try silent.send(Frame.hello + announcement + Frame.data(1, Call.message([], length: 600_000)))
+        honest.call(.work, bytes: 100_000)
+        for _ in 0..<10 { try honest.exchange() }
+        #expect(silent.service.working.isEmpty)
+        silent.loop.advanceTime(by: MemoryShare.patience)
+        for _ in 0..<10 { try honest.exchange() }
+        #expect(silent.service.working.map(\.bytes) == [100_000])
+        // A client that is merely slow still gets its call through.
+        for part in 0..<60 { _ = try silent.send(Frame.data(1, pattern(10_000), end: part == 59)) }
+        _ = try silent.advance(.milliseconds(3))
+        #expect(silent.service.working.map(\.bytes) == [100_000, 600_000])
+    }
+
+    @Test func waitingCallsEndByResetDeadlineAndClose() throws {
+        let client = try client()
+        let (connection, path) = (client.connection, TestService.Method.work.path)
+        let hundred = stride(from: UInt32(1), to: 200, by: 2).flatMap { Call.unary($0, path, [1]) }
+        _ = try connection.send(Frame.hello + hundred)
+        let admitted = connection.service.working.count
+        #expect((20..<50).contains(admitted))
+        _ = try connection.send(Call.unary(201, path, [1], [("grpc-timeout", "50m")]) + Frame.reset(199))
+        #expect(CallResult(try connection.advance(.milliseconds(50)), stream: 201).grpc == "4")
+        #expect(connection.service.cancelled.isEmpty)
+        try connection.channel.close().wait()
+        connection.loop.advanceTime(by: .milliseconds(10))
+        #expect(connection.service.cancelled.count == admitted)
+        connection.service.finishWork()
+        let next = try RawConnection(beside: connection)
+        _ = try next.send(Frame.hello + hundred)
+        #expect(next.service.working.count == admitted)
+    }
+
+    @Test func compressedRequestsCountAsTheyAreUnpacked() throws {
+        let connection = try client().connection
+        let packed = Call.message(Gzip.compress([UInt8](repeating: 0, count: 100_000), isFast: true), compressed: 1)
+        let fields = Call.fields(TestService.Method.work.path, [("grpc-encoding", "gzip")])
+        var calls = Frame.hello
+        for stream in stride(from: UInt32(1), to: 60, by: 2) {
+            calls += Frame.headers(stream, fields)
+            calls += Frame.data(stream, packed, end: true)
+        }
+        _ = try connection.send(calls)
+        _ = try connection.advance(.milliseconds(100))
+        #expect((1...4).contains(connection.service.working.count))
+    }
+}

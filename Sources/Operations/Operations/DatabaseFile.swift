@@ -40,7 +40,9 @@ package struct DatabaseFile {
             var options: Database.Options = Database.Options()
             options.readOnly = !writing
             options.mapCapacity = capacity
-            do throws(BoltError) { return try Database.open(path, on: disk, options: options) } catch .locked {
+            do throws(BoltError) { return try Database.open(path, on: disk, options: options) } catch {
+                // Swift 6.2, which compiles for arm64, crashes on `catch .locked`.
+                guard case .locked = error else { throw error }
                 return nil
             }
         }
@@ -59,7 +61,8 @@ package struct DatabaseFile {
             options.mapCapacity = capacity
             do throws(BackendError) {
                 return try BackendFile.openUntouched(path, on: disk, options: options)
-            } catch .locked {
+            } catch {
+                guard case .locked = error else { throw error }
                 return nil
             }
         }

@@ -91,7 +91,7 @@ package struct Bootstrapper {
     /// A start of etcd after an interrupted replacement leaves an empty database beside the member's own.
     private func namingReplacedFiles(_ error: MemberError) -> MemberError {
         let names: [String] = ((try? disk.list(configuration.snapshotDirectory)) ?? [])
-            .filter { $0.hasPrefix("db.replaced.") }
+            .filter { $0.hasPrefix("db.martlet-aside.") }
         guard error.kind == .corruption, !names.isEmpty else { return error }
         return MemberError(
             error.kind,

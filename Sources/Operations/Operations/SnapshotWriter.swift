@@ -33,7 +33,7 @@ package final class SnapshotWriter: Sendable {
         try file.sync()
         isFinished.store(true, ordering: .relaxed)
         // Another program may be reading the former snapshot. The mark must match none of the user's own files.
-        do { try ReplaceableFile(path, on: LinuxDisk(), mark: "martlet-aside").replace(by: file.path) } catch {
+        do { try ReplaceableFile(path, on: LinuxDisk()).replace(by: file.path) } catch {
             guard (try? LinuxDisk().exists(file.path)) == true else { throw error }
             throw OperationError("\(error); the snapshot is whole, and is kept as \(file.path)")
         }

@@ -18,12 +18,10 @@ package struct ReplaceableFile {
     private let directory: String
     private let asidePrefix: String
 
-    package init(_ path: String, on disk: any Disk) { self.init(path, on: disk, mark: "replaced") }
-
-    /// - Parameter mark: all files named `path.MARK.NUMBER` count as set aside, and a replacement removes them.
-    package init(_ path: String, on disk: any Disk, mark: String) {
+    /// All files named `path.martlet-aside.NUMBER` count as set aside, and a replacement removes them.
+    package init(_ path: String, on disk: any Disk) {
         (self.path, self.disk, directory) = (path, disk, parent(of: path))
-        asidePrefix = "\(path.split(separator: "/").last ?? "").\(mark)."
+        asidePrefix = "\(path.split(separator: "/").last ?? "").martlet-aside."
     }
 
     /// Gives `successor` this file's name, durably. After a crash `putBack` leaves one of the two there.

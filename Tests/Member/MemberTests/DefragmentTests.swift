@@ -138,15 +138,15 @@ import Testing
     @Test func aSecondProcessLeavesAReplacementAlone() throws {
         let disk = SimDisk(isLocal: false)
         let member = try withReplacedSecrets(on: disk)
-        try disk.rename(Self.path, to: Self.path + ".replaced.1")
+        try disk.rename(Self.path, to: Self.path + ".martlet-aside.1")
         let refusal = #expect(throws: MemberError.self) { try start(on: disk) }
         #expect(refusal?.kind == .inUse)
         #expect(throws: BackendError.locked(Self.path)) { try BackendFile.open(Self.path, on: disk) }
         #expect(try !disk.exists(Self.path))
         try member.stop()
         // The log alone would give the same keys, so damage shows that the start takes the file that was set aside.
-        try disk.flipBit(0, at: 20, of: Self.path + ".replaced.1")
-        try disk.flipBit(0, at: 4096 + 20, of: Self.path + ".replaced.1")
+        try disk.flipBit(0, at: 20, of: Self.path + ".martlet-aside.1")
+        try disk.flipBit(0, at: 4096 + 20, of: Self.path + ".martlet-aside.1")
         let damage = #expect(throws: MemberError.self) { try start(on: disk) }
         #expect(damage?.kind == .corruption)
     }
@@ -160,10 +160,10 @@ import Testing
         for number in 0..<40 { try call(KV.put("k\(number)", String(repeating: "v", count: 5_000)), member) }
         try member.stop()
         try BackendFile.open("data/empty", on: disk).close()
-        try disk.rename(Self.path, to: Self.path + ".replaced.1")
+        try disk.rename(Self.path, to: Self.path + ".martlet-aside.1")
         try disk.rename("data/empty", to: Self.path)
         let refusal = #expect(throws: MemberError.self) { try start(on: disk) }
-        #expect(refusal?.description.hasSuffix("as db.replaced.1") == true)
+        #expect(refusal?.description.hasSuffix("as db.martlet-aside.1") == true)
         disk.releaseLocks()
         try disk.remove(Self.path)
         #expect(try KV.pairs(try call(KV.all(), try start(on: disk))).count == 40)

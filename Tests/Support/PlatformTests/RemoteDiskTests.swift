@@ -96,7 +96,7 @@ import Testing
             for effect in effects {
                 for (after, times) in [(0, 1), (1, 1), (2, 1), (0, 9), (1, 9)] {
                     let disk = try disk(isLocal: isLocal)
-                    try disk.install([0], at: "d/db.replaced.9")
+                    try disk.install([0], at: "d/db.martlet-aside.9")
                     let reader = try disk.open("d/db", .read)
                     disk.inject(Fault(operation, after: after, times: times, effect))
                     var keepsFormer: Bool?

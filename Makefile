@@ -100,7 +100,7 @@ package: static ## A Debian package and an archive in .build/package, for machin
 
 .PHONY: installation
 installation: static ## Run the package, the archive and `make install`, also in an empty root and on Debian 11 to 13 (needs root)
-	@for tool in dnsmasq:dnsmasq-base ip:iproute2 openssl; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
+	@for tool in dnsmasq:dnsmasq-base ip:iproute2 openssl strace; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
 	.ci/package
 
 # The folder may still hold the image of an earlier version.

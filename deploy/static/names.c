@@ -16,4 +16,6 @@ __attribute__((constructor)) static void confine_lookups(void) {
     confine("services", "files");
     confine("passwd", "files");
     confine("group", "files");
+    /* Without `multi on` in /etc/host.conf, glibc takes only the first line of /etc/hosts for a name, and Go all. */
+    setenv("RESOLV_MULTI", "on", 0);
 }

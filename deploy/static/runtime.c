@@ -1,5 +1,6 @@
-/* Lets the Swift runtime work in a root without /proc. */
+/* Lets the Swift runtime and glibc work in a root without /proc, and in old container runtimes. */
 #define _GNU_SOURCE
+#include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <limits.h>
@@ -18,6 +19,13 @@ __attribute__((constructor)) static void pass_arguments(int count, char **argume
 char *__wrap_swift_copyAuxiliaryExecutablePath(const char *name) {
     (void)name;
     return NULL;
+}
+
+/* glibc starts threads with clone3, and takes clone only after ENOSYS. The seccomp profile of Docker before 20.10.10
+ * answers EPERM. */
+int __wrap___clone3(void) {
+    errno = ENOSYS;
+    return -1;
 }
 
 int __real_open(const char *path, int flags, ...);

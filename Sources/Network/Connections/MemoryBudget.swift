@@ -85,7 +85,7 @@ public final class MemoryShare {
     public var left: Int { budget.limit - budget.used.load(ordering: .relaxed) - (used - published) }
 
     /// What a response of `bytes` counts as. It is in memory before it is counted, so a refusal would save little. One
-    /// of any size therefore fits while the budget is nearly free, and a second one has to wait for it.
+    /// of any size therefore fits while the budget is nearly free, and a second one that can wait does so.
     public func charge(forResponse bytes: Int) -> Int { min(bytes, budget.limit / 20 * 7) }
 
     /// Whether memory is short enough to disconnect clients that do not read.

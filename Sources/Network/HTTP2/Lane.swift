@@ -31,8 +31,7 @@ struct Lane {
 
     /// A connection gets another call while it has less than is still free. The call's size plays no part, or smaller
     /// calls could keep it out for ever.
-    /// - Parameter hasArrived: the request is in memory already. One such call always passes, so every client advances.
-    func hasRoom(hasArrived: Bool) -> Bool { bytes < share.left || hasArrived && bytes == 0 }
+    var hasRoom: Bool { bytes < share.left }
 }
 
 /// Where a unary call stands with its ``Lane``.
@@ -43,7 +42,7 @@ enum LanePlace {
     case admitted
     /// The same, since before the connection last looked for stalled requests.
     case overdue
-    /// Its request has taken too long to arrive. It asks again when it is complete.
+    /// Its request has stalled. It asks again when it is complete.
     case lapsed
 
     var isCounted: Bool { self == .admitted || self == .overdue }

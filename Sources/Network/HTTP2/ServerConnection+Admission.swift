@@ -33,7 +33,7 @@ extension ServerConnection {
         }
         let lane: Int = Lane.Kind(requestBytes: streams[slot].requestBytes).rawValue
         // A large request must not take the room that other connections have waited for.
-        let mayPass: Bool = hasArrived || lane == Lane.Kind.small.rawValue || !loop.hasWaitingConnections
+        let mayPass: Bool = lane == Lane.Kind.small.rawValue || !loop.hasWaitingConnections
         if mayPass, lanes[lane].queue.isEmpty, hasRoom(for: slot, in: lane) { return admit(slot) }
         if lanes[lane].queue.count > 2 * openStreams {
             lanes[lane].queue = lanes[lane].queue.filter { queuedSlot(of: $0) != nil }[...]
@@ -48,12 +48,11 @@ extension ServerConnection {
     }
 
     private func hasRoom(for slot: Int, in lane: Int) -> Bool {
-        let hasArrived: Bool = streams[slot].requestEnded
-        // The lane of a compressed request is known only after it has been unpacked.
-        guard streams[slot].encoding == .identity else {
-            return lanes.allSatisfy { $0.hasRoom(hasArrived: hasArrived) }
-        }
-        return lanes[lane].hasRoom(hasArrived: hasArrived)
+        guard lane == Lane.Kind.small.rawValue else { return lanes[lane].hasRoom }
+        // A compressed request may turn out to be large.
+        let needed: ArraySlice<Lane> = streams[slot].encoding == .identity ? lanes[lane...lane] : lanes[...]
+        // Each client can have one small call, however full the lanes are. Its request is in memory already.
+        return needed.allSatisfy { $0.hasRoom || $0.bytes == 0 && streams[slot].requestEnded }
     }
 
     private func admit(_ slot: Int) {
@@ -65,11 +64,14 @@ extension ServerConnection {
         watchForStalls()
     }
 
-    private func openWindow(_ slot: Int) {
+    /// Gives a unary call the window for its whole request, and a streaming call what narrow windows take from it.
+    func openWindow(_ slot: Int) {
         guard !streams[slot].hasOpenWindow else { return }
         streams[slot].hasOpenWindow = true
         // Twice the length: nghttp2 returns the credit of padding only when that makes half of the window.
-        let bytes: Int = 2 * (streams[slot].requestBytes + MessageReader.prefixBytes)
+        let bytes: Int =
+            streams[slot].isExchange
+            ? Int(configuration.streamWindow) : 2 * (streams[slot].requestBytes + MessageReader.prefixBytes)
         session.widenWindow(of: streams[slot].id, by: Int32(min(bytes, Int(Int32.max - configuration.streamWindow))))
     }
 
@@ -129,7 +131,7 @@ extension ServerConnection {
             return close()
         }
         guard mustNarrow else { return }
-        for slot in streams.indices where streams[slot].place != .none && streams[slot].place != .queued {
+        for slot in streams.indices where streams[slot].isExchange || ![.none, .queued].contains(streams[slot].place) {
             openWindow(slot)
         }
     }
@@ -145,17 +147,21 @@ extension ServerConnection {
         }
     }
 
-    /// A request that arrives slowly, or never, keeps its window and gives its room to others.
+    /// The requests of a client that sends next to nothing keep their windows, and give their room to others.
     private func releaseStalled() {
         stallTimer = nil
-        for slot in streams.indices {
-            if streams[slot].place == .overdue {
-                leaveLane(slot)
-                streams[slot].place = .lapsed
-            } else if streams[slot].place == .admitted {
+        let isStalled: Bool = exchange(&admittedBytesReceived, with: 0) < AdmissionLimits.smallRequestBytes
+        for slot in streams.indices where streams[slot].place.isCounted {
+            guard isStalled, streams[slot].place == .overdue else {
                 streams[slot].place = .overdue
                 watchForStalls()
+                continue
             }
+            leaveLane(slot)
+            streams[slot].place = .lapsed
+            // Padding can have used up a window that is long enough for the request.
+            openWindow(slot)
         }
+        write()
     }
 }

@@ -67,7 +67,9 @@ extension ServerConnection {
             if deadline <= now { return respond(to: slot, with: .deadlinePassed) }
             noteDeadline(deadline)
         }
-        if loop.paths.isStreaming(head.method) { streamEvents.append(.opened(streams[slot].beginExchange())) }
+        guard loop.paths.isStreaming(head.method) else { return }
+        streamEvents.append(.opened(streams[slot].beginExchange()))
+        if hasNarrowWindows { openWindow(slot) }
     }
 
     /// Whether the path is that of a gRPC method, called before or not. All have a dot, as in `/etcdserverpb.KV/Range`.
@@ -83,6 +85,7 @@ extension ServerConnection {
             held: &heldRequestBytes)
         if holdsTooMuch { return respond(to: slot, with: refusalOfRequest(), httpStatus: 429) }
         streamEvents.append(.opened(streams[slot].beginExchange(head.request)))
+        if hasNarrowWindows { openWindow(slot) }
     }
 
     /// The metadata of the request whose headers have just ended; usually equal to that of the previous request, and
@@ -105,6 +108,7 @@ extension ServerConnection {
         if case .surplus = arrival { session.consumeWithheld(bytes.count, of: stream) }
         session.consume(bytes.count, of: nil)
         guard streams[slot].isReceivingMessage else { return }
+        if streams[slot].place.isCounted { admittedBytesReceived += bytes.count }
         if holdsTooMuch { return respond(to: slot, with: refusalOfRequest()) }
         switch arrival {
         case .nothing, .whole, .surplus: break
@@ -114,7 +118,7 @@ extension ServerConnection {
     }
 
     /// Whether unfinished requests take too much memory, although the client is slowed down.
-    var holdsTooMuch: Bool { !loop.memory.hasRoom(for: heldBytes) }
+    var holdsTooMuch: Bool { !loop.memory.hasRoom(for: heldBytes - grantedBytes) }
 
     func refusalOfRequest() -> GRPCStatus {
         loop.service.refused(.requestMemory)

@@ -43,6 +43,9 @@ public final class ServerConnection {
     private var uncountedBytes: Int = 0 {
         didSet { loop.memory.add(oldValue - uncountedBytes) }
     }
+    /// The part of `heldBytes` that there was room for when it was reserved. It is not judged again, or other clients
+    /// that come later would make this one's further calls fail.
+    private(set) var grantedBytes: Int = 0
     /// By ``Lane/Kind``.
     var lanes: [Lane]
     /// The sizes of the calls that were admitted since the last hand-over to the service.
@@ -51,6 +54,8 @@ public final class ServerConnection {
     /// The loop asks the connection at intervals to admit its queued calls.
     var awaitsAdmission: Bool = false
     var stallTimer: Scheduled<Void>?
+    /// Bytes of admitted requests that have arrived since that timer last fired.
+    var admittedBytesReceived: Int = 0
     /// Bytes kept free for responses that are being produced.
     var reservedBytes = 0 {
         didSet { loop.memory.add(reservedBytes - oldValue) }
@@ -178,6 +183,7 @@ public final class ServerConnection {
     public func hold(_ bytes: Int, for stream: StreamID) {
         guard let slot = streamingSlot(stream) else { return }
         let charge: Int = loop.memory.charge(forResponse: bytes)
+        grantedBytes = max(0, grantedBytes + charge - streams[slot].reservedBytes)
         reservedBytes += charge - streams[slot].reservedBytes
         streams[slot].reservedBytes = charge
     }
@@ -197,11 +203,16 @@ public final class ServerConnection {
         endReservation(slot)
         let bytes = message.count + (hasPrefix ? MessageReader.prefixBytes : 0)
         let charge: Int = uncountedBytes == 0 ? loop.memory.charge(forResponse: bytes) : bytes
-        guard message.count <= UInt32.max, loop.memory.hasRoom(for: heldBytes + charge, adding: charge) else {
+        let share: Int = heldBytes + charge - grantedBytes
+        // A very large response that cannot wait finds room beside one other, such as the events of the same deletion.
+        let hasRoom: Bool =
+            share <= 0
+            || (charge < bytes ? loop.memory.left >= charge : loop.memory.hasRoom(for: share, adding: charge))
+        guard message.count <= UInt32.max, hasRoom else {
             loop.service.refused(.responseMemory)
             return false
         }
-        if charge < bytes { uncountedBytes = bytes - charge }
+        if charge < bytes { (uncountedBytes, grantedBytes) = (bytes - charge, grantedBytes + charge) }
         queuedResponseBytes += bytes
         return true
     }
@@ -332,6 +343,7 @@ public final class ServerConnection {
             for slot in unsentResponses { streams[slot].detachResponse() }
         }
         hasWrittenResponses = false
+        grantedBytes = min(grantedBytes, heldBytes - heldRequestBytes)
         // There may be many idle connections.
         unsentResponses.removeAll(keepingCapacity: unsentResponses.capacity <= 256)
     }

@@ -55,6 +55,32 @@ import Testing
         #expect(Set(greedy.connection.service.working.map(\.connection.id)).count == 2)
     }
 
+    @Test func aCrowdWithRequestsThatNeedNoWindowLetsALongerOneIn() throws {
+        let quiet = try client()
+        let service = quiet.connection.service
+        let crowd = try (0..<20).map { _ in InterleavingClient(try RawConnection(beside: quiet.connection)) }
+        for round in 0..<30 where !quiet.isDone || round <= 3 {
+            if round == 3 { quiet.call(.work, bytes: 200_000) }
+            for client in crowd {
+                if client.isDone { client.call(.work, bytes: 40_000) }
+                try client.exchange()
+            }
+            try quiet.exchange()
+            service.finishWork(3)
+        }
+        #expect(quiet.statuses == [1: "0"])
+    }
+
+    @Test func narrowWindowsDoNotSlowStreamingCalls() throws {
+        let greedy = try client()
+        for _ in 0..<100 { greedy.call(.work, bytes: 100_000) }
+        for _ in 0..<50 { try greedy.exchange() }
+        try #require(greedy.initialWindow < 2000)
+        let chat = greedy.call(.chat, bytes: 30_000)
+        for _ in 0..<2 { try greedy.exchange() }
+        #expect(greedy.statuses == [chat: "0"])
+    }
+
     @Test func requestsThatNeverArriveGiveUpTheirRoom() throws {
         let honest = try client()
         let announcement = Frame.headers(1, Call.fields(TestService.Method.work.path))

@@ -76,7 +76,7 @@ import Testing
         #expect((isCompressed ? try Gzip.decompress(message, limit: count) : message) == pattern(count))
     }
 
-    @Test func oneResponseAtATimeMayExceedTheBudget() throws {
+    @Test func veryLargeResponsesTakeTurnsAndHinderNoSmallOnes() throws {
         var configuration = HTTP2ServerConfiguration()
         configuration.memory = MemoryBudget(limit: 100_000)
         let first = try RawConnection(configuration)
@@ -86,10 +86,17 @@ import Testing
         _ = try second.send(Frame.hello + Call.unary(1, TestService.Method.hold.path, [1]))
         let waiting = try #require(second.service.connection)
         #expect(!waiting.reserve(300_000, for: 1))
-        #expect(CallResult(try second.send(Call.unary(3, sized, size(300_000))), stream: 3).grpc == "8")
-        #expect(CallResult(try second.send(Call.unary(5, sized, size(10_000))), stream: 5).grpc == "0")
+        // Of those that cannot wait, one more fits.
+        let others = try (0..<2).map { _ in try RawConnection(beside: first) }
+        let statuses = try others.map {
+            CallResult(try $0.send(Frame.hello + Call.unary(1, sized, size(300_000)))).grpc
+        }
+        #expect(statuses == [nil, "8"])
+        // The first client now holds more than is free.
+        frames += try first.send(Call.unary(3, sized, size(1000)))
         frames += try first.send(Frame.windowUpdate(0, 1 << 20) + Frame.windowUpdate(1, 1 << 20))
-        #expect(CallResult(frames).body == Call.message(pattern(300_000)))
+        #expect(CallResult(frames).body == Call.message(pattern(300_000)) && CallResult(frames, stream: 3).grpc == "0")
+        _ = try others[0].send(Frame.reset(1))
         #expect(waiting.reserve(300_000, for: 1))
     }
 

@@ -115,7 +115,8 @@ struct CheckCommands: ParsableCommand {
             let count: Double = Double(max(seconds.count, 1))
             let (mean, slowest): (Double, Double) = (seconds.reduce(0, +) / count, seconds.max() ?? 0)
             let deviation: Double = (seconds.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / count).squareRoot()
-            let reached: Double = Double(seconds.count) / (took / .seconds(1))
+            let elapsed: Double = took / Duration.seconds(1)
+            let reached: Double = Double(seconds.count) / elapsed
             let verdicts: [(isGood: Bool, good: String, bad: String, figure: String)] = [
                 (
                     reached > 0.9 * Double(rate), "Throughput is", "FAIL: Throughput too low:",

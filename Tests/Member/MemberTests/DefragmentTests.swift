@@ -123,7 +123,7 @@ import Testing
         let disk = SimDisk(isLocal: false)
         let member = try withReplacedSecrets(on: disk)
         let expected = try KV.pairs(try call(KV.all(), member))
-        disk.add(CrashPoint(id: 1, afterChanges: calls, from: (.rename, "db.replaced")))
+        disk.add(CrashPoint(id: 1, afterChanges: calls, from: (.rename, "db.martlet-aside")))
         member.post([ClientRequest(callID: 1, body: .defragment)])
         _ = member.run { $0.responses[1] != nil }
         #expect((disk.reachedCrashPoint != nil) == (calls < 5))

@@ -9,6 +9,9 @@ internal import NIOCore
 extension ServerConnection {
     /// The window of new and waiting streams while too much has arrived unasked. It lets a request name its length.
     private static let narrowWindow: Int32 = 1 << 10
+    /// How long admitted requests may make no progress. It is short, because haproxy passes on nothing of a client
+    /// while one of its streams lacks a window: the admitted requests then wait for the queued ones.
+    private static let stallInterval: TimeAmount = .milliseconds(150)
 
     /// Counts a call that the service works on, until ``endWork(requestBytes:)``. The client's further calls wait while
     /// too many are counted. So a service must not count a call that can wait for a later one, such as a lock.
@@ -38,8 +41,10 @@ extension ServerConnection {
         if lanes[lane].queue.count > 2 * openStreams {
             lanes[lane].queue = lanes[lane].queue.filter { queuedSlot(of: $0) != nil }[...]
         }
+        // A request that has lapsed is in memory now, so it goes before those that are still at the client.
+        let position: Int = streams[slot].place == .lapsed ? lanes[lane].queue.startIndex : lanes[lane].queue.endIndex
         streams[slot].place = .queued
-        lanes[lane].queue.append(streams[slot].id)
+        lanes[lane].queue.insert(streams[slot].id, at: position)
         loop.awaitAdmission(self)
     }
 
@@ -140,9 +145,7 @@ extension ServerConnection {
 
     private func watchForStalls() {
         guard stallTimer == nil else { return }
-        stallTimer = context?.eventLoop.assumeIsolated().scheduleTask(
-            in: .nanoseconds(MemoryShare.patience.nanoseconds / 2)
-        ) {
+        stallTimer = context?.eventLoop.assumeIsolated().scheduleTask(in: Self.stallInterval) {
             self.releaseStalled()
         }
     }
@@ -150,7 +153,7 @@ extension ServerConnection {
     /// The requests of a client that sends next to nothing keep their windows, and give their room to others.
     private func releaseStalled() {
         stallTimer = nil
-        let isStalled: Bool = exchange(&admittedBytesReceived, with: 0) < AdmissionLimits.smallRequestBytes
+        let isStalled: Bool = exchange(&admittedBytesReceived, with: 0) < Self.narrowWindow
         for slot in streams.indices where streams[slot].place.isCounted {
             guard isStalled, streams[slot].place == .overdue else {
                 streams[slot].place = .overdue

@@ -204,15 +204,17 @@ public final class ServerConnection {
         let bytes = message.count + (hasPrefix ? MessageReader.prefixBytes : 0)
         let charge: Int = uncountedBytes == 0 ? loop.memory.charge(forResponse: bytes) : bytes
         let share: Int = heldBytes + charge - grantedBytes
-        // A very large response that cannot wait finds room beside one other, such as the events of the same deletion.
+        // The long response to a change cannot wait, and cannot be made again. So it may exceed its client's share.
+        let isLong: Bool = bytes > Self.shortResponseBytes
         let hasRoom: Bool =
-            share <= 0
-            || (charge < bytes ? loop.memory.left >= charge : loop.memory.hasRoom(for: share, adding: charge))
+            share <= 0 || loop.memory.hasRoom(for: share, adding: charge)
+            || isLong && loop.memory.left - charge >= configuration.memory.limit / 8
         guard message.count <= UInt32.max, hasRoom else {
             loop.service.refused(.responseMemory)
             return false
         }
-        if charge < bytes { (uncountedBytes, grantedBytes) = (bytes - charge, grantedBytes + charge) }
+        if charge < bytes { uncountedBytes = bytes - charge }
+        if isLong { grantedBytes += max(0, min(share, charge)) }
         queuedResponseBytes += bytes
         return true
     }

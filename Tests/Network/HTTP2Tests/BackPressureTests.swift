@@ -89,7 +89,7 @@ import Testing
         honest.call(.work, bytes: 100_000)
         for _ in 0..<10 { try honest.exchange() }
         #expect(silent.service.working.isEmpty)
-        silent.loop.advanceTime(by: MemoryShare.patience)
+        silent.loop.advanceTime(by: .milliseconds(300))
         for _ in 0..<10 { try honest.exchange() }
         #expect(silent.service.working.map(\.bytes) == [100_000])
         // A client that is merely slow still gets its call through.

@@ -100,6 +100,17 @@ import Testing
         #expect(waiting.reserve(300_000, for: 1))
     }
 
+    @Test func longResponsesThatCannotWaitMayExceedTheShare() throws {
+        var configuration = HTTP2ServerConfiguration()
+        configuration.memory = MemoryBudget(limit: 200_000)
+        let client = try RawConnection(configuration)
+        _ = try client.send(Frame.preface + Frame.settings([(4, 0)]))
+        let statuses = try stride(from: UInt32(1), to: 20, by: 2).map { stream in
+            CallResult(try client.send(Call.unary(stream, sized, size(20_000))), stream: stream).grpc
+        }
+        #expect(statuses.dropLast(2).allSatisfy { $0 == nil } && statuses.last == "8")
+    }
+
     @Test func reservationsStopBeforeResponsesAreRefused() throws {
         var configuration = HTTP2ServerConfiguration()
         configuration.memory = MemoryBudget(limit: 100_000)

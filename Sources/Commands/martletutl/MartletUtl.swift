@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import Base
+internal import FoundationEssentials
 internal import MartletCommandSupport
 
 /// The operator's tool for snapshots, and for data directories that no server is using.
@@ -14,13 +15,24 @@ internal import MartletCommandSupport
 
     static func main() {
         do {
-            let invocation: Invocation = try Invocation(
-                Terminal.words, root: self, syntax: .init(globals: Globals.self, letters: ["w": "write-out"]))
-            var command: any ParsableCommand = try Terminal.parse(invocation, as: self)
-            try command.run()
+            var command: any ParsableCommand = try read(Terminal.words)
+            guard let job = try RestoreJob(command, ProcessInfo.processInfo.environment) else {
+                return try command.run()
+            }
+            try job.run { directory in
+                // Of a flag that is given twice, the last counts.
+                command = try read(Terminal.words + [Array("--data-dir=\(directory)".utf8)])
+                try command.run()
+            }
         } catch {
             Terminal.fail(error)
         }
+    }
+
+    private static func read(_ words: [[UInt8]]) throws -> any ParsableCommand {
+        let invocation: Invocation = try Invocation(
+            words, root: self, syntax: .init(globals: Globals.self, letters: ["w": "write-out"]))
+        return try Terminal.parse(invocation, as: self)
     }
 }
 

@@ -1,6 +1,6 @@
 package import MartletClient
 
-/// A pod of a StatefulSet with a headless service, and what it does to become a member: docs/operating/kubernetes.md.
+/// A pod of a StatefulSet with a headless service, and what it does to become a member: docs/operating/chart.md.
 ///
 /// The first pod founds the cluster alone, and the others join it as learners. So no member ever starts again under an
 /// ID whose votes it has forgotten.

@@ -49,7 +49,7 @@ import Testing
         }
     }
 
-    @Test func theHookRefusesARollbackToAnotherCluster() async throws {
+    @Test func theHookOfAnOlderChartRefusesARollbackToAnotherCluster() async throws {
         let result: Subprocess.Result = try await Subprocess.run(
             "/usr/bin/env",
             [
@@ -60,6 +60,57 @@ import Testing
         // Alone, that flag would start the other cluster beside this one.
         let before: String = result.errorText.components(separatedBy: "--no-hooks")[0]
         #expect(before.contains("`kubectl delete statefulset --cascade=foreground db-r1`"))
+    }
+
+    @Test(arguments: [("before-upgrade", ""), ("before-upgrade", "db-r1"), ("rollback", "db-r1"), ("rollback", "db")])
+    func theHookNeedsNoQuorumToRemoveNobody(occasion: String, running: String) async throws {
+        try await Subprocess.run(
+            tool("martletctl"), ["kubernetes", "shrink", "--pod=db-0", "--replicas=1", "--domain=.invalid"],
+            environment: [
+                "MARTLET_SHRINK_OCCASION": occasion, "MARTLET_STATEFUL_SET": running, "MARTLET_RUNNING_REPLICAS": "1",
+            ]
+        ).succeeded()
+    }
+
+    @Test func aPodServesOnlyWhileNoOtherClusterIsNamed() async throws {
+        try await withDirectory { directory in
+            let word: String = directory + "/set"
+            func name(_ set: String) throws { try set.write(toFile: word, atomically: true, encoding: .utf8) }
+            func said(_ file: String) throws -> String { try String(contentsOfFile: directory + file, encoding: .utf8) }
+            try name("db-r1")
+            let server: [String] = ["/bin/sh", "-c", "echo serving; exec sleep 600"]
+            let pod: ChildProcess = try ChildProcess(
+                tool("martletctl"), arguments(directory + "/data", replicas: 1).dropLast() + server,
+                environment: ["MARTLET_SERVING_SET_FILE": word], outputPath: directory + "/output",
+                errorPath: directory + "/log")
+            defer { pod.signal(.kill) }
+            try await eventually { try said("/log").contains("The release runs db-r1.") }
+            // Silence starts nobody, and stops nobody.
+            try FileManager.default.removeItem(atPath: word)
+            #expect(await pod.waitForEnd(timeout: .seconds(1.5)) == nil)
+            #expect(try said("/output").isEmpty)
+            try name("db")
+            try await eventually { try said("/output") == "serving\n" }
+            try name("")
+            #expect(await pod.waitForEnd(timeout: .seconds(1.5)) == nil)
+            try name("db-r2")
+            #expect(await pod.waitForEnd(timeout: patience) != nil)
+            #expect(try said("/log").contains("The release runs db-r2 now."))
+        }
+    }
+
+    @Test(arguments: ["MARTLET_RESTORED_RECORD", "MARTLET_UNRENAMED_RECORD"])
+    func aReleaseThatHadDataFoundsNothing(variable: String) async throws {
+        try await withDirectory { directory in
+            let pod: ChildProcess = try ChildProcess(
+                tool("martletctl"), arguments(directory + "/data", replicas: 1), environment: [variable: "db"],
+                outputPath: directory + "/output", errorPath: directory + "/log")
+            defer { pod.signal(.kill) }
+            try await eventually {
+                try String(contentsOfFile: directory + "/log", encoding: .utf8).contains("Waiting to enter")
+            }
+            #expect(try contents(directory + "/output").isEmpty)
+        }
     }
 
     @Test func aFounderGetsItsFirstFlagsAgain() async throws {

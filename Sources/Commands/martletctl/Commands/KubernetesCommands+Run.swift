@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import FoundationEssentials
+internal import Glibc
 internal import MartletAdministration
 internal import MartletClient
 internal import MartletCommandSupport
@@ -15,7 +16,8 @@ extension KubernetesCommands {
             "Founds or joins the cluster if there are no data; becomes the server.",
             """
             It gives the server its name, data directory, advertised URLs and initial cluster. A pod joins as a \
-            learner, and a process beside the server promotes it.
+            learner, and a process beside the server promotes it. That process also stops the server when the Helm \
+            release names another cluster.
             """)
 
         @OptionGroup(visibility: .hidden) var globals: Globals
@@ -23,13 +25,16 @@ extension KubernetesCommands {
         @Argument(help: .private) var operands: [Bytes] = []
         @Option(help: "The member's data directory.") var dataDir: String
         @Flag(help: "Never founds a cluster, even if no pod has data.") var joinOnly: Bool = false
-        /// Makes this the process beside the server.
+        /// Makes this the process beside the server, which has this process ID.
+        @Option(help: .private) var beside: String?
+        /// The member that the process beside the server promotes.
         @Option(help: .private) var promote: String?
 
         func run(_ session: Session) async throws {
             let pod: StatefulSetPod = try place.read()
             guard !operands.isEmpty else { throw CommandFailure(.arguments, "the server's command belongs behind --") }
-            if let promote { return try await awaitVote(hexadecimal(promote, of: "member"), pod, session) }
+            let release: PodRelease = PodRelease(of: pod)
+            if let beside { return try await accompany(beside, pod, release, session) }
             // Its data would not be found, and its member be removed as lost.
             for (flag, variable) in [("wal-dir", "ETCD_WAL_DIR"), ("config-file", "ETCD_CONFIG_FILE")] {
                 let isGiven: Bool = operands.contains { word in
@@ -43,13 +48,34 @@ extension KubernetesCommands {
                 "--name=\(pod.name)", "--data-dir=\(dataDir)", "--initial-advertise-peer-urls=\(pod.peerURL)",
                 "--advertise-client-urls=\(scheme)://\(pod.host(of: pod.ordinal)):2379",
             ]
-            let start: Start = try await untilSignal { try await awaitStart(pod, session) }
-            let promoter: [[UInt8]]? = start.id.map { id in
-                ["/proc/self/exe", "--promote=\(String(id, radix: 16))"].map { Array($0.utf8) } + Terminal.words
+            let start: Start = try await untilSignal {
+                try await release.awaitTurn()
+                return try await awaitStart(pod, session)
             }
+            let promotion: [String] =
+                pod.others.isEmpty ? [] : start.id.map { ["--promote=\(String($0, radix: 16))"] } ?? []
+            let companion: [String] = ["/proc/self/exe", "--beside=\(getpid())"] + promotion
             try replaceProcess(
                 by: operands.map(\.bytes) + (flags + start.flags).map { Array($0.utf8) },
-                leaving: pod.others.isEmpty ? nil : promoter)
+                leaving: promotion.isEmpty && !release.canReplaceCluster
+                    ? nil : companion.map { Array($0.utf8) } + Terminal.words)
+        }
+
+        private func accompany(_ server: String, _ pod: StatefulSetPod, _ release: PodRelease, _ session: Session)
+            async throws
+        {
+            guard let parent = pid_t(server), parent > 0 else {
+                throw CommandFailure(.arguments, "--beside takes a process ID")
+            }
+            // Its failure must not end this process, which may still have to stop the server.
+            let promotion: Task<Void, Never> = Task {
+                guard let promote else { return }
+                do { try await awaitVote(hexadecimal(promote, of: "member"), pod, session) } catch {
+                    Terminal.note("This member cannot be promoted: \(error)")
+                }
+            }
+            if release.canReplaceCluster { return try await release.stopWhenReplaced(parent: parent) }
+            await promotion.value
         }
 
         private func awaitStart(_ pod: StatefulSetPod, _ session: Session) async throws -> Start {
@@ -86,12 +112,14 @@ extension KubernetesCommands {
         }
 
         private func enter(_ pod: StatefulSetPod, _ volume: PodVolume, _ client: EtcdClient?) async throws -> Start {
-            try await repeating("to enter the cluster") {
-                if pod.ordinal == 0, !joinOnly, (try? await Self.requireBlank(others: pod)) != nil {
+            let objection: String? = joinOnly ? "--join-only is set" : PodRelease(of: pod).objectionToFounding
+            if pod.ordinal == 0, let objection { Terminal.note("This pod founds no cluster: \(objection).") }
+            return try await repeating("to enter the cluster") {
+                if pod.ordinal == 0, objection == nil, (try? await Self.requireBlank(others: pod)) != nil {
                     Terminal.note("No pod has data. Founding a cluster.")
                     return (nil, pod.foundingFlags(token: try volume.makeFoundingToken()))
                 }
-                guard let client else { throw ClientError(.unavailable, "there are no data, and --join-only is set") }
+                guard let client else { throw ClientError(.unavailable, "there are no data, and no other pods") }
                 switch pod.step(among: try await client.members()) {
                 case .remove(let id):
                     try await client.removeMember(id)

@@ -1,5 +1,4 @@
 internal import ArgumentParser
-internal import FoundationEssentials
 internal import MartletAdministration
 internal import MartletClient
 internal import MartletCommandSupport
@@ -36,43 +35,6 @@ struct KubernetesCommands: ParsableCommand {
             let volume: PodVolume = PodVolume(directory: dataDir)
             guard let stored = try volume.identity(), try await session.isRemoved(stored, from: pod) else { return }
             try volume.setAside(stored)
-        }
-    }
-
-    struct Shrink: ClientCommand {
-        static let configuration: CommandConfiguration = .init(
-            "kubernetes shrink", "Removes the members of the pods beyond --replicas, before these pods are deleted.")
-
-        @OptionGroup(visibility: .hidden) var globals: Globals
-        @OptionGroup var place: Place
-
-        func run(_ session: Session) async throws {
-            let pod: StatefulSetPod = try place.read()
-            // The other cluster's volumes may be gone, or its restore may have failed. Helm does not ask.
-            // After this refusal Helm compares with the refused revision, and so deletes no StatefulSet that runs.
-            if let set = ProcessInfo.processInfo.environment["MARTLET_STATEFUL_SET"], pod.name != "\(set)-0" {
-                throw CommandFailure(
-                    .failed,
-                    """
-                    this rollback would replace the cluster \(set) by another. If you mean that, and the other's \
-                    claims still exist, first stop this one, or both will take writes. Its claims stay. In the \
-                    release's namespace, run `kubectl delete statefulset --cascade=foreground \(set)`, and the same \
-                    for \(set)-backup if it exists. Only then roll back with --no-hooks
-                    """)
-            }
-            guard let client = try session.client(of: pod, Array(0..<pod.replicas)) else { return }
-            try await untilSignal {
-                try await repeating("to remove members") { () -> Void? in
-                    let surplus: [Member] = pod.surplus(among: try await client.members())
-                    // The cluster may spare one that is down, but not one that is up.
-                    for member in surplus {
-                        do { try await client.removeMember(member.id) } catch  where member != surplus.last { continue }
-                        Terminal.note("Removed member \(String(member.id, radix: 16)).")
-                        return nil
-                    }
-                    return ()
-                }
-            }
         }
     }
 }

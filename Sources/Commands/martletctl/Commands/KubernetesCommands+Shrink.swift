@@ -1,0 +1,98 @@
+internal import ArgumentParser
+internal import FoundationEssentials
+internal import MartletAdministration
+internal import MartletClient
+internal import MartletCommandSupport
+
+extension KubernetesCommands {
+    struct Shrink: ClientCommand {
+        /// When the chart runs the hook.
+        private enum Occasion: String {
+            case beforeUpgrade = "before-upgrade"
+            case afterUpgrade = "after-upgrade"
+            case rollback
+
+            /// How long a cluster has to show a quorum.
+            func patience(isShrinking: Bool) -> Duration {
+                switch self {
+                case .beforeUpgrade, .rollback: .seconds(isShrinking ? 30 : 5)
+                // The pods may only be starting, on the volumes of a larger cluster.
+                case .afterUpgrade: .seconds(90)
+                }
+            }
+        }
+
+        static let configuration: CommandConfiguration = .init(
+            "kubernetes shrink", "Removes the members of the pods beyond --replicas, before these pods are deleted.")
+
+        @OptionGroup(visibility: .hidden) var globals: Globals
+        @OptionGroup var place: Place
+
+        func run(_ session: Session) async throws {
+            let pod: StatefulSetPod = try place.read()
+            let variables: [String: String] = ProcessInfo.processInfo.environment
+            let running: String? = variables["MARTLET_STATEFUL_SET"]
+            guard let occasion = variables["MARTLET_SHRINK_OCCASION"].flatMap(Occasion.init) else {
+                if let running, !PodRelease(of: pod).isOwn(running) { throw Self.refusal(toReplace: running) }
+                guard let client = try session.client(of: pod, Array(0..<pod.replicas)) else { return }
+                return try await untilSignal { try await Self.removeSurplus(of: pod, client) }
+            }
+            guard let running, PodRelease(of: pod).isOwn(running) else {
+                return Terminal.note("The release does not run this cluster yet, so no member is removed.")
+            }
+            let size: Int = min(variables["MARTLET_RUNNING_REPLICAS"].flatMap { Int($0) } ?? 0, 99)
+            let isShrinking: Bool = size > pod.replicas
+            guard let client = try session.client(of: pod, Array(0..<max(size, pod.replicas))) else { return }
+            try await untilSignal {
+                if let members = try await Self.members(client, within: occasion.patience(isShrinking: isShrinking)) {
+                    if !pod.surplus(among: members).isEmpty { try await Self.removeSurplus(of: pod, client) }
+                } else if isShrinking, occasion == .beforeUpgrade {
+                    // The cluster may serve, and only be out of this pod's reach. Fewer pods would take its quorum.
+                    throw CommandFailure(
+                        .failed,
+                        "members cannot be removed without a quorum: keep replicas=\(size) until the cluster serves")
+                } else {
+                    // This step may be the one that ends an outage.
+                    Terminal.note(
+                        "No quorum answers, so no member is removed. If the cluster has more than \(pod.replicas) "
+                            + "members and stays down, give it as many replicas as it had, and shrink it then.")
+                }
+            }
+        }
+
+        /// Nil if no quorum has answered in time.
+        private static func members(_ client: EtcdClient, within patience: Duration) async throws -> [Member]? {
+            let end: ContinuousClock.Instant = .now + patience
+            return try await repeating("for the list of members") { () -> [Member]?? in
+                guard ContinuousClock.now < end else { return .some(nil) }
+                return .some(try await client.members())
+            }
+        }
+
+        private static func removeSurplus(of pod: StatefulSetPod, _ client: EtcdClient) async throws {
+            try await repeating("to remove members") { () -> Void? in
+                let surplus: [Member] = pod.surplus(among: try await client.members())
+                // The cluster may spare one that is down, but not one that is up.
+                for member in surplus {
+                    do { try await client.removeMember(member.id) } catch  where member != surplus.last { continue }
+                    Terminal.note("Removed member \(String(member.id, radix: 16)).")
+                    return nil
+                }
+                return ()
+            }
+        }
+
+        /// For a rollback to a revision of chart 0.2.0, whose pods neither stop when they are replaced nor know that
+        /// the release has had data. After this refusal Helm deletes no StatefulSet that runs.
+        private static func refusal(toReplace set: String) -> CommandFailure {
+            CommandFailure(
+                .failed,
+                """
+                this rollback would replace the cluster \(set) by another. If you mean that, and the other's claims \
+                still exist, first stop this one, or both will take writes. Its claims stay. In the release's \
+                namespace, run `kubectl delete statefulset --cascade=foreground \(set)`, and the same for \
+                \(set)-backup if it exists. Only then roll back with --no-hooks
+                """)
+        }
+    }
+}

@@ -1,0 +1,122 @@
+import Foundation
+import TestSupport
+import Testing
+
+/// The restore as the Helm chart's job runs it, again and again.
+@Suite(.serialized) struct RestoreJobTests {
+    private struct Site {
+        let martlet: ServerProgram
+        let directory: String
+
+        /// Runs a member on a volume, puts a value unless it is nil, and returns the value that it had.
+        @discardableResult func serve(_ volume: String, putting value: String? = nil) async throws -> String {
+            let server = try await TestServer.start(martlet, .init(dataDirectory: "\(directory)/\(volume)"))
+            let ctl = EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
+            let found = try await ctl.run(["get", "a", "--print-value-only"]).succeeded()
+            if let value {
+                try await ctl.run(["put", "a", value]).succeeded()
+                let backup = try ChildProcess(
+                    tool("martletctl"), ["backup", "run", directory + "/backup", "--endpoints", server.endpoint],
+                    outputPath: directory + "/backup.log", errorPath: directory + "/backup.log")
+                defer { backup.signal(.kill) }
+                try await eventually {
+                    try await ctl.run(["backup", "get", directory + "/backup", "a"]).text.contains(value)
+                }
+                backup.signal(.kill)
+                _ = await backup.waitForEnd(timeout: .seconds(10))
+            }
+            await server.stop()
+            return found.trimmingCharacters(in: .newlines)
+        }
+
+        func job(
+            _ volume: String, _ target: [String] = [], bump: Int = 1_000_000_000, number: Int = 1, running: Int? = nil,
+            finished: Int? = nil
+        ) async throws -> Subprocess.Result {
+            var variables = ["MARTLET_RESTORE_NUMBER": "\(number)", "MARTLET_RESTORE_ENTRY": "\(target)"]
+            variables["MARTLET_RUNNING_RESTORE"] = running.map(String.init)
+            variables["MARTLET_FINISHED_RESTORE"] = finished.map(String.init)
+            let flags = bump > 0 ? ["--bump-revision=\(bump)", "--mark-compacted"] : []
+            return try await Subprocess.run(
+                tool("martletutl"),
+                ["backup", "restore", "--data-dir=\(directory)/\(volume)", "--initial-cluster-token=\(number)"] + flags
+                    + target + [directory + "/backup"], environment: variables)
+        }
+
+        func has(_ path: String) -> Bool { FileManager.default.fileExists(atPath: "\(directory)/\(path)") }
+    }
+
+    /// Its backup has `March` at revision 2.
+    private func withSite(_ body: (Site) async throws -> Void) async throws {
+        guard let martlet = Programs.martlet(for: "the restore's job") else { return }
+        try await withDirectory { directory in
+            let site = Site(martlet: martlet, directory: directory)
+            try await site.serve("first", putting: "March")
+            try await body(site)
+        }
+    }
+
+    private func expectRefusal(
+        _ result: Subprocess.Result, _ reason: String, at place: SourceLocation = #_sourceLocation
+    ) {
+        #expect(result.status == 1 && result.errorText.contains(reason), "\(result.errorText)", sourceLocation: place)
+    }
+
+    @Test func dataThatHaveServedAreNeverChanged() async throws {
+        try await withSite { site in
+            try await site.job("new", ["--revision=2"], running: 0).succeeded()
+            #expect(try await site.serve("new", putting: "December") == "March")
+            for running in [nil, 1, 2] {
+                try await site.job("new", ["--revision=2"], running: running, finished: 1).succeeded()
+            }
+            expectRefusal(try await site.job("new", running: 1), "cannot be changed")
+            expectRefusal(try await site.job("new", ["--revision=2"], running: 0), "has gone back")
+            // As the job of 0.2.0 has left them.
+            try FileManager.default.removeItem(atPath: site.directory + "/new/restore-receipt")
+            try await site.job("new", ["--revision=2"]).succeeded()
+            #expect(try await site.serve("new") == "December")
+        }
+    }
+
+    @Test(arguments: [1_000_000_000, 0]) func aKeptEntryBringsNoOldStateBack(bump: Int) async throws {
+        try await withSite { site in
+            let history = try #require(names(in: site.directory + "/backup").first { $0.hasPrefix("history-") })
+            let target = ["--revision=2", "--history=\(history)"]
+            try await site.job("new", target, bump: bump).succeeded()
+            try await site.serve("new", putting: "December")
+            expectRefusal(try await site.job("again", target, bump: bump), "went on after restore 1")
+            #expect(!site.has("again") && !site.has("again.new"))
+            // Both ways out that the refusal names.
+            try await site.job("newest", bump: 2 * bump, number: 2).succeeded()
+            #expect(try await site.serve("newest") == "December")
+            try await site.job("older", target, bump: 2 * bump, number: 2).succeeded()
+            #expect(try await site.serve("older") == "March")
+        }
+    }
+
+    @Test func aLostVolumeIsNotFilledAgain() async throws {
+        try await withSite { site in
+            try await site.job("new", running: 1, finished: 1).succeeded()
+            expectRefusal(try await site.job("new", finished: 1), "the number 2")
+            #expect(!site.has("new"))
+            try await site.job("new", number: 2, running: 1, finished: 1).succeeded()
+            #expect(site.has("new/member"))
+        }
+    }
+
+    @Test func anAttemptThatNeverServedIsMadeAnew() async throws {
+        try await withSite { site in
+            try await site.job("new", running: 0).succeeded()
+            try await site.serve("first", putting: "April")
+            expectRefusal(try await site.job("new", ["--revision=99"], running: 0, finished: 1), "does not have")
+            #expect(site.has("new/member"))
+            try await site.job("new", running: 0, finished: 1).succeeded()
+            #expect(try await site.serve("new", putting: "May") == "April")
+            // A recovered member has had no leader either, and has the only copy of its data.
+            try await Subprocess.run(tool("martletutl"), ["recover", site.directory + "/new", "--yes"]).succeeded()
+            try await site.serve("first", putting: "June")
+            try await site.job("new", finished: 1).succeeded()
+            #expect(try await site.serve("new") == "May")
+        }
+    }
+}

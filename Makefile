@@ -172,6 +172,10 @@ HELM := .build/peers/helm/bin/helm
 $(HELM):
 	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/helm --channel conda-forge kubernetes-helm
 
+HELM3 := .build/peers/helm3/bin/helm
+$(HELM3):
+	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/helm3 --channel conda-forge kubernetes-helm=3
+
 COREDNS := .build/peers/coredns/bin/coredns
 $(COREDNS):
 	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/coredns --channel conda-forge coredns
@@ -205,7 +209,7 @@ tutorial: programs ## Run the commands of docs/tutorial.md, and compare their ou
 	Tests/Systems/tutorial $(PROGRAMS)
 
 .PHONY: chart
-chart: image nodes seaweedfs ## The Helm chart on real nodes; PARTS=NAMES for some parts (needs root and micromamba)
+chart: image nodes seaweedfs $(HELM3) ## The Helm chart on real nodes; PARTS=NAMES for some parts (needs root and micromamba)
 	@command -v age-keygen >/dev/null || .ci/deps age
 	Tests/Systems/chart $(IMAGE) $(PARTS)
 

@@ -9,17 +9,17 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from nodes import ROOT, Cluster, Command, Failure, Job, Page, Terminal, Writer, wait_for
+from nodes import ROOT, Cluster, Command, Failure, Job, Node, Page, Terminal, Writer, wait_for
 from sandbox import check, make_certificate
 
 REPOSITORY: str = "registry.example.com/martlet"
-PAGE: Page = Page(ROOT / "docs/operating/kubernetes.md")
+PAGE: Page = Page(ROOT / "docs/operating/chart.md")
 UPGRADE: str = "helm upgrade db deploy/chart --reuse-values"
 MEMBERS: str = "app.kubernetes.io/instance=db,app.kubernetes.io/component notin (backup,shrink,restore)"
 
 
 class Release:
-    def __init__(self, cluster: Cluster, name: str) -> None:
+    def __init__(self, cluster: Cluster, name: str, processor: str = "200m", volumes: int = 12) -> None:
         self.cluster, self.node, self.namespace = cluster, cluster.nodes[0], f"{name}-{uuid.uuid4().hex[:4]}"
         self.folder = self.node.home / self.namespace
         self.folder.mkdir()
@@ -36,12 +36,12 @@ class Release:
             kubectl label namespace {self.namespace} pod-security.kubernetes.io/enforce=restricted
             kubectl config set-context --current --namespace {self.namespace}""")
         # Without a request, a member gets no processor time while the control plane on its node is busy.
-        limits = {"limits": [{"type": "Container", "defaultRequest": {"cpu": "200m"}}]}
+        limits = {"limits": [{"type": "Container", "defaultRequest": {"cpu": processor}}]}
         manifest = {"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "cpu"}, "spec": limits}
         cluster.run(f"kubectl apply --namespace {self.namespace} -f -", json.dumps(manifest))
         wait_for("the service account", lambda: self.get("serviceaccount default"))
         for node in cluster.nodes:
-            cluster.add_volumes(node, 12)
+            cluster.add_volumes(node, volumes)
 
     def start(self, script: str) -> Job:
         return self.node.start(self.prelude + script, name=script)
@@ -95,6 +95,14 @@ class Release:
         self.login = ("root", "se cret")
         return "tls.enabled=true,auth.rootPasswordSecret=db-root"
 
+    def add_bucket(self, name: str) -> None:
+        """Makes a bucket in the `object_store`, and the secret `s3` with its variables."""
+        url = f"http://{self.node.address}:8333"
+        curl = "curl -sf --aws-sigv4 aws:amz:us-east-1:s3 -u key:secret -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'"
+        wait_for("the bucket", lambda: self.run(f"{curl} -X PUT {url}/{name} || {curl} {url}/{name}; echo made"))
+        variables = ["ACCESS_KEY_ID=key", "SECRET_ACCESS_KEY=secret", f"ENDPOINT_URL_S3={url}"]
+        self.run("kubectl create secret generic s3 " + " ".join(f"--from-literal=AWS_{each}" for each in variables))
+
     def ctl(self, words: str, pod: int = 0) -> str:
         return self.run(f"kubectl exec {self.set}-{pod} -c martlet -- martletctl {words}")
 
@@ -115,19 +123,27 @@ class Release:
             and ("Ready", "True") in [(each["type"], each["status"]) for each in pod["status"].get("conditions", [])]
         )
 
-    def expect_whole(self, what: str, replicas: int = 3) -> list[str]:
-        """Each pod is ready, votes and has the key `a`, and there is no other pod or member. Returns their IDs."""
+    def await_voters(self, what: str, replicas: int, beside_others: bool = False) -> list[str]:
+        """Each pod is ready and votes, and there is no other member. Returns their IDs.
+
+        With `beside_others`, pods of other StatefulSets may exist.
+        """
         wanted = [f"{self.set}-{i}" for i in range(replicas)]
 
         def members() -> list[str]:
-            if (pods := sorted(self.pods())) != wanted or (pods := self.ready()) != wanted:
-                raise Failure(f"the pods {pods}")
+            for pods in (sorted(self.pods()), self.ready()):
+                if [pod for pod in pods if not beside_others or pod.rpartition("-")[0] == self.set] != wanted:
+                    raise Failure(f"the pods {pods}")
             rows = sorted((line.split(", ") for line in self.ctl("member list").splitlines()), key=lambda row: row[2])
             if [(row[2], row[-1]) for row in rows] != [(name, "false") for name in wanted]:
                 raise Failure(f"the members {rows}")
             return [row[0] for row in rows]
 
-        ids = wait_for(what, members, 400)
+        return wait_for(what, members, 400)
+
+    def expect_whole(self, what: str, replicas: int = 3, beside_others: bool = False) -> list[str]:
+        """As `await_voters`, and each has the key `a`."""
+        ids = self.await_voters(what, replicas, beside_others)
         if what == "founded":
             self.ctl("put a kept")
         values = {self.ctl("get a --print-value-only", i) for i in range(replicas)}
@@ -171,6 +187,28 @@ class Release:
 
     def remove(self) -> None:
         self.run(f"kubectl delete namespace {self.namespace} --wait=false")
+
+
+@contextmanager
+def object_store(node: Node) -> Iterator[None]:
+    """SeaweedFS on port 8333 of the node. On kept nodes, another script's may run already."""
+    if node.run("ss -Hltn sport 8333"):
+        yield
+        return
+    user = {"name": "a", "credentials": [{"accessKey": "key", "secretKey": "secret"}], "actions": ["Admin"]}
+    address, folder = node.address, f"/var/lib/store-{uuid.uuid4().hex[:8]}"
+    node.path(folder).mkdir()
+    node.path(f"{folder}/s3.json").write_text(json.dumps({"identities": [user]}))
+    # Its sockets are always in /tmp, which a node has read-only. The program may lie there, so it is opened first.
+    store = node.start(
+        f"cd {folder}; exec unshare --mount sh -ec 'mount -t tmpfs tmpfs /tmp; exec /proc/self/fd/3 server -dir=. "
+        f"-ip={address} -ip.bind={address} -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=64 "
+        f"-volume.max=99 -s3 -s3.config=s3.json -s3.port.iceberg=0' 3<{ROOT}/.build/peers/seaweedfs/bin/weed"
+    )
+    try:
+        yield
+    finally:
+        store.stop()
 
 
 def render(values: str, release: str = "db") -> subprocess.CompletedProcess[str]:

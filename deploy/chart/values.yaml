@@ -1,4 +1,4 @@
-# The manual is docs/operating/kubernetes.md.
+# The manual is docs/operating/chart.md. values.schema.json refuses settings that are not here.
 image:
   # Where you have pushed the archive of `make image`.
   repository: ""
@@ -7,10 +7,14 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
+# Objects are named like the release. As a subchart that clashes with the parent's: with nameOverride they are named
+# RELEASE-OVERRIDE, with fullnameOverride as that says. Choose at the installation: another name has other volumes.
+nameOverride: ""
+fullnameOverride: ""
+
 # Change it with `helm upgrade`, which removes members before their pods. `kubectl scale` does not.
 replicas: 3
-# When the hook that removes them runs: "auto" if Helm sees a larger cluster or volumes that may be of one, "always" or
-# "never". Tools that only render the chart, such as Argo CD, see none: set "always" there once the cluster runs.
+# When the hook that removes them runs: "always", "never", or "auto": unless Helm sees that there is none to remove.
 shrinkHook: auto
 # Set it once the cluster runs. Without it, pods that have all lost their volumes found an empty cluster.
 joinOnly: false
@@ -20,7 +24,12 @@ allowUnready: false
 # Kubernetes before 1.34 does not wait for it.
 minReadySeconds: 30
 clusterDomain: cluster.local
-# Further flags of the server, such as --auto-compaction-retention=24h. --wal-dir and --config-file are refused.
+# "reserve" removes history where the store would otherwise be full; "alarm" refuses writes then, as etcd does.
+quotaPolicy: reserve
+# Older history is removed, such as after 24h. With the mode "revision" it is a number of revisions.
+autoCompactionRetention: ""
+autoCompactionMode: ""
+# Further flags of the server, such as --quota-backend-bytes=4294967296. --wal-dir and --config-file are refused.
 flags: []
 
 # It can be changed here only with a restore; otherwise enlarge the claims themselves.
@@ -58,6 +67,14 @@ backup:
   flags: []
   # A secret with variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   environmentSecret: ""
+  # For a bucket's role in place of keys: the name of an existing account, or annotations. With these the chart makes
+  # the accounts RELEASE-backup and, for a restore from a bucket, RELEASE-restore.
+  serviceAccount:
+    name: ""
+    annotations: {}
+  # Further volumes and their mounts, as in a pod, such as for a bucket's CA. A restore from a bucket has them, too.
+  volumes: []
+  volumeMounts: []
   storage:
     size: 32Gi
     className: ""
@@ -74,8 +91,12 @@ backup:
 #     identitySecret            a secret whose key `backup.key` opens encrypted files
 #     bumpRevision              1000000000 for restore 1, doubled for each further number; 0 for no bump
 #     flags                     further flags of the restore, such as --lease-ttl=5m
-#     done                      true: restores nothing, and uses the volumes that this restore has made
+#     done                      true: runs no job, and uses the volumes that this restore has made
 restores: {}
+# Lets a Helm command go back from the restore with this number to an earlier cluster. A rollback needs none.
+leaveRestore: 0
+# Lets Argo CD prune StatefulSets. If it tracks by the label app.kubernetes.io/instance, it then prunes their claims.
+pruneStatefulSets: false
 
 # A PodMonitor and the alerts as a PrometheusRule, for the Prometheus operator.
 monitoring:

@@ -1,6 +1,10 @@
+{{/* What all objects are named after. */}}
 {{- define "martlet.name" -}}
-{{- if gt (len .Release.Name) 44 }}{{ fail "the release's name may have 44 characters" }}{{ end -}}
-{{ .Release.Name }}
+{{- $name := .Release.Name }}
+{{- with .Values.nameOverride }}{{ if not (contains . $name) }}{{ $name = print $name "-" . }}{{ end }}{{ end }}
+{{- $name = .Values.fullnameOverride | default $name }}
+{{- if gt (len $name) 44 }}{{ fail (printf "the name %s may have 44 characters: set fullnameOverride" $name) }}{{ end }}
+{{- $name }}
 {{- end }}
 
 {{/*
@@ -35,6 +39,11 @@ With --reuse-values a release of an older chart lacks the newer defaults, here a
 {{ dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace (include "martlet.name" .)) | toJson }}
 {{- end }}
 
+{{/* Not empty under Helm 3, whose rollback fails at an object that exists and that the last revision lacks. */}}
+{{- define "martlet.isHelm3" -}}
+{{- if hasPrefix "v3." .Capabilities.HelmVersion.Version }}true{{ end }}
+{{- end }}
+
 {{/* Not empty if this upgrade replaces the release's cluster by another. */}}
 {{- define "martlet.isSwitch" -}}
 {{- $before := include "martlet.before" . | fromJson }}
@@ -60,12 +69,36 @@ With --reuse-values a release of an older chart lacks the newer defaults, here a
 
 {{- define "martlet.labels" -}}
 app.kubernetes.io/name: martlet
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/instance: {{ include "martlet.name" . | quote }}
 {{- end }}
 
 {{- define "martlet.members" -}}
 {{ include "martlet.labels" . }}
 app.kubernetes.io/component: member{{ include "martlet.suffix" . }}
+{{- end }}
+
+{{/*
+Where Argo CD tracks by label, it takes a claim for an object of its own as soon as the claim's StatefulSet is gone, and
+prunes it. The claims' template cannot say otherwise, because it cannot be changed in an existing StatefulSet.
+*/}}
+{{- define "martlet.setAnnotations" -}}
+{{- if .Values.pruneStatefulSets }}{}{{ else -}}
+{argocd.argoproj.io/sync-options: Prune=false, argocd.argoproj.io/compare-options: IgnoreExtraneous}
+{{- end }}
+{{- end }}
+
+{{/* A variable from a ConfigMap that may be missing, of a list of the variable, the ConfigMap and the key. */}}
+{{- define "martlet.optional" -}}
+- name: {{ index . 0 }}
+  valueFrom: {configMapKeyRef: {name: {{ index . 1 | quote }}, key: {{ index . 2 }}, optional: true}}
+{{- end }}
+
+{{/* The service account of a list of the root and backup or restore; empty for the namespace's default. */}}
+{{- define "martlet.account" -}}
+{{- $root := index . 0 }}{{ $account := $root.Values.backup.serviceAccount | default dict }}
+{{- if $account.name }}{{ $account.name }}
+{{- else if $account.annotations }}{{ include "martlet.name" $root }}-{{ index . 1 }}
+{{- end }}
 {{- end }}
 
 {{/* The secret of a list of the root and one of server, peer and tools. */}}

@@ -22,58 +22,26 @@
 {{- if and (hasKey . "time") (hasKey . "revision") }}{{ fail "give a restore a time or a revision, not both" }}{{ end }}
 {{- end }}
 
-{{/* The command that stops all clusters of the release, also one that Helm's history has lost. The claims stay. */}}
-{{- define "martlet.stopCommand" -}}
-kubectl -n {{ .Release.Namespace }} delete statefulset --cascade=foreground
-{{- print " -l app.kubernetes.io/name=martlet,app.kubernetes.io/instance=" .Release.Name }}
-{{- end }}
-
-{{/* Refuses values that would bring back a former cluster, or look like a restore and be none. */}}
-{{- define "martlet.checkGeneration" -}}
-{{- if .Values.restore }}{{ fail "the setting is restores.NUMBER, as in restores.1.claim" }}{{ end }}
-{{- $generation := include "martlet.generation" . }}
+{{/*
+Catches slips in the values of a Helm command, before Helm records or changes anything. No pod relies on it: neither a
+rollback nor a tool that only renders gets here.
+*/}}
+{{- define "martlet.checkRestores" -}}
+{{- $generation := include "martlet.generation" . | atoi }}
 {{- $before := include "martlet.before" . | fromJson }}
-{{- $running := dig "generation" "0" $before }}
-{{- if lt (atoi $generation) (atoi $running) }}
-{{- fail (cat (printf "the release runs restore %s: keep restores.%s." $running $running)
-    "To go back to an earlier cluster whose claims still exist, first run"
-    (printf "`%s`, and then helm rollback with --no-hooks" (include "martlet.stopCommand" .))) }}
-{{- end }}
-{{- /* Helm deletes only what its last successful revision has made. The rest would run on beside the new cluster. */}}
-{{- if and (include "martlet.isSwitch" .) $before.statefulSet }}
-{{- $set := $before.statefulSet }}
-{{- range (lookup "v1" "Secret" .Release.Namespace "").items }}
-{{- $labels := .metadata.labels | default dict }}
-{{- if and (eq .type "helm.sh/release.v1") (eq (get $labels "name") $.Release.Name)
-    (eq (get $labels "status") "deployed") }}
-{{- if and (lt (atoi $labels.version) (atoi $before.since)) (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set) }}
-{{- fail (cat "the upgrade to restore" $running "has failed. Stop its pods first, whose claims stay:"
-    "kubectl -n" $.Release.Namespace "delete statefulset --ignore-not-found" $set (print $set "-backup")) }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- if not $before }}
-{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-{{- $labels := .metadata.labels | default dict }}
-{{- $number := get $labels "app.kubernetes.io/component" | regexFind "^member-r[0-9]+$" | trimPrefix "member-r" }}
-{{- if and (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (gt (atoi $number) (atoi $generation)) }}
-{{- $key := "app.kubernetes.io/component" }}
-{{- $claims := printf "app.kubernetes.io/instance=%s,%s=member-r%s" $.Release.Name $key $number }}
-{{- fail (cat "the claim" .metadata.name "is of restore" $number "and may have the newest data: keep it."
-    (printf "Stop any pods that are left: `%s`." (include "martlet.stopCommand" $))
-    "If the cluster that ran last is of this restore or a later one, set restores.NUMBER.done=true for that restore."
-    "If it is an earlier one, because this restore failed or you went back, run"
-    (printf "`kubectl -n %s label pvc -l %s %s-`" $.Release.Namespace $claims $key)) }}
-{{- end }}
-{{- end }}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "martlet.name" .) "-last") }}
+{{- $last := $before | default (dig "data" dict $record) | dig "generation" "0" | atoi }}
+{{- if and (lt $generation $last) (ne (int .Values.leaveRestore) $last) }}
+{{- fail (cat (printf "the cluster of restore %d has run last: keep restores.%d." $last $last)
+    (printf "To go back to an earlier cluster, which lacks all writes since, set leaveRestore=%d" $last)) }}
 {{- end }}
 {{- range $number, $restore := .Values.restores }}
 {{- include "martlet.checkRestore" $restore }}
-{{- $known := get (dig "restores" "{}" $before | fromJson) $number }}
-{{- if and (le (atoi $number) (atoi $running)) (not $restore.done) (ne (toJson $restore) (toJson $known)) }}
+{{- $known := get (dig "restores" "{}" $before | fromJson) $number | default dict }}
+{{- if and $before (le (atoi $number) $last) (not $restore.done) (not $known.done)
+    (ne (toJson (omit $restore "done")) (toJson (omit $known "done"))) }}
 {{- fail (printf "restore %s is over, and its settings cannot be changed: give a new restore the number %d"
-    $number (add1 (atoi $running))) }}
+    $number (add1 $last)) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,3 +1,6 @@
+{{- if and (dig "serviceAccount" "name" "" .Values.backup) (dig "serviceAccount" "annotations" "" .Values.backup) }}
+{{- fail "backup.serviceAccount takes the name of an existing account, or the annotations of a new one, not both" }}
+{{- end }}
 {{- if .Values.backup.enabled }}
 {{- /* A restored cluster's backup has a new volume, and so expires no file of the former one, even in a bucket. */}}
 {{- $name := include "martlet.set" . }}
@@ -5,11 +8,22 @@
 {{- range until (int .Values.replicas) }}
 {{- $endpoints = append $endpoints (printf "%s-%d.%s:2379" $name . (include "martlet.domain" $)) }}
 {{- end }}
+{{- $account := .Values.backup.serviceAccount | default dict }}
+{{- if and $account.annotations (not $account.name) }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ include "martlet.account" (list . "backup") | quote }}
+  labels: {{- include "martlet.labels" . | nindent 4 }}
+  annotations: {{ toJson $account.annotations }}
+---
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}-backup
   labels: {{- include "martlet.labels" . | nindent 4 }}
+  annotations: {{ include "martlet.setAnnotations" . }}
 spec:
   replicas: 1
   serviceName: {{ $name }}-backup
@@ -26,6 +40,9 @@ spec:
         app.kubernetes.io/component: backup
     spec:
       {{- include "martlet.pod" . | nindent 6 }}
+      {{- with include "martlet.account" (list . "backup") }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       containers:
         - name: backup
           {{- include "martlet.container" . | nindent 10 }}
@@ -55,7 +72,13 @@ spec:
           volumeMounts:
             - {name: backup, mountPath: /backup}
             {{- include "martlet.toolsMount" . | indent 12 }}
+            {{- range .Values.backup.volumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes: {{- include "martlet.toolsVolume" . | indent 8 }}
+        {{- range .Values.backup.volumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: backup}
       spec: {{- include "martlet.claim" .Values.backup.storage | nindent 8 }}

@@ -14,7 +14,7 @@
 {{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $set }}
 {{- if and (lt (int (dig "status" "readyReplicas" 0 $running)) (int (dig "spec" "replicas" 0 $running)))
-    (not .Values.allowUnready) }}
+    (not .Values.allowUnready) (not (include "martlet.isSwitch" .)) }}
 {{- fail "a member is not ready, and an upgrade could take the quorum; mend it first, or set allowUnready" }}
 {{- end }}
 {{- define "martlet.place" }}
@@ -45,14 +45,9 @@ data:
   replicas: {{ int .Values.replicas | quote }}
   joinOnly: {{ or (ne $generation "0") .Values.joinOnly | quote }}
   fixed: {{ toJson $fixed | quote }}
+  # The members of any other StatefulSet stop when they read this.
   statefulSet: {{ quote $set }}
   generation: {{ quote $generation }}
-  # The release's revision that has brought this cluster.
-  {{- if include "martlet.isSwitch" . }}
-  since: {{ quote .Release.Revision }}
-  {{- else }}
-  since: {{ include "martlet.before" . | fromJson | dig "since" 0 | quote }}
-  {{- end }}
   restores: {{ .Values.restores | default dict | toJson | quote }}
 ---
 apiVersion: apps/v1
@@ -60,6 +55,7 @@ kind: StatefulSet
 metadata:
   name: {{ quote $set }}
   labels: {{- include "martlet.members" . | nindent 4 }}
+  annotations: {{ include "martlet.setAnnotations" . }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-headless
@@ -125,12 +121,30 @@ spec:
             {{- if .Values.auth.rootPasswordSecret }}
             - --initial-root-password-file=/etc/martlet/root/password
             {{- end }}
+            {{- with .Values.autoCompactionMode }}
+            - {{ print "--auto-compaction-mode=" . | quote }}
+            {{- end }}
+            {{- with .Values.autoCompactionRetention }}
+            - {{ print "--auto-compaction-retention=" (toJson . | trimAll `"`) | quote }}
+            {{- end }}
             {{- range .Values.flags }}
             - {{ quote . }}
             {{- end }}
           env: {{- include "martlet.environment" . | indent 12 }}
-            - name: MARTLET_KEPT_REPLICAS
-              valueFrom: {configMapKeyRef: {name: {{ $name }}-shrink, key: replicas, optional: true}}
+            {{- include "martlet.optional" (list "MARTLET_KEPT_REPLICAS" (print $name "-shrink") "replicas")
+                | nindent 12 }}
+            {{- include "martlet.optional" (list "MARTLET_RESTORED_RECORD" (print $name "-restored") "name")
+                | nindent 12 }}
+            {{- if ne $name .Release.Name }}
+            # Chart 0.2.0 ignored the overrides of the name.
+            {{- include "martlet.optional" (list "MARTLET_UNRENAMED_RECORD" (print .Release.Name "-shrink") "replicas")
+                | nindent 12 }}
+            {{- end }}
+            - {name: MARTLET_SERVING_SET_FILE, value: /etc/martlet/release/statefulSet}
+            {{- /* A server refuses a flag that it lacks, but not such a variable. It refuses to get both, too. */}}
+            {{- if not (regexMatch `"--?quota-policy[="]` (toJson .Values.flags)) }}
+            - {name: ETCD_QUOTA_POLICY, value: {{ .Values.quotaPolicy | default "reserve" | quote }}}
+            {{- end }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -161,6 +175,7 @@ spec:
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
+            - {name: release, mountPath: /etc/martlet/release, readOnly: true}
             {{- include "martlet.toolsMount" . | indent 12 }}
             {{- if .Values.tls.enabled }}
             - {name: server, mountPath: /etc/martlet/server, readOnly: true}
@@ -170,6 +185,8 @@ spec:
             - {name: root, mountPath: /etc/martlet/root, readOnly: true}
             {{- end }}
       volumes:
+        - name: release
+          configMap: {name: {{ quote $name }}}
         {{- include "martlet.toolsVolume" . | indent 8 }}
         {{- if .Values.tls.enabled }}
         {{- range list "server" "peer" }}
@@ -184,7 +201,9 @@ spec:
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {{- include "martlet.claim" .Values.storage | nindent 8 }}
-{{- if gt (int .Values.replicas) 2 }}
+{{- $hasBudget := gt (int .Values.replicas) 2 }}
+{{- /* Without a selector it is for no pod, and only lets Helm 3 roll back a shrink whose hook has failed. */}}
+{{- if or $hasBudget (and $running (include "martlet.isHelm3" .)) }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -193,6 +212,8 @@ metadata:
   labels: {{- include "martlet.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
+  {{- if $hasBudget }}
   selector:
     matchLabels: {{- include "martlet.members" . | nindent 6 }}
+  {{- end }}
 {{- end }}

@@ -4,23 +4,17 @@
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $set }}
 {{- $pods := int (dig "spec" "replicas" 0 $running) }}
 {{- $isLarger := gt (max (include "martlet.before" . | fromJson | dig "replicas" 0 | int) $pods) $replicas }}
-{{- if not (has .Values.shrinkHook (list "auto" "always" "never")) }}
-{{- fail "shrinkHook must be auto, always or never" }}
-{{- end }}
-{{- $events := list "pre-rollback" "post-rollback" }}
-{{- if ne .Values.shrinkHook "never" }}
-{{- /* Volumes that outlive a release may belong to a larger cluster. */}}
-{{- if or (include "martlet.isBlind" .) (include "martlet.hasClaim" (list . 0))
+{{- /* The jobs may run at any time. Helm only spares those for which it sees neither more pods nor their volumes. */}}
+{{- $mayHaveMore := or $isLarger (include "martlet.isBlind" .) (eq .Values.shrinkHook "always")
     (include "martlet.hasClaim" (list . $replicas)) }}
-{{- $events = append $events "post-install" }}
+{{- $jobs := list (list "rollback" "rollback" "pre-rollback,post-rollback") }}
+{{- if ne .Values.shrinkHook "never" }}
+{{- if and $mayHaveMore (not (include "martlet.isSwitch" .)) }}
+{{- $jobs = append $jobs (list "shrink" "before-upgrade" "pre-upgrade") }}
 {{- end }}
-{{- /* It needs a quorum, so it must not hold up other upgrades. Afterwards it finds pods that joined meanwhile. */}}
-{{- if include "martlet.isSwitch" . }}
-{{- if include "martlet.hasClaim" (list . $replicas) }}{{ $events = append $events "post-upgrade" }}{{ end }}
-{{- else if or $isLarger (eq .Values.shrinkHook "always") }}
-{{- $events = concat $events (list "pre-upgrade" "post-upgrade") }}
-{{- else if and $running (eq (int (dig "status" "readyReplicas" 0 $running)) $pods) (gt $pods 0) }}
-{{- if include "martlet.hasClaim" (list . $replicas) }}{{ $events = append $events "pre-upgrade" }}{{ end }}
+{{- /* Afterwards it finds pods that joined meanwhile, and the members of a larger cluster whose volumes these are. */}}
+{{- if or $mayHaveMore (and .Release.IsInstall (include "martlet.hasClaim" (list . 0))) }}
+{{- $jobs = append $jobs (list "shrunk" "after-upgrade" "post-install,post-upgrade") }}
 {{- end }}
 {{- end }}
 # The size to come, written before the job runs: a pod beyond it does not join again when its member is removed.
@@ -34,43 +28,47 @@ metadata:
     helm.sh/hook-weight: "-1"
 data:
   replicas: {{ quote $replicas }}
+{{- range $jobs }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}-shrink
-  labels: {{- include "martlet.labels" . | nindent 4 }}
+  name: {{ $name }}-{{ index . 0 }}
+  labels: {{- include "martlet.labels" $ | nindent 4 }}
   annotations:
-    helm.sh/hook: {{ join "," $events }}
+    helm.sh/hook: {{ index . 2 }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   activeDeadlineSeconds: 240
+  ttlSecondsAfterFinished: 3600
   # The command tries again by itself, so a failure is a refusal.
   backoffLimit: 1
   template:
     metadata:
       labels:
-        {{- include "martlet.labels" . | nindent 8 }}
+        {{- include "martlet.labels" $ | nindent 8 }}
         app.kubernetes.io/component: shrink
-      annotations: {{ toJson .Values.shrinkAnnotations }}
+      annotations: {{ toJson $.Values.shrinkAnnotations }}
     spec:
-      {{- include "martlet.pod" . | nindent 6 }}
+      {{- include "martlet.pod" $ | nindent 6 }}
       restartPolicy: Never
       containers:
         - name: shrink
-          {{- include "martlet.container" . | nindent 10 }}
+          {{- include "martlet.container" $ | nindent 10 }}
           command: [martletctl, kubernetes, shrink]
           args:
             - --pod={{ $set }}-0
-            - --replicas={{ int .Values.replicas }}
-            - --domain={{ include "martlet.domain" . }}
-            - --peer-scheme={{ include "martlet.scheme" . }}
-          env: {{- include "martlet.access" . | indent 12 }}
-            - name: MARTLET_STATEFUL_SET
-              valueFrom: {configMapKeyRef: {name: {{ quote $name }}, key: statefulSet, optional: true}}
+            - --replicas={{ $replicas }}
+            - --domain={{ include "martlet.domain" $ }}
+            - --peer-scheme={{ include "martlet.scheme" $ }}
+          env: {{- include "martlet.access" $ | indent 12 }}
+            - {name: MARTLET_SHRINK_OCCASION, value: {{ index . 1 }}}
+            {{- include "martlet.optional" (list "MARTLET_STATEFUL_SET" $name "statefulSet") | nindent 12 }}
+            {{- include "martlet.optional" (list "MARTLET_RUNNING_REPLICAS" $name "replicas") | nindent 12 }}
           resources:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {cpu: "1", memory: 256Mi}
-          volumeMounts: {{- include "martlet.toolsMount" . | indent 12 }}
-      volumes: {{- include "martlet.toolsVolume" . | indent 8 }}
+          volumeMounts: {{- include "martlet.toolsMount" $ | indent 12 }}
+      volumes: {{- include "martlet.toolsVolume" $ | indent 8 }}
+{{- end }}

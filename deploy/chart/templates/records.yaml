@@ -1,0 +1,28 @@
+{{- /*
+What must outlive a rollback and `helm uninstall`, as the claims do. These are hooks, which neither deletes. They come
+after the jobs, so a step that a job has stopped leaves no record.
+- NAME-last has the cluster that the release has named last.
+- NAME-restored has the last restore. With it no pod founds an empty cluster, and no job makes that restore again.
+*/}}
+{{- $generation := include "martlet.generation" . }}
+{{- $records := dict "last" "pre-install,pre-upgrade,pre-rollback" }}
+{{- if ne $generation "0" }}{{ $_ := set $records "restored" "pre-install,pre-upgrade" }}{{ end }}
+{{- range $record, $events := $records }}
+{{- $name := print (include "martlet.name" $) "-" $record }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ quote $name }}
+  labels: {{- include "martlet.labels" $ | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ $events }}
+    helm.sh/hook-weight: "1"
+    # Between the restore's job and the pods.
+    argocd.argoproj.io/hook: Sync
+    argocd.argoproj.io/sync-wave: "-1"
+    argocd.argoproj.io/sync-options: Delete=false
+data:
+  name: {{ quote $name }}
+  generation: {{ quote $generation }}
+{{- end }}

@@ -296,7 +296,6 @@ class Walk:
             if not outcome.succeeded:
                 if f"the number {self.last_restore + 1}" not in outcome.text:
                     raise Violation(REPEATING, outcome.text[-1500:])
-                self.tool.uninstall()
                 self.last_restore += 1
                 entry = {"bucket": self.values["backup"]["location"], "history": target["history"]}
                 self.change(self.values | {"restores": {str(self.last_restore): entry}})

@@ -143,7 +143,7 @@ securityContext:
 {{- with .Values.auth.rootPasswordSecret }}
 - {name: ETCDCTL_USER, value: root}
 - name: ETCDCTL_PASSWORD
-  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password}}
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password{{ if $.areSecretsOptional }}, optional: true{{ end }}}}
 {{- end }}
 {{- end }}
 
@@ -156,7 +156,11 @@ securityContext:
 {{- define "martlet.toolsVolume" -}}
 {{- if .Values.tls.enabled }}
 - name: tools
-  secret: {secretName: {{ include "martlet.secret" (list . "tools") | quote }}}
+  secret:
+    secretName: {{ include "martlet.secret" (list . "tools") | quote }}
+    {{- if .areSecretsOptional }}
+    optional: true
+    {{- end }}
 {{- end }}
 {{- end }}
 

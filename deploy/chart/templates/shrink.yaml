@@ -28,6 +28,8 @@ metadata:
     helm.sh/hook-weight: "-1"
 data:
   replicas: {{ quote $replicas }}
+{{- /* A first sync runs its job before it makes any secrets, and the job then needs none. */}}
+{{- $root := dict "Values" .Values "Release" .Release "areSecretsOptional" true }}
 {{- range $jobs }}
 ---
 apiVersion: batch/v1
@@ -62,7 +64,7 @@ spec:
             - --replicas={{ $replicas }}
             - --domain={{ include "martlet.domain" $ }}
             - --peer-scheme={{ include "martlet.scheme" $ }}
-          env: {{- include "martlet.access" $ | indent 12 }}
+          env: {{- include "martlet.access" $root | indent 12 }}
             - {name: MARTLET_SHRINK_OCCASION, value: {{ index . 1 }}}
             {{- include "martlet.optional" (list "MARTLET_STATEFUL_SET" $name "statefulSet") | nindent 12 }}
             {{- include "martlet.optional" (list "MARTLET_RUNNING_REPLICAS" $name "replicas") | nindent 12 }}
@@ -70,5 +72,5 @@ spec:
             requests: {cpu: 10m, memory: 64Mi}
             limits: {cpu: "1", memory: 256Mi}
           volumeMounts: {{- include "martlet.toolsMount" $ | indent 12 }}
-      volumes: {{- include "martlet.toolsVolume" $ | indent 8 }}
+      volumes: {{- include "martlet.toolsVolume" $root | indent 8 }}
 {{- end }}

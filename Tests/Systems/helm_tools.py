@@ -5,7 +5,7 @@ import time
 from dataclasses import dataclass
 from typing import Any
 
-from helm_release import Release
+from helm_release import PAGE, Release
 from nodes import ROOT, Failure
 
 Values = dict[str, Any]
@@ -190,8 +190,10 @@ class Sync(Tool):
         return self.apply(values)
 
     def uninstall(self) -> Outcome:
-        """Keeps the claims, as the deletion of an application does that is tracked by annotation."""
-        self.delete([x for x in self.tracked() if x["kind"] != "PersistentVolumeClaim" and not self.is_hook(x)])
+        self.release.printed(PAGE.commands("Under Argo CD"))
+        # The claims are the application's only once their StatefulSets are gone.
+        for _ in range(2):
+            self.delete([x for x in self.tracked() if "Delete=false" not in note(x, "argocd.argoproj.io/sync-options")])
         return Outcome(True, "")
 
 

@@ -5,6 +5,12 @@ internal import MartletCommandSupport
 
 /// What a pod knows of its Helm release. The chart passes it in variables, which the tools of older images ignore.
 struct PodRelease {
+    /// The StatefulSet that is to serve, and its size.
+    struct Wish: Equatable {
+        let set: String
+        let replicas: Int?
+    }
+
     private static let interval: Duration = .seconds(1)
 
     private let pod: StatefulSetPod
@@ -12,18 +18,21 @@ struct PodRelease {
 
     init(of pod: StatefulSetPod) { self.pod = pod }
 
-    /// A file that names the StatefulSet which is to serve. The kubelet keeps it up to date from a ConfigMap.
-    private var path: String? { variables["MARTLET_SERVING_SET_FILE"] }
+    /// The release's ConfigMap as files, which the kubelet keeps up to date.
+    private var directory: String? { variables["MARTLET_RELEASE_DIR"] }
 
-    var canReplaceCluster: Bool { path != nil }
+    var canReplaceCluster: Bool { directory != nil }
 
-    /// Nil if the file says nothing. Silence neither stops a member nor starts one that was stopped.
-    private var servingSet: String? {
-        guard let data = path.flatMap({ FileManager.default.contents(atPath: $0) }) else { return nil }
-        return String(decoding: data, as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(String.init)
+    /// Nil if the files say nothing. Silence neither stops a member nor starts one that was stopped.
+    var wish: Wish? {
+        func word(_ key: String) -> String? {
+            guard let directory, let data = FileManager.default.contents(atPath: "\(directory)/\(key)") else {
+                return nil
+            }
+            return String(decoding: data, as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(String.init)
+        }
+        return word("statefulSet").map { Wish(set: $0, replicas: word("replicas").flatMap { Int($0) }) }
     }
-
-    private var successor: String? { servingSet.flatMap { isOwn($0) ? nil : $0 } }
 
     func isOwn(_ set: String) -> Bool { pod.name == "\(set)-\(pod.ordinal)" }
 
@@ -39,19 +48,19 @@ struct PodRelease {
         }
     }
 
-    /// Returns at once unless the release names another StatefulSet.
-    func awaitTurn() async throws {
-        guard let successor else { return }
-        Terminal.note("The release runs \(successor). This pod serves nothing until it is named again; its data stay.")
-        while servingSet.map(isOwn) != true { try await Task.sleep(for: Self.interval) }
+    func awaitChange(from known: Wish?) async throws -> Wish {
+        while true {
+            if let wish, wish != known { return wish }
+            try await Task.sleep(for: Self.interval)
+        }
     }
 
     /// Runs as long as the parent process does, and asks it to stop while the release names another StatefulSet.
     func stopWhenReplaced(parent: pid_t) async throws {
         var hasSaid: Bool = false
         while getppid() == parent {
-            if let successor {
-                if !hasSaid { Terminal.note("The release runs \(successor) now. Stopping this member.") }
+            if let wish, !isOwn(wish.set) {
+                if !hasSaid { Terminal.note("The release runs \(wish.set) now. Stopping this member.") }
                 hasSaid = true
                 // Again and again: a container's first process ignores a signal until it has a handler.
                 kill(parent, SIGTERM)

@@ -49,6 +49,33 @@ import Testing
         }
     }
 
+    @Test func aWaitingPodFollowsItsRelease() async throws {
+        try await withStoppedMember { directory in
+            func write(_ text: String, _ key: String) throws {
+                try text.write(toFile: "\(directory)/\(key)", atomically: true, encoding: .utf8)
+            }
+            func hasSaid(_ text: String) throws -> Bool {
+                try String(contentsOfFile: directory + "/log", encoding: .utf8).contains(text)
+            }
+            let data: String = directory + "/restored"
+            try await Subprocess.run(
+                tool("martletutl"), ["snapshot", "restore", directory + "/backup.db", "--data-dir", data]
+            ).succeeded()
+            try write("db", "statefulSet")
+            try write("3", "replicas")
+            let pod: ChildProcess = try ChildProcess(
+                tool("martletctl"), arguments(data, replicas: 3), environment: ["MARTLET_RELEASE_DIR": directory],
+                outputPath: directory + "/output", errorPath: directory + "/log")
+            defer { pod.signal(.kill) }
+            try await eventually { try hasSaid("Waiting to start a restored cluster") }
+            try write("db-r1", "statefulSet")
+            try await eventually { try hasSaid("The release runs db-r1.") }
+            try write("1", "replicas")
+            try write("db", "statefulSet")
+            try await eventually { try !contents(directory + "/output").isEmpty }
+        }
+    }
+
     @Test func theHookOfAnOlderChartRefusesARollbackToAnotherCluster() async throws {
         let result: Subprocess.Result = try await Subprocess.run(
             "/usr/bin/env",
@@ -74,14 +101,14 @@ import Testing
 
     @Test func aPodServesOnlyWhileNoOtherClusterIsNamed() async throws {
         try await withDirectory { directory in
-            let word: String = directory + "/set"
+            let word: String = directory + "/statefulSet"
             func name(_ set: String) throws { try set.write(toFile: word, atomically: true, encoding: .utf8) }
             func said(_ file: String) throws -> String { try String(contentsOfFile: directory + file, encoding: .utf8) }
             try name("db-r1")
             let server: [String] = ["/bin/sh", "-c", "echo serving; exec sleep 600"]
             let pod: ChildProcess = try ChildProcess(
                 tool("martletctl"), arguments(directory + "/data", replicas: 1).dropLast() + server,
-                environment: ["MARTLET_SERVING_SET_FILE": word], outputPath: directory + "/output",
+                environment: ["MARTLET_RELEASE_DIR": directory], outputPath: directory + "/output",
                 errorPath: directory + "/log")
             defer { pod.signal(.kill) }
             try await eventually { try said("/log").contains("The release runs db-r1.") }

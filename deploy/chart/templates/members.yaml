@@ -140,7 +140,7 @@ spec:
             {{- include "martlet.optional" (list "MARTLET_UNRENAMED_RECORD" (print .Release.Name "-shrink") "replicas")
                 | nindent 12 }}
             {{- end }}
-            - {name: MARTLET_SERVING_SET_FILE, value: /etc/martlet/release/statefulSet}
+            - {name: MARTLET_RELEASE_DIR, value: /etc/martlet/release}
             {{- /* A server refuses a flag that it lacks, but not such a variable. It refuses to get both, too. */}}
             {{- if not (regexMatch `"--?quota-policy[="]` (toJson .Values.flags)) }}
             - {name: ETCD_QUOTA_POLICY, value: {{ .Values.quotaPolicy | default "reserve" | quote }}}

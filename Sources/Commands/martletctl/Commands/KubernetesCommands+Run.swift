@@ -11,6 +11,12 @@ extension KubernetesCommands {
         /// The member's ID unless it founds a cluster now, and the server's flags for its initial cluster.
         private typealias Start = (id: UInt64?, flags: [String])
 
+        /// How the wait before the server's start ends.
+        private enum Turn {
+            case start(Start)
+            case changed(PodRelease.Wish)
+        }
+
         static let configuration: CommandConfiguration = .init(
             "kubernetes run -- SERVER [FLAG...]",
             "Founds or joins the cluster if there are no data; becomes the server.",
@@ -48,9 +54,10 @@ extension KubernetesCommands {
                 "--name=\(pod.name)", "--data-dir=\(dataDir)", "--initial-advertise-peer-urls=\(pod.peerURL)",
                 "--advertise-client-urls=\(scheme)://\(pod.host(of: pod.ordinal)):2379",
             ]
-            let start: Start = try await untilSignal {
-                try await release.awaitTurn()
-                return try await awaitStart(pod, session)
+            let start: Start
+            switch try await untilSignal({ try await awaitTurn(pod, release, session) }) {
+            case .start(let found): start = found
+            case .changed(let wish): try beginAgain(for: wish)
             }
             let promotion: [String] =
                 pod.others.isEmpty ? [] : start.id.map { ["--promote=\(String($0, radix: 16))"] } ?? []
@@ -59,6 +66,32 @@ extension KubernetesCommands {
                 by: operands.map(\.bytes) + (flags + start.flags).map { Array($0.utf8) },
                 leaving: promotion.isEmpty && !release.canReplaceCluster
                     ? nil : companion.map { Array($0.utf8) } + Terminal.words)
+        }
+
+        /// A pod may wait for long: for its release to name it, or for other pods that a smaller release no longer has.
+        private func awaitTurn(_ pod: StatefulSetPod, _ release: PodRelease, _ session: Session) async throws -> Turn {
+            let wish: PodRelease.Wish? = release.wish
+            if let wish, !release.isOwn(wish.set) {
+                Terminal.note("The release runs \(wish.set). This pod serves nothing until it is named; its data stay.")
+                return .changed(try await release.awaitChange(from: wish))
+            }
+            return try await withThrowingTaskGroup(of: Turn.self) { group in
+                group.addTask { .start(try await awaitStart(pod, session)) }
+                group.addTask { .changed(try await release.awaitChange(from: wish)) }
+                defer { group.cancelAll() }
+                guard let first = try await group.next() else { throw CancellationError() }
+                return first
+            }
+        }
+
+        /// In this process, because the kubelet delays the restart of a container by up to five minutes.
+        private func beginAgain(for wish: PodRelease.Wish) throws -> Never {
+            var words: [[UInt8]] = Terminal.words
+            if let replicas = wish.replicas, let end = words.firstIndex(of: Array("--".utf8)) {
+                // Of a flag that is given twice, the last counts.
+                words.insert(Array("--replicas=\(replicas)".utf8), at: end)
+            }
+            try replaceProcess(by: [Array("/proc/self/exe".utf8)] + words, leaving: nil)
         }
 
         private func accompany(_ server: String, _ pod: StatefulSetPod, _ release: PodRelease, _ session: Session)

@@ -44,6 +44,12 @@ With --reuse-values a release of an older chart lacks the newer defaults, here a
 {{- if hasPrefix "v3." .Capabilities.HelmVersion.Version }}true{{ end }}
 {{- end }}
 
+{{/* Not empty for the tag of an earlier release whose members do not stop, and whose hook always needs a quorum. */}}
+{{- define "martlet.hasOldImage" -}}
+{{- $tag := toString .Values.image.tag }}
+{{- if and (has $tag (list "0.1.0" "0.2.0")) (ne $tag .Chart.AppVersion) }}true{{ end }}
+{{- end }}
+
 {{/* Not empty if this upgrade replaces the release's cluster by another. */}}
 {{- define "martlet.isSwitch" -}}
 {{- $before := include "martlet.before" . | fromJson }}
@@ -82,7 +88,7 @@ Where Argo CD tracks by label, it takes a claim for an object of its own as soon
 prunes it. The claims' template cannot say otherwise, because it cannot be changed in an existing StatefulSet.
 */}}
 {{- define "martlet.setAnnotations" -}}
-{{- if .Values.pruneStatefulSets }}{}{{ else -}}
+{{- if or .Values.pruneStatefulSets (include "martlet.hasOldImage" .) }}{}{{ else -}}
 {argocd.argoproj.io/sync-options: Prune=false, argocd.argoproj.io/compare-options: IgnoreExtraneous}
 {{- end }}
 {{- end }}

@@ -28,15 +28,39 @@ rollback nor a tool that only renders gets here.
 */}}
 {{- define "martlet.checkRestores" -}}
 {{- $generation := include "martlet.generation" . | atoi }}
+{{- range .Values.restores }}{{ include "martlet.checkRestore" . }}{{ end }}
 {{- $before := include "martlet.before" . | fromJson }}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "martlet.name" .) "-last") }}
 {{- $last := $before | default (dig "data" dict $record) | dig "generation" "0" | atoi }}
+{{- $name := include "martlet.name" . }}
+{{- if and (not $before) (ne $name .Release.Name) }}
+{{- $former := lookup "v1" "ConfigMap" .Release.Namespace .Release.Name }}
+{{- if eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $former) "martlet" }}
+{{- fail "the release's cluster has its name, and another has no data: remove nameOverride and fullnameOverride" }}
+{{- end }}
+{{- end }}
+{{- /* Chart 0.2.0 has left no record, only claims. */}}
+{{- if not (or $before $record) }}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
+{{- $labels := .metadata.labels | default dict }}
+{{- $number := get $labels "app.kubernetes.io/component" | trimPrefix "member-r" | atoi }}
+{{- if and (eq (get $labels "app.kubernetes.io/instance") $name) (gt $number $generation)
+    (gt $number (int $.Values.leaveRestore)) }}
+{{- fail (cat (printf "the claim %s is of restore %d." .metadata.name $number)
+    (printf "If that cluster ran last, keep restores.%d." $number)
+    (printf "If the restore failed, or you went back from it, set leaveRestore=%d" $number)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and (dig (toString $generation) "done" false (.Values.restores | default dict)) (include "martlet.isSwitch" .)
+    (not (include "martlet.hasClaim" (list . 0))) (not (include "martlet.hasClaim" (list . 1))) }}
+{{- fail (printf "restore %d is not done: it has no claims" $generation) }}
+{{- end }}
 {{- if and (lt $generation $last) (ne (int .Values.leaveRestore) $last) }}
 {{- fail (cat (printf "the cluster of restore %d has run last: keep restores.%d." $last $last)
     (printf "To go back to an earlier cluster, which lacks all writes since, set leaveRestore=%d" $last)) }}
 {{- end }}
 {{- range $number, $restore := .Values.restores }}
-{{- include "martlet.checkRestore" $restore }}
 {{- $known := get (dig "restores" "{}" $before | fromJson) $number | default dict }}
 {{- if and $before (le (atoi $number) $last) (not $restore.done) (not $known.done)
     (ne (toJson (omit $restore "done")) (toJson (omit $known "done"))) }}

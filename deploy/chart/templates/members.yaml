@@ -158,7 +158,7 @@ spec:
           # It may wait long for its turn to join, and a restart after a day does no harm.
           startupProbe:
             httpGet: {path: "/readyz?include=peer_connections", port: metrics}
-            # Longer than the pods of a cluster that this one replaces take to stop.
+            # Longer than the pods of a cluster that this one replaces take to stop, if Helm deletes them.
             initialDelaySeconds: 5
             periodSeconds: 2
             timeoutSeconds: 10

@@ -2,7 +2,7 @@
 {{- $name := include "martlet.name" . }}
 {{- $generation := include "martlet.generation" . }}
 {{- $restore := dig $generation dict (.Values.restores | default dict) }}
-{{- /* Where Helm sees that the release runs this restore, it spares the job. A tool that only renders runs it always. */}}
+{{- /* Helm spares the job if it sees that the release runs this restore. A tool that only renders cannot. */}}
 {{- if and $restore (not $restore.done)
     (ne $generation (include "martlet.before" . | fromJson | dig "generation" "0")) }}
 {{- $set := include "martlet.set" . }}
@@ -165,6 +165,8 @@ spec:
             {{- end }}
             - {name: MARTLET_RESTORE_ENTRY, value: {{ join "," $entry | quote }}}
             {{- include "martlet.optional" (list "MARTLET_RUNNING_RESTORE" $name "generation") | nindent 12 }}
+            {{- include "martlet.optional" (list "MARTLET_LAST_RESTORE" (print $name "-last") "generation")
+                | nindent 12 }}
             {{- include "martlet.optional" (list "MARTLET_FINISHED_RESTORE" (print $name "-restored") "generation")
                 | nindent 12 }}
           {{- if and $restore.bucket .Values.backup.environmentSecret }}

@@ -5,15 +5,16 @@
 {{- $pods := int (dig "spec" "replicas" 0 $running) }}
 {{- $isLarger := gt (max (include "martlet.before" . | fromJson | dig "replicas" 0 | int) $pods) $replicas }}
 {{- /* The jobs may run at any time. Helm only spares those for which it sees neither more pods nor their volumes. */}}
-{{- $mayHaveMore := or $isLarger (include "martlet.isBlind" .) (eq .Values.shrinkHook "always")
-    (include "martlet.hasClaim" (list . $replicas)) }}
+{{- $isUnknown := or (include "martlet.isBlind" .) (include "martlet.hasClaim" (list . $replicas)) }}
+{{- $mayHaveMore := or $isLarger (eq .Values.shrinkHook "always")
+    (and $isUnknown (not (include "martlet.hasOldImage" .))) }}
 {{- $jobs := list (list "rollback" "rollback" "pre-rollback,post-rollback") }}
 {{- if ne .Values.shrinkHook "never" }}
 {{- if and $mayHaveMore (not (include "martlet.isSwitch" .)) }}
 {{- $jobs = append $jobs (list "shrink" "before-upgrade" "pre-upgrade") }}
 {{- end }}
 {{- /* Afterwards it finds pods that joined meanwhile, and the members of a larger cluster whose volumes these are. */}}
-{{- if or $mayHaveMore (and .Release.IsInstall (include "martlet.hasClaim" (list . 0))) }}
+{{- if or $mayHaveMore (and .Release.IsInstall (or $isUnknown (include "martlet.hasClaim" (list . 0)))) }}
 {{- $jobs = append $jobs (list "shrunk" "after-upgrade" "post-install,post-upgrade") }}
 {{- end }}
 {{- end }}

@@ -27,6 +27,8 @@ struct RestoreJob {
     private let entry: String
     /// The number of the cluster that the release runs; 0 is the first one. Nil without a release.
     private let running: Int?
+    /// The same, or after `helm uninstall` that of the cluster which ran last.
+    private let named: Int?
     /// The number of the last restore that has succeeded in this namespace.
     private let finished: Int
     private let options: RestoreOptions
@@ -47,6 +49,7 @@ struct RestoreJob {
         isFromBackup = command is Backup.Restore
         entry = variables["MARTLET_RESTORE_ENTRY"] ?? ""
         running = variables["MARTLET_RUNNING_RESTORE"].flatMap { Int($0) }
+        named = running ?? variables["MARTLET_LAST_RESTORE"].flatMap { Int($0) }
         finished = variables["MARTLET_FINISHED_RESTORE"].flatMap { Int8($0) }.map { Int($0) } ?? 0
         directory = try options.settings().dataDirectory
     }
@@ -93,7 +96,7 @@ struct RestoreJob {
             throw CommandFailure(
                 .failed, "restore \(number) was made from \(made.entry), and cannot be changed. \(advice)")
         }
-        if let running, running < number {
+        if let named, named < number {
             throw CommandFailure(
                 .failed,
                 "the cluster of restore \(number) has run, and the release has gone back from it. \(advice). To return "

@@ -31,11 +31,12 @@ import Testing
 
         func job(
             _ volume: String, _ target: [String] = [], bump: Int = 1_000_000_000, number: Int = 1, running: Int? = nil,
-            finished: Int? = nil
+            finished: Int? = nil, last: Int? = nil
         ) async throws -> Subprocess.Result {
             var variables = ["MARTLET_RESTORE_NUMBER": "\(number)", "MARTLET_RESTORE_ENTRY": "\(target)"]
             variables["MARTLET_RUNNING_RESTORE"] = running.map(String.init)
             variables["MARTLET_FINISHED_RESTORE"] = finished.map(String.init)
+            variables["MARTLET_LAST_RESTORE"] = last.map(String.init)
             let flags = bump > 0 ? ["--bump-revision=\(bump)", "--mark-compacted"] : []
             return try await Subprocess.run(
                 tool("martletutl"),
@@ -71,6 +72,8 @@ import Testing
             }
             expectRefusal(try await site.job("new", running: 1), "cannot be changed")
             expectRefusal(try await site.job("new", ["--revision=2"], running: 0), "has gone back")
+            expectRefusal(try await site.job("new", ["--revision=2"], last: 0), "has gone back")
+            try await site.job("new", ["--revision=2"], last: 1).succeeded()
             // As the job of 0.2.0 has left them.
             try FileManager.default.removeItem(atPath: site.directory + "/new/restore-receipt")
             try await site.job("new", ["--revision=2"]).succeeded()

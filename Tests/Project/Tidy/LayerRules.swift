@@ -139,7 +139,7 @@ enum LayerRules {
         ],
         "martletutl": [
             "Base", "Platform", "PlatformLinux", "MVCC", "Membership", "MemberRuntime", "Operations", "CommandSupport",
-            "BackupFormat", "BackupRestoring", "ArgumentParser",
+            "BackupFormat", "BackupRestoring", "ArgumentParser", "FoundationEssentials",
         ],
     ]
 

@@ -9,7 +9,7 @@
 image:
   registry: registry.example.com
   repository: martlet/etcd
-  tag: 3.7.1-martlet-0.2.0
+  tag: 3.7.1-martlet-0.3.0
 global:
   security:
     allowInsecureImages: true

@@ -6,6 +6,11 @@ extension MarkedState {
     /// The buckets that a restore keeps, and that no change records.
     private static let buckets: [BackendBucket] = [.alarm, .auth, .authRoles, .authUsers, .lease]
 
+    /// The rows of users and roles.
+    var users: [Row] {
+        rows.filter { $0.bucket != BackendBucket.lease.nameBytes && $0.bucket != BackendBucket.alarm.nameBytes }
+    }
+
     package static func rows(of database: Database) throws -> [Row] {
         let version: ReadTransaction = try database.beginRead()
         defer { version.close() }

@@ -161,9 +161,10 @@ final class BackupWorld {
     ///   - usersOnly: whether a change of the users gets only its mark.
     ///   - receivedAt: when the snapshot for such a mark has arrived, if that was before the changes.
     ///   - sending: whether the new files of the chain reach the store at once.
+    ///   - hasRoom: false if all snapshots fail.
     func record(
         _ host: Host, snapshot isDue: Bool = false, usersOnly: Bool = false, receivedAt: Int64? = nil,
-        sending: Bool = true
+        sending: Bool = true, hasRoom: Bool = true
     ) throws {
         wait(1)
         guard var memory = host.memory, let (writer, copier) = host.process else { return }
@@ -185,7 +186,7 @@ final class BackupWorld {
         var content: [UInt8] = Array("\(([Int(users.revision)] + cluster.puts).map { "\($0) " }.joined())#".utf8)
         content += UInt64(CRC32C.checksum(content)).bigEndianBytes
         var link: ChainLink?
-        if isDue || memory.snapshot?.users != users {
+        if hasRoom, isDue || memory.snapshot?.users != users {
             let row: MarkedState.Row = MarkedState.Row(bucket: [1], key: [1], value: users.revision.bigEndianBytes)
             let state: MarkedState = MarkedState(
                 revision: cluster.head.revision, time: receivedAt ?? time, steps: recording.steps, rows: [row])

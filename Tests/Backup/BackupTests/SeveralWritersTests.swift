@@ -99,6 +99,56 @@ import Testing
         #expect(chosen.count == 1)
     }
 
+    /// - Parameter usersOnly: whether the healthy writer stores only a mark for the change.
+    @Test(arguments: [0, 1], [false, true]) func aWriterWithoutSnapshotsGivesNoOldUsers(sick: Int, usersOnly: Bool)
+        throws
+    {
+        let world = try BackupWorld()
+        let hosts = [try world.boot(), try world.boot()]
+        try write(3, in: world, with: hosts)
+        let before = world.now
+        world.wait(1000)
+        world.changeUsers()
+        try world.record(hosts[1 - sick], usersOnly: usersOnly)
+        try world.keepHouse(hosts[1 - sick])
+        for _ in 0..<2 {
+            world.wait(1000)
+            world.put()
+            try world.record(hosts[sick], hasRoom: false)
+            try world.keepHouse(hosts[sick])
+        }
+        let wanted = BackupWorld.State(users: world.cluster.users[1], puts: world.cluster.puts)
+        for target in [RestoreChoice.Target.newest, .time(world.now), .revision(world.cluster.head.revision)] {
+            for name in [nil, history(hosts[sick])] {
+                #expect(try world.restore(target, named: name) == wanted, "\(target)")
+                #expect(world.warnings.count == 1 && world.warnings[0].hasSuffix(history(hosts[1 - sick])))
+            }
+        }
+        for target in [RestoreChoice.Target.time(before), .revision(3)] {
+            #expect(try world.restore(target, named: history(hosts[sick])).users == 0 && world.warnings.isEmpty)
+        }
+    }
+
+    /// - Parameter puts: the stranger's, beside 3 of the quiet cluster.
+    @Test(arguments: [2, 3, 9]) func aStrangerBehindAQuietClusterComesWithAWarning(puts: Int) throws {
+        let world = try BackupWorld()
+        let (host, stray) = (try world.boot(), try world.boot())
+        try world.write(3, with: host)
+        let own = world.cluster.puts
+        world.become(BackupWorld.Cluster(id: 9))
+        try world.write(puts, with: stray)
+        #expect(try world.restore(.newest).puts == world.cluster.puts)
+        #expect(world.warnings.count == 1 && world.warnings[0].hasSuffix("use --history \(history(host))"))
+        #expect(try world.restore(.newest, named: history(host)).puts == own && world.warnings.isEmpty)
+        // Whoever has had the store alone for longer than --keep is the successor.
+        for _ in 0..<3 {
+            try world.write(2, with: stray, each: BackupWorld.keep / 2)
+            try world.record(stray, snapshot: true)
+        }
+        try world.keepHouse(stray)
+        #expect(try world.restore(.newest).puts == world.cluster.puts && world.warnings.isEmpty)
+    }
+
     /// - Parameter pause: so long the writers go on before the nth file is opened; they merge, or let all expire.
     @Test(arguments: [1, 3, 6, 12], [70_000, 3 * BackupWorld.keep])
     func aLongVerificationRaisesNoAlarm(nth: Int, pause: Int64) throws {

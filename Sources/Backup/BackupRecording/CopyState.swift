@@ -198,18 +198,28 @@ package struct CopyState: Sendable {
     /// that were read longest ago. Nil while the store cannot restore the history.
     package mutating func beginRound(newest history: Int64?) -> [String]? {
         survey(newest: history)
-        guard reach?.history == history,
-            let (line, reach) = best(of: history, among: BackupLine.all(own(of: history), at: location))
-        else { return nil }
+        guard let newest = reach?.snapshot, reach?.history == history else { return nil }
+        // A round is due at any age of the backup, so it links only the files that `trusted` can choose from.
+        let late: [String] = own(of: history).filter { object in
+            guard let file = BackupName.file(of: object) else { return false }
+            return file.revision >= newest.revision || file.time >= newest.time - Self.snapshotTrust
+        }
+        guard let (line, reach) = best(of: history, among: BackupLine.all(late, at: location)) else { return nil }
         round += 1
         let base: BackupName = trusted(before: reach, in: line) ?? reach.snapshot
         let needed: [String] = ([base] + line.needed(from: base)).flatMap(line.storedPaths)
         var paths: [String] = needed.filter { receipts[$0]?.round == 0 }
         let chosen: Set<String> = Set(paths)
-        let rest: [(round: Int, path: String)] = receipts.filter { has($0.key) && !chosen.contains($0.key) }
-            .map { ($0.value.round, $0.key) }
+        var oldest: [(round: Int, path: String)] = []
+        for (path, receipt) in receipts {
+            let entry: (round: Int, path: String) = (receipt.round, path)
+            if oldest.count == Self.turn.objects, let last = oldest.last, last < entry { continue }
+            guard has(path), !chosen.contains(path) else { continue }
+            oldest.insert(entry, at: oldest.firstIndex { entry < $0 } ?? oldest.count)
+            if oldest.count > Self.turn.objects { oldest.removeLast() }
+        }
         credit = min(credit, 0) + Self.turn.bytes
-        for (_, path) in rest.sorted(by: <).prefix(Self.turn.objects) where credit > 0 {
+        for (_, path) in oldest where credit > 0 {
             paths.append(path)
             credit -= objects?[path] ?? 0
         }

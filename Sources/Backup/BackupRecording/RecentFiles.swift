@@ -44,14 +44,14 @@ struct RecentFiles: Sendable {
 
 /// Spaces the work that reads all names of a backup, so that it takes the same small share of a core at any age.
 struct FullPass: Sendable {
-    /// About a thousand times the work for one name.
-    private static let pausePerFile: Duration = .milliseconds(6)
+    /// Some two thousand times the work for one name. A backup has four such works.
+    private static let pausePerFile: Duration = .milliseconds(20)
 
     private var next: ContinuousClock.Instant = .now
 
     var isDue: Bool { next <= .now }
 
-    mutating func note(_ lines: [BackupLine]) {
-        next = .now + Self.pausePerFile * lines.reduce(0) { $0 + $1.chain.count }
-    }
+    mutating func note(_ lines: [BackupLine]) { note(files: lines.reduce(0) { $0 + $1.chain.count }) }
+
+    mutating func note(files: Int) { next = .now + Self.pausePerFile * files }
 }

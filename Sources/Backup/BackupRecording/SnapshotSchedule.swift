@@ -42,6 +42,7 @@ struct SnapshotSchedule: Sendable {
         var pause: Duration = Self.retryPauses.lowerBound
         var nextTrial: ContinuousClock.Instant = (status.figures.verifiedAt ?? .now - settings.verifyInterval)
         nextTrial += settings.verifyInterval
+        var pass: FullPass = FullPass()
         while true {
             var isAsking: Bool = false
             do {
@@ -55,7 +56,7 @@ struct SnapshotSchedule: Sendable {
                     isAsking = false
                     if status.figures.verifiedAt == nil { nextTrial = .now }
                 }
-                if nextTrial <= .now { nextTrial = .now + (try await verify()) }
+                if nextTrial <= .now { nextTrial = .now + (try await verify(&pass)) }
                 pause = Self.retryPauses.lowerBound
                 try await Task.sleep(for: min(Self.usersInterval, await untilDue(users), nextTrial - .now))
             } catch {
@@ -86,18 +87,21 @@ struct SnapshotSchedule: Sendable {
         }
     }
 
-    /// Restores the newest state.
+    /// Restores the newest state, and looks for gaps in the older ones if `pass` is due.
     /// - Returns: the time until it is to be done again.
-    private func verify() async throws -> Duration {
+    private func verify(_ pass: inout FullPass) async throws -> Duration {
         guard let newest = await recorder.snapshot else { return Self.usersInterval }
         do {
             let revision: Int64 = try await blocking { try writer.rehearse(from: newest, interrupt: $0) }
             status.update { $0.verifiedAt = .now }
             status.log("verified that revision \(revision) restores")
-            let listing: [String] = try await blocking { _ in
-                try BackupListing(of: writer.location, verifying: false).problems
+            guard pass.isDue else { return settings.verifyInterval }
+            let (problems, files): ([String], Int) = try await blocking { _ in
+                let listing: BackupListing = try BackupListing(of: writer.location, verifying: false)
+                return (listing.problems, listing.files)
             }
-            for problem in listing { status.failed("older states are lost: \(problem)") }
+            pass.note(files: files)
+            for problem in problems { status.failed("older states are lost: \(problem)") }
             return settings.verifyInterval
         } catch let damage as BackupDamage {
             await distrust(damage)

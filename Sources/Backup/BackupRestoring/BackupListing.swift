@@ -21,6 +21,8 @@ package struct BackupListing {
     /// Histories whose first snapshot is not there, or not yet.
     package private(set) var withoutSnapshot: [String] = []
     package private(set) var steps: [ClockStep] = []
+    /// The number of files in the chains of all lines.
+    package private(set) var files: Int = 0
     /// Whether a running backup has removed a snapshot while this was made.
     private var isOvertaken: Bool = false
 
@@ -34,6 +36,7 @@ package struct BackupListing {
     private init(once location: BackupLocation, verifying: Bool) throws {
         let lines: [BackupLine] = try location.lines(verifying: verifying)
         for (index, listed) in lines.enumerated() {
+            files += listed.chain.count
             let others: [BackupLine] = lines[..<index].filter { $0.start == listed.start }
             if others.isEmpty, lines.allSatisfy({ $0.start != listed.start || $0.snapshots.isEmpty }) {
                 withoutSnapshot.append(listed.history)

@@ -46,8 +46,7 @@ With --reuse-values a release of an older chart lacks the newer defaults, here a
 
 {{/* Not empty for the tag of an earlier release whose members do not stop, and whose hook always needs a quorum. */}}
 {{- define "martlet.hasOldImage" -}}
-{{- $tag := toString .Values.image.tag }}
-{{- if and (has $tag (list "0.1.0" "0.2.0")) (ne $tag .Chart.AppVersion) }}true{{ end }}
+{{- if has (toString .Values.image.tag) (list "0.1.0" "0.2.0") }}true{{ end }}
 {{- end }}
 
 {{/* Not empty if this upgrade replaces the release's cluster by another. */}}

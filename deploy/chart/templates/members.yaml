@@ -202,8 +202,9 @@ spec:
     - metadata: {name: data}
       spec: {{- include "martlet.claim" .Values.storage | nindent 8 }}
 {{- $hasBudget := gt (int .Values.replicas) 2 }}
-{{- /* Without a selector it is for no pod, and only lets Helm 3 roll back a shrink whose hook has failed. */}}
-{{- if or $hasBudget (and $running (include "martlet.isHelm3" .)) }}
+{{- /* Without a selector the budget is for no pod. It stays, so that Helm 3 can roll back a step whose hook fails. */}}
+{{- if or $hasBudget
+    (and (include "martlet.isHelm3" .) (lookup "policy/v1" "PodDisruptionBudget" .Release.Namespace $name)) }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

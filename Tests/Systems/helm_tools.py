@@ -26,7 +26,8 @@ class Tool:
         self.release, self.chart, self.helm = release, chart, ROOT / ".build/peers" / helm / "bin/helm"
 
     def attempt(self, script: str) -> Outcome:
-        job = self.release.start(script)
+        # By default Helm keeps ten revisions, and a walk may roll back to any.
+        job = self.release.start(f"export HELM_MAX_HISTORY=0; {script}")
         text = job.wait(4 * SECONDS, check=False)
         return Outcome(job.process.returncode == 0, "\n".join(x for x in text.splitlines() if "symbolic link" not in x))
 

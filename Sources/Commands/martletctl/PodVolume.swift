@@ -15,6 +15,10 @@ struct PodVolume {
     /// Nil without data.
     func identity() throws -> StoredIdentity? { try StoredIdentity(dataDirectory: directory, on: disk) }
 
+    func hasAppliedRemoval(of stored: StoredIdentity) -> Bool {
+        stored.hasAppliedRemoval(dataDirectory: directory, on: disk)
+    }
+
     /// Keeps the data of a removed member, in place of earlier ones.
     func setAside(_ stored: StoredIdentity) throws {
         let aside: String = directory + "/member.removed"

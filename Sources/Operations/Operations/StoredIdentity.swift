@@ -1,4 +1,6 @@
 internal import Base
+internal import MartletBackend
+internal import MartletBolt
 internal import MartletWAL
 package import Platform
 internal import RaftCore
@@ -28,6 +30,20 @@ package struct StoredIdentity: Sendable {
             return
         }
         throw OperationError("\(path) names no member")
+    }
+
+    /// Whether the database has this member's removal, with which no server starts. No server may be running on it.
+    package func hasAppliedRemoval(dataDirectory: String, on disk: any Disk) -> Bool {
+        // A check of all pages would double the time of each start. Damage is for the server to repair or to report.
+        var options: Database.Options = Database.Options()
+        options.isSecondLook = true
+        let path: String = DatabaseFile(inDirectory: dataDirectory, patience: .zero).path
+        guard let database = try? Database.open(path, on: disk, options: options) else { return false }
+        defer { try? database.close() }
+        guard let version = try? database.beginRead() else { return false }
+        defer { version.close() }
+        let key: [UInt8] = Array(String(member, radix: 16).utf8)
+        return (try? version.bucket(BackendBucket.membersRemoved.nameBytes)?.get(key)) != nil
     }
 
     /// A restore writes a snapshot in term 1, and the first election begins term 2. So this reads only a few records.

@@ -1,4 +1,6 @@
 import Foundation
+import MartletBolt
+import MartletOperations
 import TestSupport
 import Testing
 
@@ -46,6 +48,34 @@ import Testing
             _ = await pod.waitForEnd(timeout: .seconds(10))
             #expect(try contents(directory + "/output").isEmpty)
             #expect(try await run(data, replicas: 1).succeeded().contains("--name=db-0"))
+        }
+    }
+
+    @Test func aPodWhoseVolumeKnowsOfItsRemovalWaitsForTheOthers() async throws {
+        guard let martlet = Programs.martlet(for: "martletctl kubernetes") else { return }
+        try await withStoppedMember { directory in
+            let data = directory + "/old"
+            let database = try DatabaseFile(inDirectory: data, patience: .zero).open(writing: true)
+            let transaction = try database.beginWrite()
+            var members = try #require(try transaction.bucket(Array("members".utf8))).cursor()
+            _ = try members.first()
+            let id = members.key
+            try transaction.createBucketIfMissing(Array("members_removed".utf8)).put(id, Array("removed".utf8))
+            try transaction.commit()
+            try database.close()
+            let pod = try ChildProcess(
+                tool("martletctl"), arguments(data, replicas: 3), outputPath: directory + "/output",
+                errorPath: directory + "/log")
+            defer { pod.signal(.kill) }
+            try await eventually {
+                try String(contentsOfFile: directory + "/log", encoding: .utf8)
+                    .contains("Waiting for the cluster that has removed this member")
+            }
+            #expect(try contents(directory + "/output").isEmpty)
+            let refusal = await #expect(throws: TestServer.NotReady.self) {
+                try await TestServer.start(martlet, .init(dataDirectory: data))
+            }
+            #expect(refusal?.log.contains("permanently removed") == true, "the control")
         }
     }
 

@@ -120,7 +120,14 @@ extension KubernetesCommands {
                         try await Self.requireBlank(others: pod)
                     }
                 }
-                guard try await session.isRemoved(stored, from: pod) else {
+                if volume.hasAppliedRemoval(of: stored) {
+                    // The server would exit again and again, which Helm 4 takes for a failed step. The data stay until
+                    // the others serve: were they all blank, these would be the last.
+                    try await repeating("for the cluster that has removed this member") { () -> Void? in
+                        if try await session.isRemoved(stored, from: pod) { return () }
+                        throw ClientError(.unavailable, "no other pod has a leader")
+                    }
+                } else if try await !session.isRemoved(stored, from: pod) {
                     return (stored.member, try volume.foundingToken().map(pod.foundingFlags) ?? [])
                 }
                 try await awaitEndOfShrink(pod)

@@ -1,8 +1,8 @@
 internal import MartletBackupFormat
 
-// Users are recorded only with snapshots. A backup whose snapshots fail can be ahead in its changes, and have old users.
+// Users are recorded only with snapshots. A backup whose snapshots fail can have the newest keys and old users.
 extension RestoreChoice {
-    /// The latest state within the target that a backup beside this line has marked, if it has other users than `point`.
+    /// The latest state within the target that a backup beside this line has marked, if its users differ from `point`.
     func laterUsers(than point: RestoredPoint) throws -> (state: MarkedState, line: BackupLine)? {
         var newest: (revision: Int64, time: Int64) =
             point.marked.map { ($0.revision, $0.time) } ?? (point.snapshot.revision, point.snapshot.time)

@@ -202,9 +202,12 @@ spec:
     - metadata: {name: data}
       spec: {{- include "martlet.claim" .Values.storage | nindent 8 }}
 {{- $hasBudget := gt (int .Values.replicas) 2 }}
-{{- /* Without a selector the budget is for no pod. It stays, so that Helm 3 can roll back a step whose hook fails. */}}
-{{- if or $hasBudget
-    (and (include "martlet.isHelm3" .) (lookup "policy/v1" "PodDisruptionBudget" .Release.Namespace $name)) }}
+{{- /* Without a selector the budget is for no pod. Helm 3 needs it in every revision to roll back a failed step. */}}
+{{- $isKept := and (include "martlet.isHelm3" .) (not (include "martlet.isBlind" .)) }}
+{{- with and $isKept (lookup "policy/v1" "PodDisruptionBudget" .Release.Namespace $name) }}
+{{- $isKept = eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name }}
+{{- end }}
+{{- if or $hasBudget $isKept }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

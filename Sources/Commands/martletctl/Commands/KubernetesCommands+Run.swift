@@ -125,7 +125,8 @@ extension KubernetesCommands {
                     // the others serve: were they all blank, these would be the last.
                     try await repeating("for the cluster that has removed this member") { () -> Void? in
                         if try await session.isRemoved(stored, from: pod) { return () }
-                        throw ClientError(.unavailable, "no other pod has a leader")
+                        throw ClientError(
+                            .unavailable, "no other pod has a leader; if none has data, restore or recover")
                     }
                 } else if try await !session.isRemoved(stored, from: pod) {
                     return (stored.member, try volume.foundingToken().map(pod.foundingFlags) ?? [])

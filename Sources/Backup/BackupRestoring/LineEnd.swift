@@ -3,7 +3,7 @@ internal import MartletBackupFormat
 /// A line up to its end or a moment, as a candidate for the state that the cluster went on with.
 struct LineEnd {
     /// Milliseconds by which the clocks of two hosts may differ, and a writer may lag.
-    static let skew: Int64 = 500
+    private static let skew: Int64 = 500
     /// Milliseconds by which the last files of two running backups may lie apart.
     static let lag: Int64 = 10_000
 

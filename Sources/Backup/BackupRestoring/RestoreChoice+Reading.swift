@@ -35,10 +35,6 @@ extension RestoreChoice {
                 point.marked = try markedState(after: snapshot) {
                     warn("\($0): users and roles may be older than the keys")
                 }
-                if let (state, other) = try laterUsers(than: point) {
-                    warn("\(line.name) lacks the last users and roles; taking them and the leases from \(other.name)")
-                    point.marked = state
-                }
                 return point
             } catch let damage as BackupDamage {
                 guard snapshot != candidates.last else {

@@ -30,8 +30,6 @@ package struct RestoreChoice {
     let moment: BackupLine.Moment?
     /// A later history, which has no snapshot.
     private(set) var passedOver: BackupLine?
-    /// The lines of the other histories.
-    private(set) var neighbours: [BackupLine] = []
 
     /// Those from which the target can be reached, newest first. There is at least one.
     var snapshots: [BackupName] { line.snapshots.reversed().filter(reaches) }
@@ -72,7 +70,16 @@ package struct RestoreChoice {
             throw OperationError("the backup does not have that state; it has:" + Self.offers(lines))
         }
         self = chosen
-        neighbours = lines.filter { $0.start != chosen.line.start }
+        if let other = try neighbourWithLaterUsers(among: lines) {
+            warn(
+                "users and roles may be older than the keys: a backup beside \(line.name) has later ones, and keys up "
+                    + "to revision \(other.lastRevision). For those, use --history \(other.name)")
+        }
+        if let other = formerCluster(among: all), target != .newest || other.lastRevision <= lastRevision {
+            warn(
+                "\(line.name) is of another cluster than an earlier history: its successor, or one of the two is "
+                    + "foreign here. For the earlier one, use --history \(other.name)")
+        }
     }
 
     /// Lists the location, and chooses. Running backups merge and remove files that the choice has to read, so a
@@ -170,23 +177,8 @@ package struct RestoreChoice {
             warn(
                 "the cluster had reached revision \(fuller.lastRevision), and was restored or emptied, before "
                     + "\(end.line.name) began; for the state before that, use --history \(fuller.name)")
-        } else if let former = formerCluster(before: end.line, among: all) {
-            warn(
-                "\(end.line.name) is of another cluster than \(former.name). If that was neither restored nor moved, "
-                    + "a foreign backup has written here: use --history \(former.name)")
         }
         return choice
-    }
-
-    /// The files cannot tell a cluster's successor from a stranger that writes while the cluster is quiet. The doubt
-    /// ends when the line's beginning has expired, as the cluster's own backup would have written by then.
-    private static func formerCluster(before line: BackupLine, among all: [BackupLine]) -> BackupLine? {
-        func cluster(of line: BackupLine) -> UInt64? {
-            (line.chain.last ?? line.snapshots.last).flatMap { try? line.open($0) }?.header.position.clusterID
-        }
-        let others: [BackupLine] = all.filter { $0.start < line.start && !$0.snapshots.isEmpty }
-        guard !others.isEmpty, let own = cluster(of: line), line.isWhole(of: own) else { return nil }
-        return others.last { (cluster(of: $0) ?? own) != own }
     }
 
     private static func revision(_ revision: Int64, among all: [BackupLine], _ warn: (String) -> Void) throws

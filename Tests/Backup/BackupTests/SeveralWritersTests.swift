@@ -99,17 +99,19 @@ import Testing
         #expect(chosen.count == 1)
     }
 
-    /// - Parameter usersOnly: whether the healthy writer stores only a mark for the change.
-    @Test(arguments: [0, 1], [false, true]) func aWriterWithoutSnapshotsGivesNoOldUsers(sick: Int, usersOnly: Bool)
-        throws
-    {
+    /// - Parameter kind: what the healthy writer stores for the change of users.
+    @Test(arguments: [0, 1], ["snapshot", "mark", "snapshot of 0.2.0"])
+    func oldUsersOfAWriterWithoutSnapshotsComeWithAWarning(sick: Int, kind: String) throws {
         let world = try BackupWorld()
+        world.marksHaveState = kind != "snapshot of 0.2.0"
         let hosts = [try world.boot(), try world.boot()]
         try write(3, in: world, with: hosts)
+        try world.record(hosts[1 - sick], snapshot: true)
+        try world.keepHouse(hosts[1 - sick])
         let before = world.now
         world.wait(1000)
         world.changeUsers()
-        try world.record(hosts[1 - sick], usersOnly: usersOnly)
+        try world.record(hosts[1 - sick], usersOnly: kind == "mark")
         try world.keepHouse(hosts[1 - sick])
         for _ in 0..<2 {
             world.wait(1000)
@@ -117,13 +119,14 @@ import Testing
             try world.record(hosts[sick], hasRoom: false)
             try world.keepHouse(hosts[sick])
         }
-        let wanted = BackupWorld.State(users: world.cluster.users[1], puts: world.cluster.puts)
         for target in [RestoreChoice.Target.newest, .time(world.now), .revision(world.cluster.head.revision)] {
             for name in [nil, history(hosts[sick])] {
-                #expect(try world.restore(target, named: name) == wanted, "\(target)")
+                #expect(try world.restore(target, named: name).puts == world.cluster.puts, "\(target)")
                 #expect(world.warnings.count == 1 && world.warnings[0].hasSuffix(history(hosts[1 - sick])))
             }
         }
+        #expect(try world.restore(.newest, named: history(hosts[1 - sick])).users == world.cluster.users[1])
+        #expect(world.warnings.isEmpty)
         for target in [RestoreChoice.Target.time(before), .revision(3)] {
             #expect(try world.restore(target, named: history(hosts[sick])).users == 0 && world.warnings.isEmpty)
         }
@@ -137,8 +140,11 @@ import Testing
         let own = world.cluster.puts
         world.become(BackupWorld.Cluster(id: 9))
         try world.write(puts, with: stray)
-        #expect(try world.restore(.newest).puts == world.cluster.puts)
-        #expect(world.warnings.count == 1 && world.warnings[0].hasSuffix("use --history \(history(host))"))
+        let targets: [RestoreChoice.Target] = [.newest, .time(world.now)] + (puts > 3 ? [.revision(8)] : [])
+        for target in targets {
+            #expect(try world.restore(target).puts.first == world.cluster.puts.first)
+            #expect(world.warnings.count == 1 && world.warnings[0].hasSuffix("use --history \(history(host))"))
+        }
         #expect(try world.restore(.newest, named: history(host)).puts == own && world.warnings.isEmpty)
         // Whoever has had the store alone for longer than --keep is the successor.
         for _ in 0..<3 {

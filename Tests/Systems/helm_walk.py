@@ -167,6 +167,8 @@ class Walk:
     def saved_state(self) -> tuple[str, Values]:
         """Puts a key, and waits until the bucket has it. Returns the key, and the target that has it."""
         key, backup = f"saved-{len(self.served)}", f"kubectl exec {self.release.set}-backup-0 -- martletctl backup"
+        # A revision from before the backup's first snapshot cannot be restored.
+        wait_for("a snapshot", lambda: json.loads(self.release.run(f"{backup} list /backup/files -w json")))
         revision = json.loads(wait_for("a put", lambda: self.release.ctl(f"put {key} saved -w json")))
         revision = int(revision["header"]["revision"])
 

@@ -41,11 +41,11 @@ peers: ## Fetch the released etcd programs that end-to-end tests compare with
 	@.ci/peers
 
 .PHONY: fixtures
-fixtures: peers ## Make the data directories of etcd that tests read, unless ../shared/fixtures has them
-	@[ -d ../shared/fixtures ] || ! command -v python3 >/dev/null || Tests/Helpers/Fixtures/make
+fixtures: peers ## Make the data directories of etcd that tests read
+	@! command -v python3 >/dev/null || Tests/Helpers/Fixtures/make
 
 .PHONY: newfixtures
-newfixtures: peers ## Make them anew, also beside ../shared
+newfixtures: peers ## Make them anew
 	rm -rf .build/fixtures && Tests/Helpers/Fixtures/make
 
 .PHONY: server

@@ -180,9 +180,6 @@ var targets: [Target] = [
         name: "embedded-members", dependencies: ["MartletServer", logging], path: "Examples/EmbeddedMembers",
         swiftSettings: strict),
     .executableTarget(
-        name: "HTTP2Echo", dependencies: ["MartletHTTP2", nioCore, nioPosix], path: "Benchmarks/Modules/HTTP2Echo",
-        swiftSettings: strict),
-    .executableTarget(
         name: "martlet-bench",
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletTLS", "MartletHTTP2", nioCore,
@@ -287,7 +284,7 @@ var targets: [Target] = [
             protobuf,
         ]),
     layer("HTTP2TestSupport", at: "Tests/Helpers/HTTP2TestSupport", ["CMartletNGHTTP2"]),
-    layer("HTTPTestSupport", at: "Tests/Helpers/HTTPTestSupport", [nioCore, nioPosix]),
+    layer("HTTPTestSupport", at: "Tests/Helpers/HTTPTestSupport", ["TestSupport", nioCore, nioPosix]),
     layer("Simulation", at: "Sources/Simulation/Simulation", ["Base", "Platform"]),
     layer(
         "ClusterSimulation", at: "Sources/Simulation/ClusterSimulation",
@@ -327,8 +324,8 @@ var targets: [Target] = [
 
     tests("BaseTests", in: "Support", ["Base"]),
     tests("TestSupportTests", in: "Helpers", ["TestSupport"]),
-    tests("CheckersTests", in: "Simulation", ["Base", "Checkers"]),
-    tests("PlatformTests", in: "Support", ["Base", "Platform", "MartletPlatformLinux", "PlatformSim"]),
+    tests("CheckersTests", in: "Simulation", ["Base", "Checkers", "TestSupport"]),
+    tests("PlatformTests", in: "Support", ["Base", "Platform", "MartletPlatformLinux", "PlatformSim", "TestSupport"]),
     tests(
         "EtcdProtoTests", in: "Protocol",
         ["Base", "MartletEtcdProto", "EtcdProtoTestSupport", "TestSupport", protobuf]),
@@ -400,7 +397,7 @@ var targets: [Target] = [
         ]),
     tests(
         "ConnectionsTests", in: "Network",
-        ["MartletConnections", "LoggingTestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging]),
+        ["MartletConnections", "LoggingTestSupport", "TestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging]),
     tests(
         "TLSTests", in: "Network",
         [

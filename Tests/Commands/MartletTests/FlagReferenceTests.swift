@@ -31,8 +31,8 @@ import martlet
     }
 
     private static func rows(for purpose: String) throws -> [Row] {
-        guard let directory = PackageFiles.reference(for: purpose) else { return [] }
-        let rows = try String(contentsOfFile: directory + "/flags.tsv", encoding: .utf8).split(separator: "\n")
+        guard let table = PackageFiles.optionalFixture("reference/flags.tsv", for: purpose) else { return [] }
+        let rows = try String(contentsOfFile: table, encoding: .utf8).split(separator: "\n")
             .compactMap(Row.init)
         #expect(rows.count > 100)
         return rows

@@ -1,5 +1,6 @@
 import Dispatch
 import Synchronization
+import TestSupport
 import Testing
 import martlet
 
@@ -12,7 +13,7 @@ import martlet
         for number in 0..<1_000 { queue.submit(bytes: 10) { written.withLock { $0.append(number) } } }
         #expect(written.withLock { $0.isEmpty } && queue.takeDropped() == 0)
         thawed.signal()
-        queue.flush(within: .seconds(60))
+        queue.flush(within: .seconds(Int(patience.components.seconds)))
         #expect(written.withLock { $0 } == Array(0..<9))
         #expect(queue.takeDropped() == 991)
         #expect(queue.takeDropped() == 0)

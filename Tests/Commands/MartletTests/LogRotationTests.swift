@@ -76,11 +76,11 @@ import martlet
             try await Task.sleep(for: .milliseconds(2))
         }
         func files() throws -> [String] { try FileManager.default.contentsOfDirectory(atPath: directory).sorted() }
-        let deadline = ContinuousClock.now + .seconds(10)
-        while try files().filter({ $0.hasSuffix(".log.gz") }).count < 2 || files().count > 3 {
-            try #require(ContinuousClock.now < deadline, "the old files are not compressed")
-            try await Task.sleep(for: .milliseconds(20))
+        let areCompressed = try await becomesTrue {
+            let names = try files()
+            return names.count { $0.hasSuffix(".log.gz") } >= 2 && names.count <= 3
         }
+        try #require(areCompressed)
         // The dash of old files comes before the point of the newest.
         let lines = try files().flatMap { name -> [String] in
             var text = Array(try Data(contentsOf: URL(fileURLWithPath: directory + "/" + name)))

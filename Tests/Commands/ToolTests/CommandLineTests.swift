@@ -16,15 +16,25 @@ import Testing
         ctl() { "$CTL" "$@"; }
         # Giving up names the program, so that the two outputs differ; also from within a pipeline.
         exec 3>&1
-        eventually() { for _ in {1..600}; do "$@" && return; sleep 0.05; done; echo "$CTL: never $*" >&3; }
+        eventually() {
+            local end=$((SECONDS + \(patience.components.seconds)))
+            until "$@"; do
+                ((SECONDS < end)) || { echo "$CTL: never $*" >&3; return; }
+                sleep 0.05
+            done
+        }
+        # Whether no thread of a process runs or waits for a processor.
+        is_idle() { ! grep -qs '^State:.[RD]' /proc/$1/task/*/status; }
         seen() { eventually grep -qs "$1" "$SCRATCH/watch"; sleep 0.5; }
-        # Ends the program a second after its first output, or after the command in READY has succeeded.
+        # Ends the program when it is idle, at least a second after its first output, or after the command in READY has
+        # succeeded.
         until_quiet() {
             local output=$SCRATCH/output
             "$CTL" "$@" >"$output" &
             local pid=$!
             eventually eval "${READY:-test -s $output}"
             sleep 1
+            eventually is_idle $pid
             kill $pid
             wait $pid
             show "$output"
@@ -46,7 +56,7 @@ import Testing
         let result = try await Subprocess.run(
             "/bin/bash", ["-c", script],
             environment: ["CTL": ctl, "ETCDCTL_ENDPOINTS": server.endpoint, "SCRATCH": scratch],
-            timeout: .seconds(240))
+            timeout: patience * 5)
         await server.stop()
         let text = Self.changing.reduce(result.text) {
             $0.replacingOccurrences(of: $1.0, with: $1.1, options: .regularExpression)
@@ -125,7 +135,7 @@ import Testing
         guard let martlet = Programs.martlet(for: "locks") else { return }
         try await withServer(martlet) { server in
             let ctl = EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
-            let script = "\(ctl.path) --endpoints \(server.endpoint) del $ETCD_LOCK_KEY; exec sleep 100"
+            let script = "\(ctl.path) --endpoints \(server.endpoint) del $ETCD_LOCK_KEY; exec sleep 1000"
             let result = try await ctl.run(["lock", "name", "--", "sh", "-c", script])
             #expect(result.status == 1 && result.errorText.contains("has been deleted"))
         }

@@ -123,7 +123,7 @@ private final class Emergency {
         settings.tls = .init(
             trustedAuthoritiesFile: security.authority, certificateFile: security.client.certificate,
             keyFile: security.client.key)
-        let client = try EtcdClient(settings).withTimeout(.seconds(30))
+        let client = try EtcdClient(settings).withTimeout(patience)
         let task = Task { await client.run() }
         defer { task.cancel() }
         try await body(client)
@@ -202,6 +202,6 @@ private final class Emergency {
             options.arguments += flags.split(separator: " ").map(String.init)
             servers[2] = try await TestServer.start(servers[2].program, options)
         }
-        return (try #require(await child.waitForEnd(timeout: .seconds(60))).status, try output())
+        return (try #require(await child.waitForEnd()).status, try output())
     }
 }

@@ -26,7 +26,7 @@ import Testing
     }
 
     private func run(_ data: String, replicas: Int) async throws -> Subprocess.Result {
-        try await Subprocess.run(tool("martletctl"), arguments(data, replicas: replicas), timeout: .seconds(20))
+        try await Subprocess.run(tool("martletctl"), arguments(data, replicas: replicas))
     }
 
     @Test func aRestoredPodDoesNotStartBesideSilentOnes() async throws {
@@ -45,7 +45,7 @@ import Testing
             }
             #expect(await pod.waitForEnd(timeout: .seconds(3)) == nil)
             pod.signal(.kill)
-            _ = await pod.waitForEnd(timeout: .seconds(10))
+            _ = await pod.waitForEnd()
             #expect(try contents(directory + "/output").isEmpty)
             #expect(try await run(data, replicas: 1).succeeded().contains("--name=db-0"))
         }

@@ -23,7 +23,7 @@ import Testing
                     try await ctl.run(["backup", "get", directory + "/backup", "a"]).text.contains(value)
                 }
                 backup.signal(.kill)
-                _ = await backup.waitForEnd(timeout: .seconds(10))
+                _ = await backup.waitForEnd()
             }
             await server.stop()
             return found.trimmingCharacters(in: .newlines)

@@ -30,7 +30,7 @@ struct RunningMember {
     }
 
     static func connected(to endpoints: [String], _ body: (EtcdClient) async throws -> Void) async throws {
-        let client = try EtcdClient(.init(endpoints: endpoints)).withTimeout(.seconds(30))
+        let client = try EtcdClient(.init(endpoints: endpoints)).withTimeout(patience)
         let task = Task { await client.run() }
         defer { task.cancel() }
         try await body(client)
@@ -39,7 +39,9 @@ struct RunningMember {
     /// - Parameter line: words between spaces.
     @discardableResult func ctl(_ line: String, input: String = "") async throws -> Subprocess.Result {
         try await EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
-            .run(["--command-timeout=25s"] + line.split(separator: " ").map(String.init), input: input)
+            .run(
+                ["--command-timeout=\(patience.components.seconds)s"] + line.split(separator: " ").map(String.init),
+                input: input)
     }
 
     func json(_ line: String) async throws -> JSON { try JSON.parse(try await ctl(line + " -w json").output) }

@@ -28,9 +28,6 @@ extension Subprocess.Result {
 }
 
 func eventually(_ condition: () async throws -> Bool, sourceLocation: SourceLocation = #_sourceLocation) async throws {
-    let end = ContinuousClock.now + patience
-    while try await !condition() {
-        try #require(ContinuousClock.now < end, sourceLocation: sourceLocation)
-        try await Task.sleep(for: .milliseconds(10))
-    }
+    let holds = try await becomesTrue(condition)
+    try #require(holds, sourceLocation: sourceLocation)
 }

@@ -4,6 +4,18 @@ import Testing
 
 /// `martletctl` where the cluster is not healthy, or not plain.
 @Suite struct TroubleTests {
+    /// Runs `martletctl` until a handshake has had its outcome. The program reports a refusal only at its timeout, so
+    /// that begins short, and grows only if the program had nothing but the timeout to report.
+    private func runThroughHandshake(_ arguments: [String]) async throws -> Subprocess.Result {
+        var seconds = 2
+        while true {
+            let result = try await Subprocess.run(tool("martletctl"), ["--command-timeout=\(seconds)s"] + arguments)
+            seconds *= 2
+            let wasCutShort = result.errorText.contains("last error: context deadline exceeded")
+            if !wasCutShort || .seconds(seconds) > patience { return result }
+        }
+    }
+
     @Test(arguments: ["P-521", "ed25519"]) func trustsWhatGoTrusts(key: String) async throws {
         try await withDirectory { directory in
             guard let martlet = Programs.martlet(for: "TLS"),
@@ -22,13 +34,14 @@ import Testing
                 (root.certificate, "localhost", "x509: "),
             ]
             for (trusted, host, error) in cases {
-                let result = try await Subprocess.run(
-                    tool("martletctl"),
-                    [
-                        "--endpoints", "https://\(host):\(options.clientPort)/v3", "--cacert", trusted, "--cert",
-                        user.certificate, "--key", user.key, "--command-timeout", error.isEmpty ? "20s" : "2s", "put",
-                        "a", "1",
-                    ])
+                let arguments: [String] = [
+                    "--endpoints", "https://\(host):\(options.clientPort)/v3", "--cacert", trusted, "--cert",
+                    user.certificate, "--key", user.key, "put", "a", "1",
+                ]
+                let patient: [String] = arguments + ["--command-timeout=\(patience.components.seconds)s"]
+                let result =
+                    try await error.isEmpty
+                    ? Subprocess.run(tool("martletctl"), patient) : runThroughHandshake(arguments)
                 #expect(error.isEmpty ? result.status == 0 : result.errorText.contains(error), "\(result.errorText)")
             }
             // In TLS 1.3 a member refuses a client only after the client's handshake has ended.
@@ -37,10 +50,9 @@ import Testing
                 ([], "remote error: tls: certificate required"),
                 (["--cert", foreign.certificate, "--key", foreign.key], "remote error: tls: unknown certificate"),
             ] {
-                let result = try await Subprocess.run(
-                    tool("martletctl"),
+                let result = try await runThroughHandshake(
                     ["--endpoints", "https://127.0.0.1:\(options.clientPort)", "--cacert", root.certificate] + shown
-                        + ["--command-timeout", "2s", "get", "a"])
+                        + ["get", "a"])
                 #expect(result.errorText.contains(error), "\(result.errorText)")
                 #expect(result.errorText.contains("--cert and --key"), "\(result.errorText)")
             }

@@ -6,7 +6,7 @@ Tests contain revisions, hashes and snapshot indexes of `single` and `crash`, so
 import base64
 import json
 
-from etcd import Failure, Server, run
+from etcd import PATIENCE, Failure, Server, run
 
 
 def keys(server, *revisions):
@@ -221,7 +221,7 @@ def cluster(release, folder):
     if m1.call("maintenance/status")["leader"] == ids["m2"]:
         m2.call("maintenance/transfer-leadership", targetID=ids["m1"])
     m1.call("cluster/member/remove", ID=ids["m2"])
-    m2.process.wait(60)
+    m2.process.wait(PATIENCE)
     m1.put_all(b"b/%02d", b"%d", 60)
     # After a restart raft's log begins at the last snapshot, so m4 has to get the database first.
     m3.stop()

@@ -6,10 +6,15 @@ import json
 import random
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
-import time
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "Python"))
+
+from launcher import MemberProcess
+from patience import PATIENCE, wait_for
 
 
 class Failure(Exception):
@@ -26,7 +31,7 @@ class Release:
         self.etcdutl = folder / "etcdutl" if (folder / "etcdutl").exists() else self.etcdctl
 
 
-class Server:
+class Server(MemberProcess):
     """A member that listens on free ports of 127.0.0.1."""
 
     lock = threading.Lock()
@@ -35,9 +40,10 @@ class Server:
     processes = []
 
     def __init__(self, release, directory, name="m1"):
-        self.release, self.directory, self.name = release, directory, name
-        self.client, self.peer = (f"http://127.0.0.1:{self.free_port()}" for _ in range(2))
-        self.connection = http.client.HTTPConnection(self.client.removeprefix("http://"), timeout=30)
+        client, peer = (f"http://127.0.0.1:{self.free_port()}" for _ in range(2))
+        super().__init__(release.etcd, name, directory, client, peer)
+        self.release = release
+        self.connection = http.client.HTTPConnection(self.client.removeprefix("http://"), timeout=PATIENCE)
         self.token = None
         self.log = tempfile.TemporaryFile("w+")
 
@@ -73,40 +79,35 @@ class Server:
 
     def start(self, *options, cluster=None, state="new"):
         """Starts the process. `cluster` lists the initial members; without it the server is the only one."""
-        arguments = {
-            "logger": "zap", "name": self.name, "data-dir": self.directory,
-            "listen-client-urls": self.client, "advertise-client-urls": self.client,
-            "listen-peer-urls": self.peer, "initial-advertise-peer-urls": self.peer,
-            "initial-cluster": ",".join(f"{member.name}={member.peer}" for member in cluster or [self]),
-            "initial-cluster-state": state,
-        }
-        command = [self.release.etcd, *(f"--{flag}={value}" for flag, value in arguments.items()), *options]
+        flags = ["--logger=zap", f"--initial-cluster-state={state}", *options]
         with Server.lock:
             if Server.processes is None:
                 raise Failure("interrupted")
-            self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log)
+            self.launch(flags, {member.name: member.peer for member in cluster or [self]}, self.log)
             Server.processes.append(self.process)
         return self
 
     def wait(self):
         """Returns when the cluster has a leader and its final version."""
-        end = time.monotonic() + 60
         minor = self.release.version.rpartition(".")[0]
-        while time.monotonic() < end and self.process.poll() is None:
+
+        def is_ready():
+            if self.process.poll() is not None:
+                self.log.seek(0)
+                raise Failure(f"etcd {self.release.version} has ended: {self.log.readlines()[-1:]}")
             try:
-                if self.request("GET", "/version")["etcdcluster"].startswith(minor):
-                    self.request("GET", "/health")
-                    return self
+                version = self.request("GET", "/version")["etcdcluster"]
+                return version.startswith(minor) and self.request("GET", "/health")
             except (OSError, http.client.HTTPException, Failure):
                 self.connection.close()
-            time.sleep(0.05)
-        self.log.seek(0)
-        raise Failure(f"etcd {self.release.version} is not ready: {self.log.readlines()[-1:]}")
+                return False
+
+        wait_for(is_ready)
+        return self
 
     def stop(self):
         self.connection.close()
-        self.process.terminate()
-        self.process.wait(60)
+        super().stop()
 
     def request(self, method, path, body=None):
         self.connection.request(method, path, body, {"Authorization": self.token} if self.token else {})
@@ -135,7 +136,8 @@ class Server:
 
     def ctl(self, *arguments):
         user = ["--user=root:rootpw"] if self.token else []
-        return run(self.release.etcdctl, f"--endpoints={self.client}", *user, *arguments)
+        limits = f"--dial-timeout={PATIENCE}s", f"--command-timeout={PATIENCE}s"
+        return run(self.release.etcdctl, f"--endpoints={self.client}", *limits, *user, *arguments)
 
 
 def run(*command):

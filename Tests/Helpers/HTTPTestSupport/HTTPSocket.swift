@@ -1,6 +1,7 @@
 internal import NIOCore
 internal import NIOPosix
 internal import Synchronization
+internal import TestSupport
 
 /// A connection that sends text unchanged and records the received data.
 package final class HTTPSocket: Sendable {
@@ -54,22 +55,24 @@ package final class HTTPSocket: Sendable {
     }
 
     /// Waits until the received data satisfies `condition`, and returns it.
+    /// - Parameter limit: nil for `patience`.
     @discardableResult
-    package func wait(
-        _ limit: Duration = .seconds(10), until condition: (String) -> Bool
-    ) async throws -> String {
-        let end = ContinuousClock.now + limit
-        while true {
-            let text = text
-            if condition(text) { return text }
-            guard ContinuousClock.now < end else { throw TimedOut(received: String(text.prefix(2000))) }
-            try await Task.sleep(for: .milliseconds(2))
+    package func wait(_ limit: Duration? = nil, until condition: (String) -> Bool) async throws -> String {
+        var seen = ""
+        let holds = await becomesTrue(within: limit ?? patience) {
+            seen = text
+            return condition(seen)
         }
+        if holds { return seen }
+        try Task.checkCancellation()
+        throw TimedOut(received: String(seen.prefix(2000)))
     }
 
     /// The received data when the server closes the connection.
-    package func waitForEnd(_ limit: Duration = .seconds(10)) async throws -> String {
+    package func waitForEnd(_ limit: Duration? = nil) async throws -> String {
         try await wait(limit) { _ in !channel.isActive }
+        // The last bytes may have arrived after `wait` has read the text.
+        return text
     }
 
     package func close() async { try? await channel.close() }

@@ -36,14 +36,6 @@ package enum RaftInteractionRunner {
         return found.compactMap { $0 as? URL }.filter { $0.pathExtension == "txt" }.sorted { $0.path < $1.path }
     }
 
-    /// The folder given by the environment, or the fixtures next to the package.
-    package static func transcriptFolder(packageRoot: URL) -> URL {
-        if let path = ProcessInfo.processInfo.environment["RAFT_TRANSCRIPTS"], !path.isEmpty {
-            return URL(fileURLWithPath: path, relativeTo: packageRoot).absoluteURL
-        }
-        return packageRoot.appendingPathComponent("../shared/fixtures/raft").standardizedFileURL
-    }
-
     package static func run(_ file: URL) throws -> Result {
         let parsed = RaftInteractionFile(try String(contentsOf: file, encoding: .utf8))
         let handle = handler(language(of: parsed, folder: file.deletingLastPathComponent().lastPathComponent))

@@ -20,15 +20,14 @@ package final class DatagramReceiver: Sendable {
 
     deinit { close(descriptor) }
 
-    /// The next datagram; nil if none arrives within 10 seconds.
+    /// The next datagram; nil if none arrives within ``patience``.
     package func next() async throws -> String? {
-        let deadline = ContinuousClock.now + .seconds(10)
         var text = [UInt8](repeating: 0, count: 64 << 10)
-        while ContinuousClock.now < deadline {
-            let count = recv(descriptor, &text, text.count, 0)
-            if count > 0 { return String(decoding: text[..<count], as: UTF8.self) }
-            try await Task.sleep(for: .milliseconds(10))
+        var count = 0
+        let hasArrived = await becomesTrue {
+            count = recv(descriptor, &text, 64 << 10, 0)
+            return count > 0
         }
-        return nil
+        return hasArrived ? String(decoding: text[..<count], as: UTF8.self) : nil
     }
 }

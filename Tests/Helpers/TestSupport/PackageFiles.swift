@@ -1,6 +1,6 @@
 import Foundation
 
-/// The paths of the package and of the data next to it, derived from this file's path.
+/// The paths of the package and of its fixtures.
 package enum PackageFiles {
     /// The directory of `Package.swift`.
     package static let root: String = {
@@ -9,30 +9,31 @@ package enum PackageFiles {
         return url.path
     }()
 
-    /// The folder with data of released etcd servers that has a file: `../shared/fixtures`, or `.build/fixtures`, which
-    /// `Tests/Helpers/Fixtures/make` makes. `MARTLET_FIXTURES` names another one instead.
+    /// The folder of optional fixtures, which `MARTLET_OPTIONAL_FIXTURES` names; nil without that variable.
+    private static let optional: String? = {
+        let named = ProcessInfo.processInfo.environment["MARTLET_OPTIONAL_FIXTURES"] ?? ""
+        if named.isEmpty { return nil }
+        return named.hasPrefix("/") ? named : "\(root)/\(named)"
+    }()
+
+    /// The folder of etcd's data directories that has a file: the optional one, or else `.build/fixtures`, which
+    /// `Tests/Helpers/Fixtures/make` writes.
     /// - Parameter file: below that folder, such as `etcd-3.5.1/single.tar.gz`.
     /// - Returns: nil where the file is missing; a line says what is skipped then.
     package static func fixtures(for file: String) -> String? {
-        let named = ProcessInfo.processInfo.environment["MARTLET_FIXTURES"]
-        let folders = named.map { [$0] } ?? [shared("fixtures"), root + "/.build/fixtures"]
+        let folders = [optional, root + "/.build"].compactMap { $0.map { $0 + "/fixtures" } }
         let folder = folders.first { FileManager.default.fileExists(atPath: "\($0)/\(file)") }
         if folder == nil { print("skipped: \(file) (not in \(folders.joined(separator: " or ")))") }
         return folder
     }
 
-    /// The tables of etcd's API, flags and formats, `../shared/reference`, or nil where they are missing. Prints a line
-    /// that says what is skipped then.
-    /// - Parameter purpose: the purpose, for that line.
-    package static func reference(for purpose: String) -> String? {
-        let path = shared("reference")
-        if FileManager.default.fileExists(atPath: path) { return path }
-        print("skipped: \(purpose) (no ../shared/reference)")
+    /// The path of a file or folder among the optional fixtures.
+    /// - Parameter purpose: the name of the test that needs it.
+    /// - Returns: nil where it is missing; a line says what is skipped then.
+    package static func optionalFixture(_ name: String, for purpose: String) -> String? {
+        if let optional, FileManager.default.fileExists(atPath: "\(optional)/\(name)") { return "\(optional)/\(name)" }
+        print("skipped: \(purpose) (no optional fixture \(name))")
         return nil
-    }
-
-    private static func shared(_ name: String) -> String {
-        URL(fileURLWithPath: root).appendingPathComponent("../shared/\(name)").standardized.path
     }
 
     /// A new empty directory for one test, below the system's directory for temporary files.

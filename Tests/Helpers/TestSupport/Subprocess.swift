@@ -27,7 +27,7 @@ package enum Subprocess {
     ///   - timeout: time after which it is killed and `TimedOut` is thrown.
     package static func run(
         _ program: String, _ arguments: [String] = [], input: [UInt8] = [], environment: [String: String] = [:],
-        timeout: Duration = .seconds(60)
+        timeout: Duration = patience
     ) async throws -> Result {
         let directory = try PackageFiles.temporaryDirectory("run")
         defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -38,7 +38,7 @@ package enum Subprocess {
             errorPath: directory + "/err")
         guard let end = await child.waitForEnd(timeout: timeout) else {
             child.signal(.kill)
-            _ = await child.waitForEnd(timeout: .seconds(5))
+            _ = await child.waitForEnd()
             throw TimedOut(command: ([program] + arguments).joined(separator: " "))
         }
         return Result(
@@ -114,6 +114,11 @@ package final class ChildProcess: Sendable {
         while signal == .stop, hasThreadThatCanRun, ContinuousClock.now < deadline { usleep(500) }
     }
 
+    /// Whether ``Signal/stop`` has suspended the program.
+    var isSuspended: Bool {
+        (try? String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8))?.contains("State:\tT") == true
+    }
+
     private var hasThreadThatCanRun: Bool {
         let threads = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/task")) ?? []
         return threads.contains { thread in
@@ -123,7 +128,7 @@ package final class ChildProcess: Sendable {
     }
 
     /// How it ended, or nil if it still runs after `timeout`.
-    package func waitForEnd(timeout: Duration) async -> End? {
+    package func waitForEnd(timeout: Duration = patience) async -> End? {
         let deadline = ContinuousClock.now + timeout
         while true {
             if let end { return end }

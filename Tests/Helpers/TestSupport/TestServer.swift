@@ -1,6 +1,6 @@
 import Foundation
 
-/// A server under test: one member on its own loopback ports.
+/// The launcher of members for tests in Swift: one process of Martlet or etcd, on its own loopback ports.
 package final class TestServer: Sendable {
     package struct Options: Sendable {
         /// The data directory; it is not deleted when the server ends.
@@ -32,7 +32,7 @@ package final class TestServer: Sendable {
         package init(
             dataDirectory: String, clientPort: Int = LoopbackPorts.next(), peerPort: Int = LoopbackPorts.next(),
             arguments: [String] = [], environment: [String: String] = [:], wrapper: [String] = [],
-            readyWithin: Duration = .seconds(30)
+            readyWithin: Duration = patience
         ) {
             self.dataDirectory = dataDirectory
             self.clientPort = clientPort
@@ -87,17 +87,14 @@ package final class TestServer: Sendable {
     /// Starts the server and returns when it serves clients.
     package static func start(_ program: ServerProgram, _ options: Options) async throws -> TestServer {
         let server = try TestServer(program, options)
-        let deadline = ContinuousClock.now + options.readyWithin
-        while !readyLines.contains(where: server.log.contains) {
-            let ended = !server.isRunning
-            if ended || ContinuousClock.now >= deadline {
-                if !ended { server.child.signal(.kill) }
-                let end = await server.child.waitForEnd(timeout: .seconds(5))
-                throw NotReady(program: program.name, end: ended ? end : nil, log: server.log)
-            }
-            try await Task.sleep(for: .milliseconds(10))
-        }
-        return server
+        func isReady() -> Bool { readyLines.contains(where: server.log.contains) }
+        _ = await becomesTrue(within: options.readyWithin) { isReady() || !server.isRunning }
+        if isReady() { return server }
+        try Task.checkCancellation()
+        let ended = !server.isRunning
+        server.child.signal(.kill)
+        let end = await server.child.waitForEnd()
+        throw NotReady(program: program.name, end: ended ? end : nil, log: server.log)
     }
 
     /// Suspends its execution: a member that is reachable but does not respond.
@@ -135,19 +132,22 @@ package final class TestServer: Sendable {
     /// Kills it immediately, like a power failure, but without losing the page cache.
     package func crash() async {
         child.signal(.kill)
-        _ = await child.waitForEnd(timeout: .seconds(10))
+        _ = await child.waitForEnd()
     }
 
-    /// Terminates it and returns how it ended; after ten seconds kills it and returns nil.
+    /// Terminates the server and returns how it ended. A server that is paused, or still runs after ``patience``, is
+    /// killed, and the result is nil.
     @discardableResult package func stop() async -> ChildProcess.End? {
         child.signal(.terminate)
-        if let end = await child.waitForEnd(timeout: .seconds(10)) { return end }
+        if !child.isSuspended, let end = await child.waitForEnd() { return end }
         await crash()
         return nil
     }
 
     /// Waits for it to end without a signal; nil if it still runs after `timeout`.
-    package func waitForEnd(timeout: Duration) async -> ChildProcess.End? { await child.waitForEnd(timeout: timeout) }
+    package func waitForEnd(timeout: Duration = patience) async -> ChildProcess.End? {
+        await child.waitForEnd(timeout: timeout)
+    }
 
     /// Processor time used so far by all its threads; nil if it has ended.
     package var processorTime: Duration? {
@@ -206,7 +206,6 @@ package struct EtcdCtl: Sendable {
     package func run(_ arguments: [String], input: String = "") async throws -> Subprocess.Result {
         try await Subprocess.run(
             path, ["--endpoints", endpoint] + (security?.clientArguments ?? []) + arguments, input: Array(input.utf8),
-            environment: ["ETCDCTL_API": "3"],
-            timeout: .seconds(30))
+            environment: ["ETCDCTL_API": "3"])
     }
 }

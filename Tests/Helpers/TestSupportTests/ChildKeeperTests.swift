@@ -16,12 +16,12 @@ import Testing
         #expect(await kept.waitForEnd(timeout: .milliseconds(200)) == nil)
 
         keeper.close()
-        let end = try #require(await kept.waitForEnd(timeout: .seconds(10)))
+        let end = try #require(await kept.waitForEnd())
         #expect(end.signalled && end.status == ChildProcess.Signal.kill.rawValue)
         #expect(forgotten.isRunning && unknown.isRunning)
         for other in [forgotten, unknown] {
             other.signal(.kill)
-            _ = await other.waitForEnd(timeout: .seconds(10))
+            _ = await other.waitForEnd()
         }
     }
 }

@@ -22,9 +22,9 @@ import Testing
     @Test func killsWhatTakesTooLong() async throws {
         let begin = ContinuousClock.now
         await #expect(throws: Subprocess.TimedOut.self) {
-            try await Subprocess.run("/bin/sleep", ["100"], timeout: .milliseconds(100))
+            try await Subprocess.run("/bin/sleep", ["1000"], timeout: .milliseconds(100))
         }
-        #expect(ContinuousClock.now - begin < .seconds(20))
+        #expect(ContinuousClock.now - begin < patience)
     }
 
     /// A run of tests starts some thousand programs.

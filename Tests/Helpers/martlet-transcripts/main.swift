@@ -3,7 +3,7 @@ internal import RaftTestSupport
 internal import TestSupport
 
 // Runs raft transcripts and says how many passed: `martlet-transcripts [--rewrite | --write] [folder or file]…`.
-// Without a path: the folder that RAFT_TRANSCRIPTS names, or the fixtures beside the package.
+// Without a path it runs those among the optional fixtures.
 
 var paths: [String] = []
 var showsDifference = false
@@ -15,9 +15,11 @@ for argument in CommandLine.arguments.dropFirst() {
     default: paths.append(argument)
     }
 }
-let root = URL(fileURLWithPath: PackageFiles.root)
-let places =
-    paths.isEmpty ? [RaftInteractionRunner.transcriptFolder(packageRoot: root)] : paths.map { URL(fileURLWithPath: $0) }
+if paths.isEmpty {
+    guard let folder = PackageFiles.optionalFixture("fixtures/raft", for: "raft transcripts") else { exit(1) }
+    paths = [folder]
+}
+let places = paths.map { URL(fileURLWithPath: $0) }
 let files = places.flatMap { $0.pathExtension == "txt" ? [$0] : RaftInteractionRunner.files(under: $0) }
 if files.isEmpty {
     print("no transcripts under \(places.map(\.path).joined(separator: ", "))")

@@ -112,7 +112,7 @@ import Testing
 
 /// Ends the process when one run takes too long or the process too much memory.
 private final class Watchdog: Sendable {
-    private static let longest = Duration.seconds(60)
+    private static let longest: Duration = patience
     private static let mostBytes = 2 << 30
 
     private let current = Mutex<(seed: UInt64, since: ContinuousClock.Instant)>((0, .now))

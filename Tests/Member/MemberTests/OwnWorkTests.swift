@@ -10,6 +10,7 @@ import MartletWatch
 import Platform
 import PlatformSim
 import Synchronization
+import TestSupport
 import Testing
 
 /// Clients that take all the room there is, on a member's real threads: the work that its threads owe each other is
@@ -62,11 +63,8 @@ import Testing
     }
 
     private func wait(_ what: Comment, _ condition: () -> Bool) async throws {
-        let deadline = ContinuousClock.now + .seconds(20)
-        while !condition() {
-            try #require(ContinuousClock.now < deadline, "waited in vain for \(what)")
-            try await Task.sleep(for: .milliseconds(1))
-        }
+        let holds = await becomesTrue { condition() }
+        try #require(holds, "waited in vain for \(what)")
     }
 
     @Test("Many copies at once keep no commit from the backend's file, and each is answered")

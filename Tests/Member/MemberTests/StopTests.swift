@@ -49,7 +49,7 @@ import Testing
                 Wire.appendBytesField(2, [UInt8](repeating: 1, count: 2_000), to: &put)
                 #expect(member.submit([ClientRequest(callID: UInt64(i), body: .put(put))], sink: sink))
             }
-            while sink.answers.withLock({ $0 }) < count { try await Task.sleep(for: .microseconds(200)) }
+            try #require(await becomesTrue { sink.answers.withLock { $0 } >= count })
             member.stop()
             let file = try BackendFile.open(directory + "/member/snap/db", on: LinuxDisk())
             let store = try KeyValueStore(BufferedBackend(try file.read()))

@@ -5,6 +5,7 @@ import MartletMVCC
 import MartletWatch
 import StoreTestSupport
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 /// A hub at a store, whose responses are decoded and kept for each stream.
@@ -265,7 +266,9 @@ extension Etcdserverpb_WatchResponse {
 
     /// Watches that wait, for the client to read or for a later revision, go in no more time for being many: with a
     /// search for each this takes minutes.
-    @Test(.timeLimit(.minutes(1))) func manyWatchesEndTogether() throws {
+    @Test func manyWatchesEndTogether() throws {
+        let start = ProcessorTime.ofThread
+        defer { #expect(ProcessorTime.ofThread - start < .seconds(60)) }
         var limits = WatchLimits()
         limits.unsentBytes = 100
         let watches = try TestWatches(limits: limits)

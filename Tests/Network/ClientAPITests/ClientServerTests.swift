@@ -9,6 +9,7 @@ import NIOHTTP1
 import NIOPosix
 import Platform
 import Synchronization
+import TestSupport
 import Testing
 
 /// The whole client side over real sockets, with a member that a test answers for.
@@ -28,10 +29,8 @@ import Testing
         try await group.shutdownGracefully()
     }
 
-    private func waitForSubmissions(_ member: FakeMember, _ count: Int) async throws {
-        for _ in 0..<500 where member.submissions.flatMap({ $0 }).count < count {
-            try await Task.sleep(for: .milliseconds(10))
-        }
+    private func waitForSubmissions(_ member: FakeMember, _ count: Int) async {
+        _ = await becomesTrue { member.submissions.joined().count >= count }
         #expect(member.submissions.flatMap { $0 }.count == count)
     }
 
@@ -41,7 +40,7 @@ import Testing
             let client = try await GRPCClientConnection.connect(host: "127.0.0.1", port: port, group: group).get()
             let put = client.call(path: "/etcdserverpb.KV/Put", message: keyed("a"))
             let range = client.call(path: "/etcdserverpb.KV/Range", message: keyed("a"))
-            try await waitForSubmissions(member, 2)
+            await waitForSubmissions(member, 2)
             var answers: [(UInt64, Result<[UInt8], EtcdError>)] = []
             for request in member.submissions.flatMap({ $0 }) {
                 if case .put = request.body {
@@ -196,7 +195,7 @@ import Testing
             }
             .connect(host: "127.0.0.1", port: port).get()
         try await channel.writeAndFlush(ByteBuffer(string: text))
-        let timeout = channel.eventLoop.scheduleTask(in: .seconds(5)) { channel.close(promise: nil) }
+        let timeout = channel.eventLoop.scheduleTask(in: TimeAmount(patience)) { channel.close(promise: nil) }
         try await channel.closeFuture.get()
         timeout.cancel()
         return box.text

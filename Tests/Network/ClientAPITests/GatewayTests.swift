@@ -10,6 +10,7 @@ import NIOPosix
 import Platform
 import SwiftProtobuf
 import Synchronization
+import TestSupport
 import Testing
 
 /// The JSON gateway over real sockets, with a member that a test answers for.
@@ -32,9 +33,7 @@ import Testing
 
     /// The member's requests, once there are so many.
     private func requests(_ member: FakeMember, _ count: Int) async throws -> [ClientRequest] {
-        for _ in 0..<1000 where member.submissions.flatMap({ $0 }).count < count {
-            try await Task.sleep(for: .milliseconds(5))
-        }
+        _ = await becomesTrue { member.submissions.joined().count >= count }
         let requests = member.submissions.flatMap { $0 }
         try #require(requests.count == count)
         return requests
@@ -307,13 +306,12 @@ import Testing
             let count =
                 #"grpc_server_handled_total{grpc_code="Canceled",grpc_method="LeaseKeepAlive","#
                 + #"grpc_service="etcdserverpb.Lease",grpc_type="bidi_stream"} 1"#
-            for _ in 0..<500 {
+            let hasEnded = try await becomesTrue {
                 let socket = try await HTTPSocket(port: port)
                 try await socket.send("GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
-                if try await socket.waitForEnd().contains(count) { return }
-                try await Task.sleep(for: .milliseconds(10))
+                return try await socket.waitForEnd().contains(count)
             }
-            Issue.record("the call has not ended")
+            #expect(hasEnded)
         }
     }
 

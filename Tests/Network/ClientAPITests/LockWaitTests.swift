@@ -12,26 +12,27 @@ import NIOPosix
 import Platform
 import SwiftProtobuf
 import Synchronization
+import TestSupport
 import Testing
 
 /// `Lock` at a server whose member the test plays.
-@Suite struct LockWaitTests {
+@Suite(.timeLimit(.minutes(patience.components.seconds / 60))) struct LockWaitTests {
     private let member = FakeMember()
 
     /// The next request that the member is asked, but for news that nobody watches any more.
     private func next(_ taken: inout Int) async throws -> ClientRequest {
-        for _ in 0..<1000 {
+        var next: ClientRequest?
+        _ = await becomesTrue {
             for request in member.submissions.flatMap(\.self).dropFirst(taken) {
                 taken += 1
                 if case .watch(.leave) = request.body { continue }
-                return request
+                next = request
+                break
             }
-            try await Task.sleep(for: .milliseconds(5))
+            return next != nil
         }
-        throw Silent()
+        return try #require(next)
     }
-
-    private struct Silent: Error {}
 
     private func answer(_ request: ClientRequest, _ response: any Message) throws {
         member.answer([(request.callID, .success(try response.serializedBytes()))])
@@ -68,7 +69,7 @@ import Testing
     }
 
     /// The keys that clients name are checked as in other calls, before the member is asked.
-    @Test(.timeLimit(.minutes(1))) func refusesEmptyKeys() async throws {
+    @Test func refusesEmptyKeys() async throws {
         try await withClient { client in
             // The empty message, and one with an empty `leader`.
             for (path, message, error) in [
@@ -79,7 +80,8 @@ import Testing
                 ("v3electionpb.Election/Resign", [0x0A, 0], EtcdError.emptyKey.message),
             ] as [(String, [UInt8], String)] {
                 let status = await #expect(throws: GRPCStatus.self, "\(path)") {
-                    try await client.call(path: "/" + path, message: message, deadline: .now() + .seconds(10)).get()
+                    try await client.call(path: "/" + path, message: message, deadline: .now() + TimeAmount(patience))
+                        .get()
                 }
                 #expect(status?.message == error, "\(path)")
             }
@@ -87,7 +89,7 @@ import Testing
         }
     }
 
-    @Test(.timeLimit(.minutes(1)), arguments: [true, false]) func aFailedReadDeletesOnlyANewKey(isNew: Bool)
+    @Test(arguments: [true, false]) func aFailedReadDeletesOnlyANewKey(isNew: Bool)
         async throws
     {
         try await withClient { client in
@@ -108,7 +110,7 @@ import Testing
         }
     }
 
-    @Test(.timeLimit(.minutes(1)), arguments: [EtcdError.notSupportedForLearner, .noLeader])
+    @Test(arguments: [EtcdError.notSupportedForLearner, .noLeader])
     func theRefusalsOnArrivalGoFirstAndKeepTheirCodes(error: EtcdError) async throws {
         member.state.withLock { $0.currentState = MemberState(error == .noLeader ? .cutOff : .learner) }
         try await withClient { client in
@@ -126,7 +128,7 @@ import Testing
     }
 
     @Test(
-        .timeLimit(.minutes(1)), arguments: ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"],
+        arguments: ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"],
         [EtcdError.tooManyRequests, .retryElsewhere])
     func noRefusalFollowsTheEntryIntoTheQueue(path: String, refusal: EtcdError) async throws {
         try await withClient { client in
@@ -142,7 +144,7 @@ import Testing
     }
 
     /// Between the look at the keys and the watch a compaction passes the revision from which the watch begins.
-    @Test(.timeLimit(.minutes(1))) func looksAgainAfterACompaction() async throws {
+    @Test func looksAgainAfterACompaction() async throws {
         try await withClient { try await looksAgain($0) }
     }
 

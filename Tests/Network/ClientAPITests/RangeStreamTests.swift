@@ -8,6 +8,7 @@ import NIOCore
 import NIOEmbedded
 import StoreTestSupport
 import Synchronization
+import TestSupport
 import Testing
 
 /// A streamed range between the member and a connection: one message at a time, and only when the client has taken the
@@ -40,7 +41,7 @@ import Testing
     @Test func readsWhenTheClientHasTakenWhatThereWas() throws {
         let service = makeService(loop, member)
         let cursor = try cursor()
-        start(service, deadline: .now() + .seconds(9))
+        start(service, deadline: .now() + TimeAmount(patience))
         guard case .rangeStream(keyed("k"))? = member.submissions.last?.last?.body else {
             Issue.record("\(member.submissions)")
             return

@@ -33,7 +33,7 @@ import Testing
     /// nothing.
     private func run(
         _ copy: BackendCopy, version: String = "3.7.0", takes: Int = .max, isReading: Bool = true,
-        patience: TimeAmount = .seconds(60)
+        patience: TimeAmount = TimeAmount(TestSupport.patience)
     ) async throws -> (events: [FakeConnection.Event], outcome: GRPCCode?) {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         return try await loop.flatSubmit {

@@ -71,7 +71,8 @@ import Testing
         ]
         service.receive(&calls, on: connection)
         let callIDs = member.submissions[0].map(\.callID)
-        let now = Instant(nanoseconds: UInt64(NIODeadline.now().uptimeNanoseconds))
+        let start = NIODeadline.now()
+        let now = Instant(nanoseconds: start.uptimeNanoseconds)
         member.answer([(callIDs[0], .success([1]))], age: StateAge(asOf: now, limit: .seconds(60)))
         member.answer([(callIDs[1], .success([2]))], age: StateAge(asOf: now + .seconds(-61), limit: .seconds(60)))
         loop.run()
@@ -82,7 +83,11 @@ import Testing
             Issue.record("\(connection.events)")
             return
         }
-        #expect(text.hasPrefix("martlet: this member's state was last confirmed 610"), "\(text)")
+        let words = "martlet: this member's state was last confirmed "
+        try #require(text.hasPrefix(words), "\(text)")
+        let age = try #require(Int64(text.dropFirst(words.count).prefix { $0 != " " }))
+        let passed = (NIODeadline.now() - start).nanoseconds / 1_000_000
+        #expect(age >= 61_000 && age <= 61_000 + passed, "\(text)")
         #expect(text.contains("the client allows 60000 ms, and the answer was held up"), "\(text)")
         #expect(service.counters.boundedReadsLate == 1)
         #expect(service.counters.finished(.range, .unavailable) == 1)

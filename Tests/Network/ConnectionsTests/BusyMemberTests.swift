@@ -4,6 +4,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 import Synchronization
+import TestSupport
 import Testing
 
 /// Clients load all members alike. Probes and peers must get through all the same.
@@ -13,10 +14,7 @@ import Testing
         var value: Int { count.load(ordering: .relaxed) }
         func add() { count.add(1, ordering: .relaxed) }
 
-        func reaches(_ wanted: Int) async throws -> Bool {
-            for _ in 0..<1000 where value < wanted { try await Task.sleep(for: .milliseconds(10)) }
-            return value >= wanted
-        }
+        func reaches(_ wanted: Int) async -> Bool { await becomesTrue { value >= wanted } }
     }
 
     /// Calls a closure for whatever it reads.
@@ -61,16 +59,16 @@ import Testing
         let clientPort: SocketAddress = try await listen(on: group, limit: limit) { _ in clients.add() }
         let metricsPort: SocketAddress = try await listen(on: group, limit: limit) { _ in probes.add() }
         var open: [any Channel] = try await connect(30, to: clientPort)
-        #expect(try await clients.reaches(20))
+        #expect(await clients.reaches(20))
         for number in 1...20 {
             let probe: [any Channel] = try await connect(1, to: metricsPort)
-            let isAccepted: Bool = try await probes.reaches(number)
+            let isAccepted: Bool = await probes.reaches(number)
             try await probe[0].close()
             try #require(isAccepted, "probe \(number)")
         }
         // Files remain for the log.
         open += try await connect(30, to: metricsPort)
-        #expect(try await probes.reaches(28))
+        #expect(await probes.reaches(28))
         try await Task.sleep(for: .milliseconds(300))
         #expect((clients.value, probes.value) == (20, 28))
         for channel in open { try await channel.close() }
@@ -86,10 +84,10 @@ import Testing
         let gate: DispatchSemaphore = DispatchSemaphore(value: 0)
         loops[1].execute { gate.wait() }
         let open: [any Channel] = try await connect(60, to: clientPort) + connect(40, to: peerPort)
-        #expect(try await peers.reaches(40))
+        #expect(await peers.reaches(40))
         #expect(clients.value < 25, "the control: the clients' listener is paused")
         gate.signal()
-        #expect(try await clients.reaches(60))
+        #expect(await clients.reaches(60))
         for channel in open { try await channel.close() }
         try await group.shutdownGracefully()
     }
@@ -132,7 +130,7 @@ import Testing
             for peer in peers { peer.writeAndFlush(request, promise: nil) }
             work(client[0])
         }.get()
-        #expect(try await iterations.reaches(100))
+        #expect(await iterations.reaches(100))
         // An exchange takes two iterations, so 800 are possible.
         #expect(answered.value > 400)
         for channel in peers + client { try await channel.close() }

@@ -2,6 +2,7 @@ import MartletConnections
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import TestSupport
 import Testing
 
 @Suite struct HalfClosureTests {
@@ -31,6 +32,8 @@ import Testing
 
         func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
     }
+
+    private struct StillOpen: Error {}
 
     private final class Collector: ChannelInboundHandler {
         typealias InboundIn = ByteBuffer
@@ -72,11 +75,9 @@ import Testing
             .connect(host: "127.0.0.1", port: try #require(listening.localAddress?.port)).get()
         if !requests.isEmpty { try await client.writeAndFlush(ByteBuffer(string: requests)) }
         try await client.close(mode: .output)
-        let late = client.eventLoop.scheduleTask(in: .seconds(5)) { client.close(promise: nil) }
-        let start = ContinuousClock.now
+        let late = client.eventLoop.scheduleTask(in: TimeAmount(patience)) { text.fail(StillOpen()) }
         let answers = try await text.futureResult.get().split(separator: "\r\n\r\n").dropFirst()
         late.cancel()
-        #expect(ContinuousClock.now - start < .seconds(4))
         #expect(answers.map { String($0.prefix(2)) }.filter { $0.hasPrefix("/") } == expected)
         try await listening.close()
         try await group.shutdownGracefully()

@@ -3,6 +3,7 @@ import MartletConnections
 import NIOCore
 import NIOPosix
 import Synchronization
+import TestSupport
 import Testing
 
 @Suite struct HostLookupTests {
@@ -16,7 +17,8 @@ import Testing
     }
 
     private func connect(_ lookups: HostLookups, _ host: String, _ port: Int) -> EventLoopFuture<any Channel> {
-        lookups.connect(ClientBootstrap(group: loop).connectTimeout(.seconds(20)), to: host, port: port, on: loop)
+        lookups.connect(
+            ClientBootstrap(group: loop).connectTimeout(TimeAmount(patience)), to: host, port: port, on: loop)
     }
 
     private func withPort(_ body: (Int) async throws -> Void) async throws {

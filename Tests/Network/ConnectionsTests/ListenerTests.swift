@@ -6,6 +6,7 @@ import MartletConnections
 import NIOCore
 import NIOPosix
 import Synchronization
+import TestSupport
 import Testing
 
 @Suite struct ListenerTests {
@@ -22,8 +23,8 @@ import Testing
         func note(_ channel: any Channel) { channels.withLock { $0.append(channel) } }
 
         func wait(for count: Int) async throws {
-            for _ in 0..<500 where all.count < count { try await Task.sleep(for: .milliseconds(10)) }
-            #expect(all.count == count)
+            _ = await becomesTrue { all.count >= count }
+            try #require(all.count == count)
         }
     }
 
@@ -94,12 +95,12 @@ import Testing
             #expect(listening.accepted.all.count == 5)
             for count in 1...3 {
                 try await listening.accepted.all[count].close()
+                try await listening.accepted.wait(for: 5 + count)
                 try await Task.sleep(for: .milliseconds(300))
                 #expect(limit.count == 5)
             }
-            #expect(listening.accepted.all.count >= 8)
             for client in clients { try? await client.close() }
-            try await Task.sleep(for: .milliseconds(300))
+            try await listening.accepted.wait(for: 20)
             let client = try await connect(listening.port)
             try await listening.accepted.wait(for: 21)
             try await client.close()
@@ -114,14 +115,18 @@ import Testing
         ) {
             let group = MultiThreadedEventLoopGroup(numberOfThreads: 2)
             let listener = Listener(group: group, limit: ConnectionLimit(maximum: 2))
-            let channel = try await listener.bind(accepted: { _ in }) { $0.bind(host: "127.0.0.1", port: 0) }.get()
+            let accepted = Mutex<[any Channel]>([])
+            let note: @Sendable (any Channel) -> Void = { channel in accepted.withLock { $0.append(channel) } }
+            let channel = try await listener.bind(accepted: note) { $0.bind(host: "127.0.0.1", port: 0) }.get()
             let port = try #require(channel.localAddress?.port)
             // One connection for each loop; the listener is paused when they end.
             for _ in 0..<2 {
                 _ = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
                     .connect(host: "127.0.0.1", port: port).get()
-                try await Task.sleep(for: .milliseconds(100))
             }
+            guard await becomesTrue({ accepted.withLock { $0.count { $0.isActive } } == 2 }) else { return }
+            // The hand-over of a connection ends with a task on the listener's loop.
+            for loop in Array(group.makeIterator()) + [channel.eventLoop] { try await loop.submit {}.get() }
             try await group.shutdownGracefully()
             try await Task.sleep(for: .milliseconds(100))
             print("ended")
@@ -138,10 +143,10 @@ import Testing
         let limit = ConnectionLimit(maximum: 100, logger: Logger(label: "test") { _ in log })
         try await withListener(loops: 2, limit: limit) { listening in
             let channel = listening.channel
+            let start = ContinuousClock.now
             try await channel.eventLoop.submit {
                 channel.pipeline.syncOperations.fireErrorCaught(IOError(errnoCode: code, reason: "accept"))
             }.get()
-            let start = ContinuousClock.now
             let client = try await connect(listening.port)
             try await listening.accepted.wait(for: 1)
             #expect(ContinuousClock.now - start > .milliseconds(30))

@@ -4,6 +4,7 @@ import NIOEmbedded
 import NIOHTTP1
 import NIOPosix
 import Synchronization
+import TestSupport
 import Testing
 
 @Suite struct RequestThrottleTests {
@@ -161,7 +162,7 @@ import Testing
             client.writeAndFlush(Self.requests(20_000), promise: nil)
             greedy.append(client)
         }
-        while answered.value == 0 { try await Task.sleep(for: .milliseconds(1)) }
+        try #require(await becomesTrue { answered.value > 0 })
         // Each needs the loop to accept, to read and to answer.
         let before = answered.value
         for _ in 0..<5 {
@@ -204,18 +205,22 @@ import Testing
             .channelOption(.autoRead, value: false)
             .connect(host: "127.0.0.1", port: try #require(listening.localAddress?.port)).get()
         client.writeAndFlush(Self.requests(4000), promise: nil)
-        // On a busy machine a short pause does not mean that the server has stopped.
-        for _ in 0..<60 where answered.value < 4000 {
-            let before = answered.value
-            try await Task.sleep(for: .milliseconds(500))
-            if throttled && before > 0 && answered.value == before { break }
+        if throttled {
+            #expect(await becomesTrue { answered.value > 0 })
+            // A server that does not stop gets the time to go beyond the bound.
+            var before = 0
+            while answered.value > before {
+                before = answered.value
+                try await Task.sleep(for: .milliseconds(500))
+            }
+            #expect(answered.value <= 500)
+        } else {
+            // The control: without the throttle the server holds all 250 MiB.
+            #expect(await becomesTrue { answered.value == 4000 })
         }
-        // The control: without the throttle the server holds all 250 MiB.
-        if throttled { #expect((1...500).contains(answered.value)) } else { #expect(answered.value == 4000) }
         // One that reads again gets the rest.
         try await client.setOption(.autoRead, value: true).get()
-        for _ in 0..<9000 where answered.value < 4000 { try await Task.sleep(for: .milliseconds(10)) }
-        #expect(answered.value == 4000)
+        #expect(await becomesTrue { answered.value == 4000 })
         try await client.close()
         try await listening.close()
         try await group.shutdownGracefully()

@@ -1,6 +1,7 @@
 import MartletHTTP2
 import NIOCore
 import NIOPosix
+import TestSupport
 import Testing
 
 /// Our client against our server, over sockets.
@@ -98,7 +99,7 @@ import Testing
             let passed = GRPCStatus(code: 4, message: "context deadline exceeded")
             #expect(await client.status(.hold, [1], deadline: .now() + .milliseconds(30)) == passed)
             #expect(await client.status(.echo, [1], deadline: .now() - .milliseconds(1)) == passed)
-            #expect(await client.status(.echo, [1], deadline: .now() + .seconds(10)) == nil)
+            #expect(await client.status(.echo, [1], deadline: .now() + TimeAmount(patience)) == nil)
             try await client.close().get()
         }
     }
@@ -121,9 +122,13 @@ import Testing
         let configuration = narrow
         try await withServer { live in
             let client = try await live.client(configuration)
-            let calls = (0..<2).map { _ in client.call(.later, [1]) }
-            #expect(await client.status(.echo, [1])?.code == GRPCStatus.resourceExhausted)
-            for call in calls { #expect(try await call.get() == [1]) }
+            // One task of the connection's loop makes all three calls, so that no response can come between them.
+            let calls: [EventLoopFuture<[UInt8]>] = try await client.closeFuture.eventLoop.submit {
+                [client.call(.later, [1]), client.call(.later, [1]), client.call(.echo, [1])]
+            }.get()
+            let refusal = await #expect(throws: GRPCStatus.self) { try await calls[2].get() }
+            #expect(refusal?.code == GRPCStatus.resourceExhausted)
+            for call in calls[..<2] { #expect(try await call.get() == [1]) }
             #expect(await client.status(.echo, [1]) == nil)
             try await client.close().get()
         }
@@ -138,7 +143,8 @@ import Testing
                 var configuration = ClientConfiguration()
                 configuration.keepaliveInterval = interval
                 let client = try await live.client(configuration)
-                let status = await client.status(.hold, [1], deadline: .now() + .milliseconds(300))
+                let time: TimeAmount = survives ? .milliseconds(300) : TimeAmount(patience)
+                let status = await client.status(.hold, [1], deadline: .now() + time)
                 #expect(status?.code == (survives ? GRPCStatus.deadlineExceeded : GRPCStatus.unavailable))
                 try await client.close().get()
             }

@@ -52,7 +52,7 @@ import Testing
                         return channel.unary_unary('/test.Service/' + name)(message, **more)
                     except grpc.RpcError as e:
                         return e.code().name + ' ' + e.details()
-                assert call('echo', b'abc', timeout=5) == b'abc'
+                assert call('echo', b'abc', timeout=\(patience.components.seconds)) == b'abc'
                 assert call('echo', b'z' * 100000, compression=grpc.Compression.Gzip) == b'z' * 100000
                 assert len(call('size', (3000000).to_bytes(4, 'big'))) == 3000000
                 assert call('fail', b'') == 'NOT_FOUND no key «ü» 100%\\n', call('fail', b'')
@@ -85,20 +85,21 @@ import Testing
 
     @Test func callsEtcd() async throws {
         guard let program = Programs.etcd35(for: "a call to a real etcd") else { return }
-        let directory = try PackageFiles.temporaryDirectory("http2")
-        let etcd = try await TestServer.start(program, .init(dataDirectory: directory + "/data"))
-        let port = etcd.options.clientPort
+        try await TestSupport.withServer(program) { try await callEtcd(at: $0.options.clientPort) }
+    }
+
+    private func callEtcd(at port: Int) async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         var connection: GRPCClientConnection?
-        for _ in 0..<100 where connection == nil {
+        _ = await becomesTrue {
             connection = try? await GRPCClientConnection.connect(host: "127.0.0.1", port: port, group: group).get()
-            if connection == nil { try await Task.sleep(for: .milliseconds(50)) }
+            return connection != nil
         }
         let client = try #require(connection)
         // PutRequest and RangeRequest for the key "a".
         _ = try await client.call(path: "/etcdserverpb.KV/Put", message: [10, 1, 97, 18, 2, 98, 99]).get()
         let range = try await client.call(
-            path: "/etcdserverpb.KV/Range", message: [10, 1, 97], deadline: .now() + .seconds(5)
+            path: "/etcdserverpb.KV/Range", message: [10, 1, 97], deadline: .now() + TimeAmount(patience)
         ).get()
         #expect(range.suffix(6) == [42, 2, 98, 99, 32, 1])
         await #expect(throws: GRPCStatus(code: 3, message: "etcdserver: key is not provided")) {
@@ -109,8 +110,6 @@ import Testing
         }
         try await client.close().get()
         try await group.shutdownGracefully()
-        await etcd.stop()
-        try FileManager.default.removeItem(atPath: directory)
     }
 }
 

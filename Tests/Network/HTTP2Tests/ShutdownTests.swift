@@ -4,6 +4,7 @@ import NIOCore
 import NIOEmbedded
 import NIOHTTP1
 import NIOPosix
+import TestSupport
 import Testing
 
 @Suite struct ShutdownTests {
@@ -14,8 +15,8 @@ import Testing
             let open = (0..<20).map { client.call(.later, [UInt8($0)]) }
             _ = try await client.call(.echo, []).get()
             let started = NIODeadline.now()
-            await live.server.shutdown(drain: .seconds(10))
-            #expect(NIODeadline.now() - started < .seconds(5))
+            await live.server.shutdown(drain: TimeAmount(patience))
+            #expect(NIODeadline.now() - started < TimeAmount(patience), "the drain ends with the last call")
             for (index, call) in open.enumerated() { #expect(try await call.get() == [UInt8(index)]) }
             try await client.closeFuture.get()
             #expect(await client.status(.echo, [1])?.code == GRPCStatus.unavailable)
@@ -53,12 +54,12 @@ import Testing
             return frames
         }
         _ = try await send(Frame.hello + Frame.settingsAck)
-        async let done: Void = server.shutdown(drain: .seconds(10))
+        async let done: Void = server.shutdown(drain: TimeAmount(patience))
         var frames: [ReceivedFrame] = []
-        while frames.isEmpty {
+        _ = try await becomesTrue {
             // A frame that means nothing lets the loop run.
             frames = try await send(Frame.raw(type: 0x50, flags: 0, stream: 0, []))
-            try await Task.sleep(for: .milliseconds(1))
+            return !frames.isEmpty
         }
         let notice = try #require(frames.first { $0.type == 7 })
         #expect(notice.payload == [0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0])

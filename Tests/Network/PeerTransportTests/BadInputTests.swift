@@ -7,6 +7,7 @@ import MartletPeerTransport
 import MartletRaftProto
 import RaftCore
 import Synchronization
+import TestSupport
 import Testing
 
 /// What no member sends: each endpoint answers as etcd does, and goes on.
@@ -199,7 +200,7 @@ import Testing
         let again = try RawSocket(port: peer.port)
         again.send(Self.request("POST /raft", body: Self.heartbeat))
         #expect(again.response().hasPrefix("HTTP/1.1 204 "))
-        #expect(await eventually { !peer.host.messages.isEmpty })
+        #expect(await becomesTrue { !peer.host.messages.isEmpty })
         #expect(peer.host.messages.allSatisfy { $0.from == MemberID(2) && $0.to == MemberID(1) })
         #expect(peer.files.isEmpty, "what was refused has left something")
         await peer.stop()
@@ -265,7 +266,7 @@ import Testing
         socket.send(head)
         socket.send(body)
         #expect(socket.response().hasPrefix("HTTP/1.1 204 "))
-        #expect(await eventually { peer.host.messages.map(\.type) == [.snapshot] })
+        #expect(await becomesTrue { peer.host.messages.map(\.type) == [.snapshot] })
         #expect(peer.files == ["000000000000004d.snap.db"])
         let stored = try Data(contentsOf: URL(fileURLWithPath: "\(peer.directory)/000000000000004d.snap.db"))
         #expect([UInt8](stored) == database)
@@ -288,9 +289,9 @@ import Testing
             let response = socket.response()
             #expect(response.hasPrefix("HTTP/1.1 \(status) "), "\(response)")
             // What was refused is removed while the answer is on its way.
-            #expect(await eventually { peer.files.count == (status == 204 ? 1 : 0) })
+            #expect(await becomesTrue { peer.files.count == (status == 204 ? 1 : 0) })
         }
-        #expect(await eventually { peer.host.messages.map(\.type) == [.snapshot] })
+        #expect(await becomesTrue { peer.host.messages.map(\.type) == [.snapshot] })
         #expect(asked.withLock { $0 } == [LogIndex(77), LogIndex(77)])
         await peer.stop()
     }
@@ -304,12 +305,16 @@ import Testing
             socket.send(body)
             try await Task.sleep(for: .milliseconds(50))
         }
-        // The connection is gone with the socket.
-        try await Task.sleep(for: .milliseconds(100))
-        #expect(await eventually { peer.files.isEmpty })
+        // The connection is gone with the socket. The failure is logged only if the envelope has named the sender.
+        let failure = "failed to save incoming database snapshot"
+        if count < 60 {
+            try await Task.sleep(for: .milliseconds(100))
+        } else {
+            #expect(await becomesTrue { !peer.log.lines(with: failure).isEmpty })
+        }
+        #expect(await becomesTrue { peer.files.isEmpty })
         #expect(peer.host.messages.isEmpty)
-        // Once it is known whose it is.
-        let lines = peer.log.lines(with: "failed to save incoming database snapshot")
+        let lines = peer.log.lines(with: failure)
         #expect(lines.count == (count < 60 ? 0 : 1), "\(lines)")
         for line in lines {
             for field in ["remote-snapshot-sender-id=2", "incoming-snapshot-index=77", "bytes=", "unexpected EOF"] {

@@ -4,6 +4,7 @@ import MartletMemberCore
 import MartletMemberRuntime
 import MartletPeerTransport
 import RaftCore
+import TestSupport
 import Testing
 
 /// A peer that gives what is no stream of raft messages: nothing of it reaches the member, and it is dialled again.
@@ -72,7 +73,7 @@ import Testing
         var work = PeerWork()
         work.changes = [.add(MemberID(2), peerURLs: ["http://127.0.0.1:\(rogue.port)"])]
         peer.transport.send(work)
-        #expect(await eventually { rogue.count("/message/") >= 3 && rogue.count("/msgapp/") >= 3 }, "it is given up")
+        #expect(await becomesTrue { rogue.count("/message/") >= 3 && rogue.count("/msgapp/") >= 3 }, "it is given up")
         #expect(peer.host.messages.isEmpty)
         let record = try #require(await peer.statistics().peers.first)
         #expect((record.receiveFailures > 0) == test.isFailure)
@@ -87,7 +88,7 @@ import Testing
         peer.know(other)
         other.know(peer)
         other.send(Message(type: .heartbeat, to: peer.id, from: other.id, term: Term(1)))
-        #expect(await eventually { !peer.host.messages.isEmpty })
+        #expect(await becomesTrue { !peer.host.messages.isEmpty })
         try await rogue.stop()
         await peer.stop()
         await other.stop()
@@ -102,7 +103,7 @@ import Testing
         var work = PeerWork()
         work.changes = [.add(MemberID(2), peerURLs: ["http://127.0.0.1:\(rogue.port)"])]
         peer.transport.send(work)
-        #expect(await eventually { peer.host.messages.map(\.type) == [.heartbeat] })
+        #expect(await becomesTrue { peer.host.messages.map(\.type) == [.heartbeat] })
         try await rogue.stop()
         await peer.stop()
     }

@@ -5,6 +5,7 @@ import MartletPeerTransport
 import NIOCore
 import NIOPosix
 import RaftCore
+import TestSupport
 import Testing
 
 /// How work gets from a member to the transport's event loop.
@@ -21,17 +22,15 @@ import Testing
     }
 
     /// Each turn of a member wakes the transport, for as long as the process lives.
-    @Test("A turn costs the same after many turns", .timeLimit(.minutes(2)))
+    @Test("A turn costs the same after many turns")
     func theCostDoesNotGrow() async throws {
         let peer = try await TestPeer(1)
-        let clock = ContinuousClock()
         var times: [Duration] = []
         for _ in 0..<30_000 {
-            times.append(
-                await clock.measure {
-                    peer.transport.send(Self.answeredAtOnce)
-                    _ = await peer.statistics()
-                })
+            let start = ProcessorTime.ofProcess
+            peer.transport.send(Self.answeredAtOnce)
+            _ = await peer.statistics()
+            times.append(ProcessorTime.ofProcess - start)
         }
         #expect(peer.host.all.count(where: Self.isAnswer) == 30_000, "each wake-up has done its work")
         func median(_ times: ArraySlice<Duration>) -> Duration { times.sorted()[times.count / 2] }

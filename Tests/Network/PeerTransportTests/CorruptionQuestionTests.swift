@@ -7,6 +7,7 @@ import MartletMemberRuntime
 import MartletPeerTransport
 import MartletPlatformLinux
 import Platform
+import TestSupport
 import Testing
 
 /// What members ask each other when their data may differ.
@@ -31,7 +32,7 @@ import Testing
             member: b.id, answer: .hash(MemberHash(hash: 0, compactRevision: 0, newestRevision: 0)),
             state: .init(revision: 1, applied: .zero, isQuarantined: false))
         #expect(
-            await eventually {
+            await becomesTrue {
                 a.host.contains {
                     if case .corruption(.hashes(7, let answers)) = $0 { answers == [expected] } else { false }
                 }
@@ -39,7 +40,7 @@ import Testing
         await b.stop()
         send(.askHashes(number: 8, revision: 5), by: a)
         #expect(
-            await eventually {
+            await becomesTrue {
                 a.host.contains {
                     guard case .corruption(.hashes(8, let answers)) = $0, case .none? = answers.first?.answer else {
                         return false
@@ -55,12 +56,12 @@ import Testing
         let (a, b) = try await pair()
         send(.reportDivergence(b.id), by: a)
         #expect(
-            await eventually {
+            await becomesTrue {
                 b.host.contains { if case .corruption(.divergenceReported(1)) = $0 { true } else { false } }
             })
         send(.answerDivergenceReport(number: 1, finding), by: b)
         #expect(
-            await eventually {
+            await becomesTrue {
                 a.host.contains {
                     guard case .corruption(.divergenceReportAnswered(let member, let answer)) = $0 else { return false }
                     return member == b.id && answer == finding
@@ -69,7 +70,7 @@ import Testing
         await b.stop()
         send(.reportDivergence(b.id), by: a)
         #expect(
-            await eventually {
+            await becomesTrue {
                 a.host.contains { if case .corruption(.divergenceReportAnswered(_, nil)) = $0 { true } else { false } }
             })
         await a.stop()
@@ -96,7 +97,7 @@ import Testing
         b.host.give(nil)
         send(.fetchDatabase(from: [b.id]), by: a)
         #expect(
-            await eventually {
+            await becomesTrue {
                 a.host.contains { if case .corruption(.databaseFetched(.failure)) = $0 { true } else { false } }
             })
         try file.close()

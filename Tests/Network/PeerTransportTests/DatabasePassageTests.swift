@@ -6,6 +6,7 @@ import NIOPosix
 import Platform
 import PlatformSim
 import Synchronization
+import TestSupport
 import Testing
 
 /// The two ends of a database between members: read ahead of a socket, and written behind one.
@@ -95,7 +96,7 @@ import Testing
                     reading.reader.value.resume()
                 }
                 #expect(
-                    await eventually {
+                    await becomesTrue {
                         (try? await self.onLoop {
                             reading.outlet.value.pieces.count > before || reading.outlet.value.isComplete
                         }) == true
@@ -127,7 +128,7 @@ import Testing
                 reading.outlet.value.room = .max
                 reading.reader.value.resume()
             }
-            #expect(await eventually { (try? await self.onLoop { reading.outlet.value.isComplete }) == true })
+            #expect(await becomesTrue { (try? await self.onLoop { reading.outlet.value.isComplete }) == true })
             let held = try await onLoop {
                 reading.outlet.value.unsent.reduce(into: [UInt8]()) { $0.append(contentsOf: $1.0.readableBytesView) }
             }
@@ -144,7 +145,7 @@ import Testing
                 reading.outlet.value.room = .max
                 reading.reader.value.resume()
             }
-            #expect(await eventually { (try? await self.onLoop { reading.outlet.value.failure != nil }) == true })
+            #expect(await becomesTrue { (try? await self.onLoop { reading.outlet.value.failure != nil }) == true })
             #expect(try await onLoop { reading.outlet.value.bytes.isEmpty && !reading.outlet.value.isComplete })
         }
     }
@@ -210,7 +211,7 @@ import Testing
             (start, size) = (end, size % (3 << 20) * 3 + 1)
         }
         try await finish(writer, log)
-        #expect(await eventually { log.told.count == 1 })
+        #expect(await becomesTrue { log.told.count == 1 })
         let database = try #require(try log.told.first?.get())
         #expect(database.path == "snap/tmp7" && database.bytes == Int64(content.count))
         #expect(try disk.contents(of: "snap/tmp7") == content)
@@ -228,10 +229,10 @@ import Testing
         try await take(content[..<(PeerLimits.snapshotBufferBytes - 1)], writer)
         #expect(log.pauses.withLock { $0 }.isEmpty)
         try await take(content[..<PeerLimits.snapshotBufferBytes], writer)
-        #expect(await eventually { log.pauses.withLock { $0.last } == false })
+        #expect(await becomesTrue { log.pauses.withLock { $0.last } == false })
         #expect(log.pauses.withLock { $0 } == [true, false])
         try await onLoop { writer.value.discard() }
-        #expect(await eventually { (try? disk.exists("snap/tmp7")) == false })
+        #expect(await becomesTrue { (try? disk.exists("snap/tmp7")) == false })
     }
 
     struct DiskFailure: CustomTestStringConvertible, Sendable {
@@ -265,16 +266,16 @@ import Testing
             }
         }
         if failure.isEarly {
-            #expect(await eventually { log.failures.withLock { $0.count } == 1 })
+            #expect(await becomesTrue { log.failures.withLock { $0.count } == 1 })
             try await take(content[..<10], writer)
             try await finish(writer, log)
         } else {
             disk.inject(failure.fault)
             try await finish(writer, log)
-            #expect(await eventually { log.told.count == 1 })
+            #expect(await becomesTrue { log.told.count == 1 })
             #expect(throws: DiskError.self) { _ = try log.told[0].get() }
         }
-        #expect(await eventually { (try? disk.exists("snap/tmp7")) == false })
+        #expect(await becomesTrue { (try? disk.exists("snap/tmp7")) == false })
         #expect(log.failures.withLock { $0.count } == (failure.isEarly ? 1 : 0))
         #expect(log.told.count == (failure.isEarly ? 0 : 1))
     }
@@ -284,7 +285,7 @@ import Testing
         let writer = try await writing(disk, log)
         disk.inject(Fault(.write, path: "tmp7", .fail(.noSpace)))
         try await take(content[..<PeerLimits.snapshotBufferBytes], writer)
-        #expect(await eventually { log.failures.withLock { $0.count } == 1 })
+        #expect(await becomesTrue { log.failures.withLock { $0.count } == 1 })
         #expect(log.pauses.withLock { $0 } == [true, false])
     }
 
@@ -292,7 +293,7 @@ import Testing
         let (disk, log) = (try disk(), Log())
         let writer = try await writing(disk, log)
         try await finish(writer, log)
-        #expect(await eventually { log.told.count == 1 })
+        #expect(await becomesTrue { log.told.count == 1 })
         #expect(throws: DatabaseWriteBehind.Missing.self) { _ = try log.told[0].get() }
         #expect(log.endings.withLock { $0 } == 0)
         #expect(try disk.list("snap").isEmpty)

@@ -3,6 +3,7 @@ import Foundation
 import MartletMemberCore
 import MartletMemberRuntime
 import MartletPeerTransport
+import TestSupport
 import Testing
 
 /// Questions about leases between members: as etcd asks them, and as it answers them.
@@ -42,7 +43,7 @@ import Testing
             work.leaseRequests = [ForwardedLeaseRequest(number: number, request: request, leader: b.id)]
             a.transport.send(work)
             #expect(
-                await eventually {
+                await becomesTrue {
                     a.host.contains { if case .leaseAnswered(number, .alive(5)) = $0 { true } else { false } }
                 })
         }
@@ -74,7 +75,7 @@ import Testing
             (5, nil), (6, nil), (7, nil),
         ]
         for (number, answer) in expected {
-            let came = await eventually {
+            let came = await becomesTrue {
                 a.host.contains { if case .leaseAnswered(number, answer) = $0 { true } else { false } }
             }
             #expect(came, "question \(number)")

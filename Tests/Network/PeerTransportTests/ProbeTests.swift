@@ -23,6 +23,14 @@ import Testing
         func unixMilliseconds() -> Int64 { clock.unixMilliseconds() + milliseconds }
     }
 
+    /// A clock on which the interval between two requested probes never ends.
+    private struct StoppedClock: Clock {
+        private let instant: Instant = LinuxClock().now()
+
+        func now() -> Instant { instant }
+        func unixMilliseconds() -> Int64 { LinuxClock().unixMilliseconds() }
+    }
+
     /// Round trips are counted, clocks compared; one that is off, and a peer that does not answer, are warned of.
     @Test func healthAndClocksArePutOnRecord() async throws {
         let a = try await TestPeer(1)
@@ -40,7 +48,7 @@ import Testing
             await peer.statistics().peers.first { $0.id == MemberID(id) }
         }
         #expect(
-            await eventually {
+            await becomesTrue {
                 let differences = [await record(2, at: a), await record(3, at: a), await record(1, at: ahead)]
                 return differences.allSatisfy { $0?.clockDifference != nil } && !a.log.lines(with: unhealthy).isEmpty
             })
@@ -64,19 +72,28 @@ import Testing
         for peer in [a, right, ahead] { await peer.stop() }
     }
 
-    /// The others learn of a quarantine before the first regular probe, which comes after two seconds. Forged
-    /// requests for probes are limited.
+    /// A peer learns of a quarantine by one probe more than the regular ones. Forged requests for probes add none.
     @Test func aQuarantineIsKnownAtOnce() async throws {
-        let start = ContinuousClock.now
-        let (a, b) = (try await TestPeer(1), try await TestPeer(2))
-        #expect(await TestPeer.meet(a, b))
+        let (a, b) = (try await TestPeer(1), try await TestPeer(2, clock: StoppedClock()))
+        // The control gets the regular probes alone.
+        let control = try await TestPeer(3)
+        func extraProbes() async -> Int {
+            let peers = await b.statistics().peers
+            func probes(of id: MemberID) -> Int { Int(peers.first { $0.id == id }?.roundTrips.count ?? 0) }
+            return probes(of: a.id) - probes(of: control.id)
+        }
+        b.know(a, control)
+        a.know(b)
+        #expect(await a.reaches(b))
+        #expect(await b.reaches(a))
         var work = PeerWork()
         work.effects = PeerChecksums(isQuarantined: true)
         a.transport.send(work)
         #expect(
-            await eventually {
+            await becomesTrue {
                 b.host.contains { if case .effects(a.id, let account) = $0 { account.isQuarantined } else { false } }
             })
+        #expect(await becomesTrue { await extraProbes() == 1 })
         for sender in ["1", "77", "x"] {
             for _ in 0..<10 {
                 let socket = try RawSocket(port: b.port)
@@ -84,10 +101,8 @@ import Testing
                 #expect(socket.response().contains(" 200 "))
             }
         }
-        let probes = await b.statistics().peers.first?.roundTrips.count
-        let time = ContinuousClock.now - start
-        #expect(time < .seconds(2) && probes == 1, "\(probes ?? 0) probes in \(time)")
-        for peer in [a, b] { await peer.stop() }
+        #expect(await becomesTrue { await extraProbes() == 1 })
+        for peer in [a, b, control] { await peer.stop() }
     }
 
     /// The last word of a leader that hears nobody does not get through its streams: it goes over an idle line as well.
@@ -95,15 +110,15 @@ import Testing
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         #expect(await TestPeer.meet(a, b))
         func trips() async -> UInt64 { await a.statistics().peers.first?.roundTrips.count ?? 0 }
-        #expect(await eventually { await trips() >= 1 })
+        #expect(await becomesTrue { await trips() >= 1 })
 
         let word = Message(type: .timeoutNow, to: b.id, from: a.id, term: Term(7))
         a.send(word)
-        #expect(await eventually { b.host.messages.count { $0 == word } == 2 })
+        #expect(await becomesTrue { b.host.messages.count { $0 == word } == 2 })
         // Other messages go one way; and the line is as good as before for the next probe of its own.
         a.send(Message(type: .heartbeat, to: b.id, from: a.id, term: Term(7)))
-        #expect(await eventually { b.host.messages.contains { $0.type == .heartbeat } })
-        #expect(await eventually { await trips() >= 3 })
+        #expect(await becomesTrue { b.host.messages.contains { $0.type == .heartbeat } })
+        #expect(await becomesTrue { await trips() >= 3 })
         #expect(b.host.messages.count == 3)
         #expect(a.log.lines(with: "prober").isEmpty)
         for peer in [a, b] { await peer.stop() }

@@ -47,13 +47,13 @@ import Testing
             // Posted, as nobody has dialled yet.
             a.know(b)
             a.send(Message(type: .heartbeat, to: b.id, from: a.id, term: Term(1)))
-            #expect(await eventually { b.host.messages.count == 1 })
+            #expect(await becomesTrue { b.host.messages.count == 1 })
             b.know(a)
             #expect(await a.reaches(b))
             #expect(await b.reaches(a))
-            try await Task.sleep(for: .milliseconds(300))
+            #expect(await a.streams(to: b))
             for index in 1...40 as ClosedRange<UInt64> { a.send(append(index, to: b, from: a, bytes: 300_000)) }
-            #expect(await eventually { b.host.messages.count == 41 })
+            #expect(await becomesTrue { b.host.messages.count == 41 })
             #expect(b.host.messages.dropFirst().map(\.entries[0].index.rawValue) == Array(1...40))
             #expect(b.host.messages.dropFirst().allSatisfy { $0.entries[0].data.count == 300_000 })
             var work = PeerWork()
@@ -61,7 +61,7 @@ import Testing
             work.promotions = [ForwardedPromotion(number: 1, learner: MemberID(7), leader: b.id)]
             a.transport.send(work)
             #expect(
-                await eventually {
+                await becomesTrue {
                     a.host.contains { if case .versions(let it) = $0 { it.first?.server == "3.7.1" } else { false } }
                         && a.host.contains { if case .promoted(1, nil) = $0 { true } else { false } }
                 })
@@ -98,7 +98,7 @@ import Testing
             let b = try await TestPeer(2, security: elsewhere, source: SocketAddress(ipAddress: "127.0.0.2", port: 0))
             b.know(a)
             b.send(Message(type: .heartbeat, to: a.id, from: b.id, term: Term(1)))
-            #expect(await eventually { a.host.messages.count == 1 })
+            #expect(await becomesTrue { a.host.messages.count == 1 })
             await a.stop()
             await b.stop()
         }
@@ -128,7 +128,7 @@ import Testing
             work = PeerWork()
             work.snapshots = [OutgoingSnapshot(message: message, database: copy)]
             b.transport.send(work)
-            #expect(await eventually { a.host.messages.map(\.type) == [.snapshot] })
+            #expect(await becomesTrue { a.host.messages.map(\.type) == [.snapshot] })
             let arrived = try Data(contentsOf: URL(fileURLWithPath: "\(a.directory)/000000000000002a.snap.db"))
             #expect([UInt8](arrived) == expected)
             copy.close()
@@ -166,12 +166,12 @@ import Testing
             #expect(!raw.response().contains("HTTP/1.1"))
             for stranger in strangers {
                 #expect(
-                    await eventually {
+                    await becomesTrue {
                         stranger.host.contains { if case .unreachable(MemberID(1)) = $0 { true } else { false } }
                     }, "\(stranger.id)")
             }
             a.send(append(1, to: b, from: a, bytes: 10))
-            #expect(await eventually { b.host.messages.count == 1 })
+            #expect(await becomesTrue { b.host.messages.count == 1 })
             #expect(a.host.messages.isEmpty)
             // And TLS at a plain port: the plain one answers others as before.
             let dialling = try await TestPeer(6, security: security)
@@ -181,7 +181,7 @@ import Testing
             work.messages = [Message(type: .heartbeat, to: plain.id, from: dialling.id, term: Term(1))]
             dialling.transport.send(work)
             #expect(
-                await eventually {
+                await becomesTrue {
                     dialling.host.contains { if case .unreachable(MemberID(5)) = $0 { true } else { false } }
                 })
             let question = try RawSocket(port: plain.port)

@@ -6,8 +6,11 @@ import MartletMemberCore
 import MartletMemberRuntime
 import MartletPeerTransport
 import MartletPlatformLinux
+import NIOCore
+import NIOPosix
 import Platform
 import RaftCore
+import TestSupport
 import Testing
 
 /// Databases on their way to a peer: their speed, what is told of it, and what is counted.
@@ -51,7 +54,7 @@ import Testing
     }
 
     private func activity(_ id: UInt64, at peer: TestPeer) async -> Bool {
-        await eventually { peer.host.contains { if case .activity(MemberID(id), .some) = $0 { true } else { false } } }
+        await becomesTrue { peer.host.contains { if case .activity(MemberID(id), .some) = $0 { true } else { false } } }
     }
 
     /// A database of an empty backend goes over at a limited speed, and arrives as it was.
@@ -74,15 +77,22 @@ import Testing
         var work = PeerWork()
         work.snapshots = [OutgoingSnapshot(message: message, database: copy)]
         let start = ContinuousClock.now
-        a.transport.send(work)
-        #expect(await eventually { await a.statistics().peers.first?.snapshotsSent.underWay == 1 })
+        // One task of the transport's loop starts the transfer and asks for the figures, so it cannot end in between.
+        let begun: NetworkStatistics = await withCheckedContinuation { [transport = a.transport, work] done in
+            TestPeer.group.next().execute {
+                transport.send(work)
+                transport.flush()
+                transport.withStatistics { done.resume(returning: $0) }
+            }
+        }
+        #expect(begun.peers.first?.snapshotsSent.underWay == 1)
         #expect(
-            await eventually { a.host.contains { if case .snapshotSent(_, false) = $0 { true } else { false } } })
+            await becomesTrue { a.host.contains { if case .snapshotSent(_, false) = $0 { true } else { false } } })
         // The first piece does not wait.
         let piece = SnapshotRateLimiter(bytesPerSecond: rate).pieceBytes
         let least = Double(size - Int64(piece)) / Double(rate) * 0.9
         #expect(ContinuousClock.now - start > .milliseconds(Int(least * 1000)), "\(size) bytes at \(rate)/s")
-        #expect(await eventually { b.host.messages.map(\.type) == [.snapshot] })
+        #expect(await becomesTrue { b.host.messages.map(\.type) == [.snapshot] })
         let arrived = try Data(contentsOf: URL(fileURLWithPath: "\(b.directory)/000000000000002a.snap.db"))
         #expect(try Array(arrived) == copy.read(at: 0, count: Int(size)))
 
@@ -113,8 +123,8 @@ import Testing
             snapshot: Snapshot(data: [], metadata: SnapshotMetadata(index: LogIndex(1), term: Term(1))))
         work.snapshots = [OutgoingSnapshot(message: message, database: try file.beginCopy(named: "test"))]
         a.transport.send(work)
-        #expect(await eventually { a.host.contains { if case .snapshotSent(_, true) = $0 { true } else { false } } })
-        #expect(hanging.count("/raft/snapshot") == 1)
+        #expect(await becomesTrue { a.host.contains { if case .snapshotSent(_, true) = $0 { true } else { false } } })
+        #expect(await becomesTrue { hanging.count("/raft/snapshot") == 1 })
         await a.stop()
         try await hanging.stop()
     }
@@ -128,16 +138,16 @@ import Testing
         a.know(b)
         b.know(a)
         // All four streams: one that comes up while the peer stops would make it active once more.
-        #expect(await eventually { a.log.lines(with: "established TCP streaming connection").count == 4 })
+        #expect(await becomesTrue { a.log.lines(with: "established TCP streaming connection").count == 4 })
         await b.stop()
-        #expect(await eventually { await a.statistics().peers.first?.isActive == false })
+        #expect(await becomesTrue { await a.statistics().peers.first?.isActive == false })
         var work = PeerWork()
         let message = Message(
             type: .snapshot, to: b.id, from: a.id, term: Term(1),
             snapshot: Snapshot(data: [], metadata: SnapshotMetadata(index: LogIndex(1), term: Term(1))))
         work.snapshots = [OutgoingSnapshot(message: message, database: try file.beginCopy(named: "test"))]
         a.transport.send(work)
-        #expect(await eventually { a.host.contains { if case .snapshotSent(_, true) = $0 { true } else { false } } })
+        #expect(await becomesTrue { a.host.contains { if case .snapshotSent(_, true) = $0 { true } else { false } } })
         let sent = try #require(await a.statistics().peers.first)
         #expect(sent.snapshotsSent.failed == 1 && sent.snapshotsSent.underWay == 0)
         #expect(sent.snapshotsSent.durations.count == 0)
@@ -150,11 +160,11 @@ import Testing
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         a.know(b)
         a.send(Message(type: .heartbeat, to: b.id, from: a.id, term: Term(1)))
-        #expect(await eventually { b.host.messages.count == 1 })
+        #expect(await becomesTrue { b.host.messages.count == 1 })
         let before = try #require(await b.statistics().peers.first)
         #expect(before.id == a.id && before.receivedBytes > 0)
         b.know(a)
-        #expect(await eventually { await b.statistics().peers.first?.isActive == true })
+        #expect(await becomesTrue { await b.statistics().peers.first?.isActive == true })
         #expect(try #require(await b.statistics().peers.first).receivedBytes >= before.receivedBytes)
         await a.stop()
         await b.stop()

@@ -1,8 +1,10 @@
 import Base
+import LoggingTestSupport
 import MartletMemberCore
 import MartletMemberRuntime
 import MartletPeerTransport
 import RaftCore
+import TestSupport
 import Testing
 
 @Suite(.serialized) struct SpareLinesTests {
@@ -15,14 +17,16 @@ import Testing
         var work = PeerWork()
         work.changes = [.add(id, peerURLs: ["http://127.0.0.1:\(silent.port)"])]
         a.transport.send(work)
-        #expect(await eventually { silent.count("GET /raft/probing") == 1 })
-        // The turn of the second line, two seconds later.
-        try await Task.sleep(for: .milliseconds(2500))
-        #expect(silent.count("GET /raft/probing") == 1)
+        // The turn of the second line comes while the first probe waits. It only opens that line, so the next probe
+        // follows the first one's timeout.
+        #expect(await becomesTrue { silent.count("GET /raft/probing") >= 2 })
+        let probes = silent.count("GET /raft/probing")
+        let timeouts = a.log.lines(with: "prober detected unhealthy status").count
+        #expect(probes <= timeouts + 1)
 
         // There is no stream, so one of the two comes through the pipeline.
         a.send(Message(type: .timeoutNow, to: id, from: a.id, term: Term(7)))
-        #expect(await eventually(.seconds(1)) { silent.count("POST /raft") == 2 })
+        #expect(await becomesTrue { silent.count("POST /raft") == 2 })
         await a.stop()
         try await silent.stop()
     }

@@ -133,7 +133,7 @@ final class TestPeer {
         _ id: UInt64, clusterID: ClusterID = TestPeer.clusterID, version: String = "3.7.1",
         snapshotBytesPerSecond: UInt64 = 0, clock: any Clock = LinuxClock(), security: TLSSettings? = nil,
         dialling: ClientTLS? = nil, source: SocketAddress? = nil, servesDatabaseInsecurely: Bool = false,
-        snapshotSilence: Duration = .seconds(60), checkDatabase: @escaping DatabaseCheck = { _, _ in }
+        snapshotSilence: Duration = patience, checkDatabase: @escaping DatabaseCheck = { _, _ in }
     ) async throws {
         scheme = security == nil ? "http" : "https"
         self.id = MemberID(id)
@@ -174,15 +174,23 @@ final class TestPeer {
 
     /// Whether its member is told of a connection with `other`.
     func reaches(_ other: TestPeer) async -> Bool {
-        await eventually {
+        await becomesTrue {
             host.contains { if case .activity(other.id, .some) = $0 { true } else { false } }
+        }
+    }
+
+    /// Whether both streams to `other` open. Until then messages are posted, or change their way and so their order.
+    func streams(to other: TestPeer) async -> Bool {
+        await becomesTrue {
+            log.lines(with: "established TCP streaming connection")
+                .count { $0.contains("remote-peer-id=\(other.id) stream-writer-type=") } >= 2
         }
     }
 
     /// Where the database is that its member is told of; nil if none comes.
     func fetchedDatabase() async -> String? {
         var path: String?
-        _ = await eventually {
+        _ = await becomesTrue {
             host.contains {
                 if case .corruption(.databaseFetched(.success(let fetched))) = $0 { path = fetched }
                 return path != nil
@@ -231,16 +239,6 @@ enum LargeBackend {
     }
 }
 
-/// Waits for a condition, and says whether it came to hold.
-func eventually(_ limit: Duration = .seconds(10), _ condition: () async -> Bool) async -> Bool {
-    let deadline = ContinuousClock.now + limit
-    while await !condition() {
-        if ContinuousClock.now >= deadline { return false }
-        try? await Task.sleep(for: .milliseconds(5))
-    }
-    return true
-}
-
 /// A connection on which any bytes can be sent.
 final class RawSocket {
     private let descriptor: Int32
@@ -257,7 +255,7 @@ final class RawSocket {
             }
         }
         guard result == 0 else { throw CocoaError(.fileReadUnknown) }
-        var timeout = timeval(tv_sec: 3, tv_usec: 0)
+        var timeout = timeval(tv_sec: Int(patience.components.seconds), tv_usec: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &timeout, socklen_t(MemoryLayout<timeval>.size))
     }
 
@@ -267,13 +265,13 @@ final class RawSocket {
     func send(_ text: String) { send(Array(text.utf8)) }
     func finish() { shutdown(descriptor, Int32(SHUT_WR)) }
 
-    /// Whether the other side closes within three seconds, with nothing more to say.
+    /// Whether the other side closes within `patience`, with nothing more to say.
     func isClosed() -> Bool {
         var byte: UInt8 = 0
         return recv(descriptor, &byte, 1, 0) == 0
     }
 
-    /// What comes until there is a whole response, the other side closes, or nothing more comes for three seconds.
+    /// The text that arrives until a response is whole, the other side closes, or it is silent for `patience`.
     func response() -> String {
         var bytes: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 4096)

@@ -6,6 +6,7 @@ import MartletMemberCore
 import MartletMemberRuntime
 import MartletPeerTransport
 import RaftCore
+import TestSupport
 import Testing
 
 /// Transports that talk to each other over loopback.
@@ -21,7 +22,8 @@ import Testing
     @Test func messagesArriveInOrderOnBothStreams() async throws {
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         #expect(await TestPeer.meet(a, b))
-        try await Task.sleep(for: .milliseconds(300))
+        #expect(await a.streams(to: b))
+        #expect(await b.streams(to: a))
         for index in 1...200 as ClosedRange<UInt64> {
             a.send(
                 append(index, to: b, from: a),
@@ -29,7 +31,7 @@ import Testing
                     type: .heartbeat, to: b.id, from: a.id, term: Term(3), commit: LogIndex(index), context: [1, 2, 3]))
             b.send(Message(type: .appendResponse, to: a.id, from: b.id, term: Term(3), index: LogIndex(index)))
         }
-        #expect(await eventually { b.host.messages.count == 400 && a.host.messages.count == 200 })
+        #expect(await becomesTrue { b.host.messages.count == 400 && a.host.messages.count == 200 })
         let appends = b.host.messages.filter { $0.type == .append }
         #expect(appends.map(\.entries[0].index.rawValue) == Array(1...200))
         #expect(appends.allSatisfy { $0.entries[0].data.count == 10 })
@@ -43,9 +45,9 @@ import Testing
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         a.know(b)
         b.know(a)
-        try await Task.sleep(for: .milliseconds(300))
+        #expect(await a.streams(to: b))
         for index in 1...30 as ClosedRange<UInt64> { a.send(append(index, to: b, from: a, bytes: 1_500_000)) }
-        #expect(await eventually { b.host.messages.count == 30 })
+        #expect(await becomesTrue { b.host.messages.count == 30 })
         #expect(b.host.messages.allSatisfy { $0.entries[0].data.count == 1_500_000 })
         await a.stop()
         await b.stop()
@@ -56,9 +58,9 @@ import Testing
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         a.know(b)
         a.send(Message(type: .heartbeat, to: b.id, from: a.id, term: Term(1)))
-        #expect(await eventually { b.host.messages.count == 1 })
+        #expect(await becomesTrue { b.host.messages.count == 1 })
         b.send(Message(type: .heartbeatResponse, to: a.id, from: b.id, term: Term(1)))
-        #expect(await eventually { a.host.messages.count == 1 })
+        #expect(await becomesTrue { a.host.messages.count == 1 })
         await a.stop()
         await b.stop()
     }
@@ -67,14 +69,14 @@ import Testing
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         a.know(b)
         b.know(a)
-        #expect(await eventually { a.host.contains { if case .activity(_, .some) = $0 { true } else { false } } })
+        #expect(await becomesTrue { a.host.contains { if case .activity(_, .some) = $0 { true } else { false } } })
         await b.stop()
-        #expect(await eventually { a.host.contains { if case .activity(_, nil) = $0 { true } else { false } } })
-        #expect(await eventually { a.host.contains { if case .ended(MemberID(2)) = $0 { true } else { false } } })
+        #expect(await becomesTrue { a.host.contains { if case .activity(_, nil) = $0 { true } else { false } } })
+        #expect(await becomesTrue { a.host.contains { if case .ended(MemberID(2)) = $0 { true } else { false } } })
         #expect(!b.host.contains { if case .ended = $0 { true } else { false } })
         for index in 1...200 as ClosedRange<UInt64> { a.send(append(index, to: b, from: a)) }
         #expect(
-            await eventually { a.host.contains { if case .unreachable(MemberID(2)) = $0 { true } else { false } } })
+            await becomesTrue { a.host.contains { if case .unreachable(MemberID(2)) = $0 { true } else { false } } })
         await a.stop()
     }
 
@@ -85,7 +87,7 @@ import Testing
         a.transport.send(work)
         b.know(a)
         #expect(
-            await eventually { b.host.contains { if case .removedFromCluster = $0 { true } else { false } } })
+            await becomesTrue { b.host.contains { if case .removedFromCluster = $0 { true } else { false } } })
         await a.stop()
         await b.stop()
     }
@@ -94,14 +96,13 @@ import Testing
     @Test func aPeerThatIsRemovedGetsTheLastMessages() async throws {
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         #expect(await TestPeer.meet(a, b))
-        // They have met when the first stream is there. Without one the message would be posted, and a post ends with
-        // the removal.
-        try await Task.sleep(for: .milliseconds(500))
+        // Without a stream the message would be posted, and a post ends with the removal.
+        #expect(await a.streams(to: b))
         var work = PeerWork()
         work.messages = [append(7, to: b, from: a)]
         work.changes = [.remove(b.id)]
         a.transport.send(work)
-        #expect(await eventually { b.host.messages.contains { $0.type == .append } })
+        #expect(await becomesTrue { b.host.messages.contains { $0.type == .append } })
         await a.stop()
         await b.stop()
     }
@@ -127,7 +128,7 @@ import Testing
         a.know(b, c)
         tell(b)
         tell(c)
-        #expect(await eventually { heard() == [account] })
+        #expect(await becomesTrue { heard() == [account] })
         #expect(!a.host.contains { if case .effects(c.id, _) = $0 { true } else { false } }, "of another cluster")
         for peer in [a, b, c] { await peer.stop() }
     }
@@ -143,7 +144,7 @@ import Testing
         ]
         a.transport.send(work)
         #expect(
-            await eventually {
+            await becomesTrue {
                 a.host.contains {
                     guard case .versions(let versions) = $0 else { return false }
                     return versions == [PeerVersions(member: b.id, server: "3.5.1", cluster: "3.5.0")]
@@ -152,7 +153,7 @@ import Testing
         // A version decides the form of tokens only if it is an etcd's, so that must be known by now.
         #expect(a.host.contains { if case .program(b.id, true) = $0 { true } else { false } })
         #expect(
-            await eventually {
+            await becomesTrue {
                 a.host.contains { if case .promoted(1, nil) = $0 { true } else { false } }
                     && a.host.contains { if case .promoted(2, .memberNotFound) = $0 { true } else { false } }
             })

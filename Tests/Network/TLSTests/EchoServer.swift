@@ -32,12 +32,15 @@ final class EchoServer {
 
     var commonNames: [String] { names.all.withLock { $0 } }
     var closedConnections: Int { names.closed.withLock { $0 } }
+    /// Connections that were still open two seconds after the server began to close them.
+    var lingeringConnections: Int { names.lingering.withLock { $0 } }
     func close() async { try? await channel.close() }
 }
 
 private final class Notes: Sendable {
     let all = Mutex<[String]>([])
     let closed = Mutex(0)
+    let lingering = Mutex(0)
 }
 
 private final class Echo: ChannelInboundHandler {
@@ -50,7 +53,13 @@ private final class Echo: ChannelInboundHandler {
         notes.all.withLock { $0.append(name) }
         let isLast = String(buffer: unwrapInboundIn(data)) == EchoServer.last
         context.writeAndFlush(data, promise: nil)
-        if isLast { context.close(promise: nil) }
+        guard isLast else { return }
+        let channel = context.channel
+        context.close(promise: nil)
+        // A loop runs its timers in their order, however late: the wait for the client's goodbye ends before this one.
+        channel.eventLoop.scheduleTask(in: .seconds(2)) { [notes] in
+            if channel.isActive { notes.lingering.withLock { $0 += 1 } }
+        }
     }
 
     func channelInactive(context: ChannelHandlerContext) { notes.closed.withLock { $0 += 1 } }

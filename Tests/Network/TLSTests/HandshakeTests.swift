@@ -96,13 +96,9 @@ import Testing
             let server = try await echoServer(files.settings())
             try await withConnection(to: server.port, client(files.settings())) { channel, _ in
                 try await channel.setOption(.autoRead, value: false).get()
-                let start = ContinuousClock.now
                 try await channel.writeAndFlush(ByteBuffer(string: EchoServer.last)).get()
-                let limit = Duration.seconds(2)
-                while server.closedConnections == 0, ContinuousClock.now - start < limit {
-                    try await Task.sleep(for: .milliseconds(5))
-                }
-                #expect(ContinuousClock.now - start < limit)
+                #expect(await becomesTrue { server.closedConnections > 0 })
+                #expect(server.lingeringConnections == 0)
             }
             await server.close()
         }

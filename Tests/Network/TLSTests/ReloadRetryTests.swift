@@ -22,11 +22,11 @@ import Testing
             #expect(server.commonNames == ["first"])
             #expect(client.reload().first?.error?.contains(pair.certificate) == true)
             disk.refuses.store(false, ordering: .relaxed)
-            for _ in 0..<100 where server.commonNames.last != "second" {
-                try await Task.sleep(for: .milliseconds(100))
+            let isReloaded = try await becomesTrue {
                 _ = try await talk(to: server.port, client)
+                return server.commonNames.last == "second"
             }
-            #expect(server.commonNames.last == "second")
+            #expect(isReloaded)
             #expect(client.reload().filter { $0.error == nil && $0.failures > 0 }.map(\.kind) == [.certificate])
             await server.close()
         }

@@ -133,7 +133,7 @@ import Testing
             #expect(await served() == [true, true])
             // Go shows a certificate only if the server names its issuer.
             let asked = try await Subprocess.run(
-                "/usr/bin/openssl", ["s_client", "-connect", "127.0.0.1:\(server.port)"], timeout: .seconds(20))
+                "/usr/bin/openssl", ["s_client", "-connect", "127.0.0.1:\(server.port)"])
             #expect(asked.text.contains(/CA names\n(CN ?= ?(authority|next)\n){2}/))
             let renewed = try await next.issue("renewed", commonName: "server")
             try replace(files.server.certificate, by: read(renewed.certificate))

@@ -34,7 +34,7 @@ import martlet
         entered.wait()
         for number in 2...100 { log.append(line(number)) }
         release.signal()
-        log.close(within: 60)
+        log.close(within: Int(patience.components.seconds))
         #expect(read(file.withLock { $0 }) == [1, 2, 3, 4, -96])
     }
 
@@ -53,7 +53,7 @@ import martlet
         refused.wait()
         file.withLock { $0.room = .max }
         log.append(line(4))
-        log.close(within: 60)
+        log.close(within: Int(patience.components.seconds))
         #expect(read(file.withLock { $0.bytes }) == [1, 0, -2, 4])
     }
 
@@ -69,9 +69,10 @@ import martlet
             }
         }
         log.append(line(1))
-        for _ in 0..<2000 where try contents() != [[1]] { try await Task.sleep(for: .milliseconds(10)) }
+        let isWritten = try await becomesTrue { try contents() == [[1]] }
+        try #require(isWritten)
         log.append(line(2))
-        log.close(within: 60)
+        log.close(within: Int(patience.components.seconds))
         #expect(try contents() == [[1], [2]])
         for name in try FileManager.default.contentsOfDirectory(atPath: directory) {
             let attributes = try FileManager.default.attributesOfItem(atPath: "\(directory)/\(name)")

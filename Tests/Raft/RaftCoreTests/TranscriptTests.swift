@@ -6,12 +6,9 @@ import Testing
 /// The transcripts of etcd's raft, and our own scenarios in the same language, compared to the letter.
 @Suite("Transcripts") struct TranscriptTests {
     static let root = URL(fileURLWithPath: PackageFiles.root)
-    static let given: [URL] = {
-        let folder = RaftInteractionRunner.transcriptFolder(packageRoot: root)
-        let files = RaftInteractionRunner.files(under: folder)
-        if files.isEmpty { print("skipped: raft transcripts (no \(folder.path))") }
-        return files
-    }()
+    static let given: [URL] =
+        PackageFiles.optionalFixture("fixtures/raft", for: "raft transcripts")
+        .map { RaftInteractionRunner.files(under: URL(fileURLWithPath: $0)) } ?? []
     static let scenarios = RaftInteractionRunner.files(under: root.appendingPathComponent("Tests/Raft/Scenarios"))
 
     @Test(arguments: given) func transcript(file: URL) throws { try run(file) }

@@ -10,9 +10,8 @@ import base64
 import json
 import os
 import random
-import subprocess
+import sys
 import tempfile
-import time
 import unittest
 import urllib.request
 from pathlib import Path
@@ -20,11 +19,16 @@ from pathlib import Path
 from playwright.sync_api import expect, sync_playwright
 
 ROOT = Path(__file__).resolve().parents[3]
+sys.path.append(str(ROOT / "Tests/Helpers/Python"))
+
+from launcher import MemberProcess  # noqa: E402
+from patience import PATIENCE, wait_for  # noqa: E402
+
 BINARY = os.environ.get("MARTLET_BINARY", str(ROOT / ".build/debug/martlet"))
 # An address of its own, so that no other test has its ports.
 HOST = "127." + ".".join(str(random.randrange(1, 255)) for _ in range(3))
 
-expect.set_options(timeout=30_000)
+expect.set_options(timeout=PATIENCE * 1000)
 playwright = sync_playwright().start()
 browser = playwright.chromium.launch(
     executable_path="/usr/bin/chromium",
@@ -38,41 +42,22 @@ def b64(text):
     return base64.b64encode(text if isinstance(text, bytes) else text.encode()).decode()
 
 
-def wait_for(condition):
-    end = time.monotonic() + 30
-    while True:
-        try:
-            if result := condition():
-                return result
-        except OSError:
-            pass
-        assert time.monotonic() < end, "waited in vain"
-        time.sleep(0.05)
-
-
-class Member:
+class Member(MemberProcess):
     def __init__(self, directory, number, size, flags, program):
-        self.name, self.token = f"m{number}", None
-        self.port = 12379 + 10 * number
-        self.url, self.peer = f"http://{HOST}:{self.port}", f"http://{HOST}:{self.port + 1}"
-        founders = ",".join(f"m{n}=http://{HOST}:{12380 + 10 * n}" for n in range(1, size + 1))
-        self.command = [program, f"--name={self.name}", f"--data-dir={directory}/{self.name}", "--bcrypt-cost=4"]
-        self.command += [f"--{flag}-urls={self.url}" for flag in ("listen-client", "advertise-client")]
-        self.command += [f"--{flag}-urls={self.peer}" for flag in ("listen-peer", "initial-advertise-peer")]
-        self.command += [f"--initial-cluster={founders}", "--log-level=error", *flags]
+        self.port, self.token = 12379 + 10 * number, None
+        self.url = f"http://{HOST}:{self.port}"
+        super().__init__(program, f"m{number}", f"{directory}/m{number}", self.url, f"http://{HOST}:{self.port + 1}")
+        self.founders = {f"m{n}": f"http://{HOST}:{12380 + 10 * n}" for n in range(1, size + 1)}
+        self.flags = ["--bcrypt-cost=4", "--log-level=error", *flags]
         self.start()
 
     def start(self):
-        self.process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+        self.launch(self.flags, self.founders)
 
     def get(self, path, body=None, **headers):
         headers |= {"Authorization": self.token} if self.token else {}
         request = urllib.request.Request(self.url + path, body, {k.replace("_", "-"): v for k, v in headers.items()})
-        return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30)
+        return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=PATIENCE)
 
     def call(self, method, **request):
         with self.get(f"/v3/{method}", json.dumps(request).encode()) as response:
@@ -119,6 +104,7 @@ class ConsoleTest(unittest.TestCase):
     def setUp(self):
         self.directory = self.enterContext(tempfile.TemporaryDirectory())
         self.page = self.enterContext(browser.new_context(ignore_https_errors=True)).new_page()
+        self.page.set_default_timeout(PATIENCE * 1000)
         self.faults, self.addresses, self.frames = [], [], []
         self.page.on("pageerror", lambda error: self.faults.append(error.stack))
         self.page.on("console", lambda line: "Security Policy" in line.text and self.faults.append(line.text))

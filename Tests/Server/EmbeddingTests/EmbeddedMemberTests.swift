@@ -57,9 +57,7 @@ import Testing
                         Task { try await member.run() }, Task { try await member.ready() },
                         Task { try await member.ready() }
                     )
-                    while !log.messages.withLock({ $0.contains(message) }) {
-                        try await Task.sleep(for: .milliseconds(5))
-                    }
+                    try #require(await becomesTrue { log.messages.withLock { $0.contains(message) } })
                     hasty.cancel()
                     await #expect(throws: CancellationError.self) { try await hasty.value }
                     run.cancel()
@@ -148,9 +146,8 @@ import Testing
             try await running(cluster(of: ["a", "b"], in: directory)) { _ in
                 // A socket that is opened at this moment has no flag yet.
                 let first = try inherited()
-                try await Task.sleep(for: .milliseconds(100))
-                let lasting = try first.intersection(inherited())
-                #expect(lasting.isSubset(of: before))
+                let areFlagged = try await becomesTrue { try first.intersection(inherited()).isSubset(of: before) }
+                #expect(areFlagged)
             }
         }
     }

@@ -1,6 +1,7 @@
 import Foundation
 import HTTPTestSupport
 import MartletServer
+import TestSupport
 import Testing
 
 /// What members leave of themselves in their host's process.
@@ -55,9 +56,13 @@ import Testing
                     }
                 }
                 for socket in open { _ = try await socket.waitForEnd() }
-                // The last references and threads go just after `run` has returned.
-                for _ in 0..<200 where try survivor != nil || Self.threads().count > first?.threads ?? .max {
-                    try await Task.sleep(for: .milliseconds(5))
+                // The last references, threads and descriptors go just after `run` has returned.
+                _ = try await becomesTrue {
+                    guard survivor == nil, try !Self.lines("maps").contains(where: { $0.contains(directory) }) else {
+                        return false
+                    }
+                    guard let first else { return true }
+                    return try Self.threads().count <= first.threads && Self.descriptors() <= first.descriptors
                 }
                 try #require(survivor == nil, "round \(round)")
                 let mappings = try Self.lines("maps")

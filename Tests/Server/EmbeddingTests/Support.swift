@@ -65,21 +65,26 @@ extension EmbeddedMember.Readiness {
     @discardableResult func post(_ path: String, _ body: String) async throws -> String {
         let socket = try await HTTPSocket(port: port)
         try await socket.post(path, body, "Connection: close\r\n")
-        return try await socket.waitForEnd(.seconds(20))
+        return try await socket.waitForEnd()
     }
 
-    /// Again after an error, which a change of leader may cause.
-    func put(_ key: String, _ value: String) async throws {
+    /// The first response with status 200. A busy machine causes elections, during which calls are refused.
+    private func accepted(_ path: String, _ body: String) async throws -> String {
         var response = ""
-        for _ in 0..<3 {
-            response = try await post("/v3/kv/put", #"{"key":"\#(base64(key))","value":"\#(base64(value))"}"#)
-            if response.hasPrefix("HTTP/1.1 200") { return }
+        let isAccepted = try await becomesTrue {
+            response = try await post(path, body)
+            return response.hasPrefix("HTTP/1.1 200")
         }
-        throw Refused(description: response)
+        guard isAccepted else { throw Refused(description: response) }
+        return response
+    }
+
+    func put(_ key: String, _ value: String) async throws {
+        _ = try await accepted("/v3/kv/put", #"{"key":"\#(base64(key))","value":"\#(base64(value))"}"#)
     }
 
     func has(_ key: String, _ value: String) async throws -> Bool {
-        try await post("/v3/kv/range", #"{"key":"\#(base64(key))"}"#).contains(#""value":"\#(base64(value))""#)
+        try await accepted("/v3/kv/range", #"{"key":"\#(base64(key))"}"#).contains(#""value":"\#(base64(value))""#)
     }
 }
 

@@ -1,5 +1,6 @@
 import Base
 import Checkers
+import TestSupport
 import Testing
 
 @Suite struct LinearizabilityTests {
@@ -183,8 +184,10 @@ import Testing
         if case .gaveUp(let key, let operations) = verdict { #expect(key == 0 && operations > 20) }
     }
 
-    /// A debug build needs a second or two for each; the limit is for a loaded machine.
-    @Test(.timeLimit(.minutes(1)), arguments: [1, 10]) func tenThousandOperations(keys: Int) {
+    /// A debug build needs a second or two for each history.
+    @Test(arguments: [1, 10]) func tenThousandOperations(keys: Int) {
+        let start = ProcessorTime.ofThread
+        defer { #expect(ProcessorTime.ofThread - start < .seconds(60)) }
         let shape = HistoryGenerator.Shape(clients: 10, keys: keys, operations: 10_000, lostEvery: 100)
         let history = HistoryGenerator.history(seed: 3, shape)
         #expect(LinearizabilityChecker.check(history).isLinearizable)

@@ -3,6 +3,7 @@ import Glibc
 import MartletPlatformLinux
 import Platform
 import Synchronization
+import TestSupport
 import Testing
 
 @Suite("FlatCombiner") struct FlatCombinerTests {
@@ -33,7 +34,7 @@ import Testing
             ledger.idle += batch.map { _ in load == .idle }
             return iteration(&ledger)
         }
-        #expect(begun.park(until: LinuxClock().now() + .seconds(10)))
+        #expect(begun.park(until: LinuxClock().now() + patience))
         return combiner
     }
 
@@ -70,7 +71,7 @@ import Testing
             seenBy.withLock { $0 = ledger.threads.last ?? 0 }
             return nil
         }
-        let limit = LinuxClock().now() + .seconds(10)
+        let limit = LinuxClock().now() + patience
         var posted = 0
         var isSeen = false
         // The combiner's thread may run the first few iterations, and more on a busy machine.
@@ -93,7 +94,7 @@ import Testing
             return nil
         }
         combiner.post(7, at: .thread)
-        #expect(done.park(until: LinuxClock().now() + .seconds(10)))
+        #expect(done.park(until: LinuxClock().now() + patience))
         let ledger = ledger(combiner)
         #expect(ledger.seen == [7])
         #expect(ledger.threads.first != Self.thread)
@@ -121,7 +122,7 @@ import Testing
             combiner.post(i, at: .thread)
             combiner.runDeferred()
         }
-        #expect(done.park(until: LinuxClock().now() + .seconds(10)))
+        #expect(done.park(until: LinuxClock().now() + patience))
         let ledger = ledger(combiner)
         #expect(ledger.seen == Array(0..<200))
         #expect(!ledger.threads.contains(Self.thread))
@@ -135,7 +136,7 @@ import Testing
             return ledger.iterations == 2 ? LinuxClock().now() + .milliseconds(1) : nil
         }
         combiner.post(1)
-        #expect(done.park(until: LinuxClock().now() + .seconds(10)))
+        #expect(done.park(until: LinuxClock().now() + patience))
         let ledger = ledger(combiner)
         #expect(ledger.iterations == 3)
         #expect(ledger.seen == [1])

@@ -2,6 +2,7 @@ import Base
 import MartletPlatformLinux
 import Platform
 import Synchronization
+import TestSupport
 import Testing
 
 @Suite("Threads") struct ThreadTests {
@@ -31,7 +32,7 @@ import Testing
         }
         for _ in 0..<rounds {
             there.unpark()
-            #expect(here.park(until: LinuxClock().now() + .seconds(10)))
+            #expect(here.park(until: LinuxClock().now() + patience))
         }
         handle.join()
         handle.join()
@@ -62,7 +63,7 @@ import Testing
             return LinuxClock().now() + .milliseconds(1)
         }
         worker.post(1)
-        #expect(done.park(until: LinuxClock().now() + .seconds(10)))
+        #expect(done.park(until: LinuxClock().now() + patience))
         worker.stop()
         #expect(calls.load(ordering: .relaxed) == 5)
     }

@@ -141,6 +141,10 @@ private final class Emergency {
             let lost = try #require(try await client.members().first { $0.name == "m3" })
             examples["8e9e05c52164694d"] = String(lost.id, radix: 16)
             await servers[2].stop()
+            // The doctor logs in within a command's timeout, so an election after the stop must be over.
+            for (_, member) in client.eachEndpoint.prefix(2) {
+                try await eventually { (try? await member.page(.all, limit: 1)) != nil }
+            }
         case "A member is lost": try FileManager.default.removeItem(atPath: servers[2].options.dataDirectory)
         case "Keys were deleted or overwritten":
             #expect(try await run("martletctl doctor") == (0, "Examined 3 members: no problems.\n"))

@@ -201,7 +201,8 @@ import Testing
         try await withMember(program, arguments: ["--max-request-bytes=\(32 << 20)"]) { server, path in
             let backup = try RunningBackup(path, of: [server.endpoint])
             try await backup.claim(1)
-            let ctl = "martletctl --endpoints \(server.endpoint) --command-timeout=50s --max-request-bytes \(32 << 20)"
+            let limits = "--command-timeout=\(patience.components.seconds)s --max-request-bytes \(32 << 20)"
+            let ctl = "martletctl --endpoints \(server.endpoint) \(limits)"
             try await shell("head -c \(17 << 20) /dev/zero | \(ctl) put large && \(ctl) del large").succeeded()
             try await backup.claim(3)
             #expect(backup.log.contains("in fragments without a limit"))

@@ -26,7 +26,7 @@ import Testing
             let stretches = try await backup.reach(try await put("g", into: server))
             #expect(stretches.map(\.snapshots) == [1] && stretches[0].firstRevision == 1)
             backup.child.signal(.terminate)
-            #expect(await backup.child.waitForEnd(timeout: .seconds(30))?.status == 0)
+            #expect(await backup.child.waitForEnd()?.status == 0)
             for file in try files("", in: path) + [path] {
                 #expect(
                     try (FileManager.default.attributesOfItem(atPath: file)[.posixPermissions] as? Int ?? 7) & 0o77 == 0
@@ -105,7 +105,7 @@ import Testing
                 _ = try await server.ctl(line)
             }
             let refused = try RunningBackup(path + "-guest", of: [server.endpoint], ["--user=guest:b"])
-            #expect(await refused.child.waitForEnd(timeout: .seconds(30))?.status == 1)
+            #expect(await refused.child.waitForEnd()?.status == 1)
             #expect(refused.log.contains("permission denied"))
             let backup = try RunningBackup(path, of: [server.endpoint], ["--user=root:a"])
             try await backup.reach(1)

@@ -53,7 +53,7 @@ final class ObjectStore {
             }
             try await body(server)
             server.child.signal(.kill)
-            _ = await server.child.waitForEnd(timeout: .seconds(10))
+            _ = await server.child.waitForEnd()
         }
     }
 }

@@ -112,7 +112,7 @@ import Testing
             try await put("c", into: server)
             try await backup.claim(4)
             backup.child.signal(.terminate)
-            #expect(await backup.child.waitForEnd(timeout: .seconds(30))?.status == 0)
+            #expect(await backup.child.waitForEnd()?.status == 0)
             #expect(try files("", in: far).dropFirst().allSatisfy { $0.hasSuffix(".age") })
             for key in keys {
                 let page = try await withRestored(far, ["--identity", key.file], on: server.program) {
@@ -189,7 +189,7 @@ import Testing
             let backup = try RunningBackup(path, of: [server.endpoint], ["--snapshot-interval=1s"], to: path + "-far")
             try await eventually(backup.log) { backup.log.ranges(of: "took a snapshot").count > 1 }
             backup.child.signal(.terminate)
-            #expect(await backup.child.waitForEnd(timeout: .seconds(30))?.status == 0)
+            #expect(await backup.child.waitForEnd()?.status == 0)
             try await utl(["backup", "list", path + "-far", "--verify"]).succeeded()
         }
     }

@@ -105,7 +105,7 @@ import Testing
             let backup = try RunningBackup(
                 path + "/b", of: [server.endpoint],
                 environment: rules.merging([RemoteFileRules.failingRenames: part]) { $1 })
-            #expect(await backup.child.waitForEnd(timeout: .seconds(60))?.status == 1, "\(backup.log)")
+            #expect(await backup.child.waitForEnd()?.status == 1, "\(backup.log)")
             #expect(backup.log.contains("cannot store the first files of the backup in \(path)/b: rename"))
         }
     }

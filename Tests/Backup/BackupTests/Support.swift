@@ -93,7 +93,7 @@ func eventually(
 func withClient<Result>(
     _ endpoints: [String], _ body: (EtcdClient) async throws -> Result
 ) async throws -> Result {
-    let client = try EtcdClient(.init(endpoints: endpoints)).withTimeout(.seconds(30))
+    let client = try EtcdClient(.init(endpoints: endpoints)).withTimeout(patience)
     let running = Task { await client.run() }
     defer { running.cancel() }
     return try await body(client)
@@ -106,7 +106,8 @@ extension EtcdClient {
 extension TestServer {
     func ctl(_ line: String) async throws -> String {
         try await EtcdCtl(path: tool("martletctl"), endpoint: endpoint)
-            .run(line.split(separator: " ").map(String.init) + ["--command-timeout=20s"]).succeeded()
+            .run(line.split(separator: " ").map(String.init) + ["--command-timeout=\(patience.components.seconds)s"])
+            .succeeded()
     }
 
     func everything() async throws -> Page { try await withClient([endpoint]) { try await $0.everything() } }
@@ -183,7 +184,7 @@ final class RunningBackup: Sendable {
 
     func kill() async {
         child.signal(.kill)
-        _ = await child.waitForEnd(timeout: .seconds(10))
+        _ = await child.waitForEnd()
     }
 
     static func list(_ directory: String) async throws -> [Stretch] {

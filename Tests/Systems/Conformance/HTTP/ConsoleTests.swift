@@ -28,6 +28,6 @@ private func run(_ module: String, _ environment: [String: String] = [:]) async 
     else { return }
     let own = ["MARTLET_BINARY": martlet.path, "PYTHONPATH": "\(PackageFiles.root)/Tests/Server/Console"]
     let result = try await Subprocess.run(
-        python, ["-m", "unittest", module], environment: environment.merging(own) { $1 }, timeout: .seconds(400))
+        python, ["-m", "unittest", module], environment: environment.merging(own) { $1 }, timeout: patience * 5)
     #expect(result.status == 0 && !result.errorText.contains("Ran 0 tests"), "\(result.errorText)")
 }

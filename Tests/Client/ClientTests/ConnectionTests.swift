@@ -1,23 +1,30 @@
 import Foundation
 import MartletClient
+import MetricsTestKit
 import TestSupport
 import Testing
 
 @Suite struct ConnectionTests {
     @Test func aChangeWithoutAnAnswerIsNotRepeated() async throws {
         try await withCluster(.martlet) { members, client in
-            members[0].pause()
+            try await freeze(members[0])
             let late = await failure { try await client.withTimeout(.milliseconds(300)).put("a", "1") }
             #expect(late?.code == .timedOut && late?.isOutcomeUnknown == true)
             #expect(
                 await failure { _ = try await client.withTimeout(.milliseconds(300)).get("a") }?.isOutcomeUnknown
                     == false)
-            let put = Task { try await client.put("b", "1") }
-            try await Task.sleep(for: .milliseconds(500))
-            put.cancel()
-            let cancelled = await failure { _ = try await put.value }
-            #expect(cancelled?.code == .cancelled && cancelled?.isOutcomeUnknown == true)
             members[0].resume()
+            let relay = try await Relay(to: members[0])
+            try await withClient(.init(endpoints: [relay.endpoint])) { relayed in
+                _ = try await relayed.get("a")
+                try await freeze(members[0])
+                let put = Task { try await relayed.withTimeout(patience).put("cancelled", "1") }
+                try await eventually { relay.hasReceived("cancelled".utf8) }
+                put.cancel()
+                let cancelled = await failure { _ = try await put.value }
+                #expect(cancelled?.code == .cancelled && cancelled?.isOutcomeUnknown == true)
+                members[0].resume()
+            }
             try await client.put("c", "1")
             #expect(try await client.page(.all, limit: 10).entries.allSatisfy { $0.version == 1 })
         }
@@ -26,14 +33,7 @@ import Testing
     @Test func aChangeThatWasNotSentGoesElsewhere() async throws {
         try await withCluster(.martlet, size: 3) { members, _ in
             // One refuses connections, and one accepts them and says nothing.
-            members[0].pause()
-            // On a busy machine its other threads run on until one has taken the signal.
-            let tasks = "/proc/\(members[0].pid)/task"
-            try await eventually {
-                try FileManager.default.contentsOfDirectory(atPath: tasks).allSatisfy {
-                    (try? String(contentsOfFile: "\(tasks)/\($0)/stat", encoding: .utf8))?.contains(") T ") != false
-                }
-            }
+            try await freeze(members[0])
             try await withClient(.init(endpoints: ["127.0.0.1:1", members[0].endpoint])) { client in
                 let error = await failure { try await client.withTimeout(.seconds(1)).put("a", "1") }
                 #expect(error?.code == .timedOut && error?.isOutcomeUnknown == false)
@@ -50,9 +50,12 @@ import Testing
     }
 
     @Test func callsFailOnceItHasStopped() async throws {
-        let client = try EtcdClient(.init(endpoints: ["127.0.0.1:1"]))
+        let metrics = TestMetrics()
+        var configuration = EtcdClient.Configuration(endpoints: ["127.0.0.1:1"])
+        (configuration.metrics, configuration.timeout) = (metrics, patience)
+        let client = try EtcdClient(configuration)
         let (run, waiting) = (Task { await client.run() }, Task { for try await _ in client.mirror(.all) {} })
-        try await Task.sleep(for: .milliseconds(50))
+        try await eventually { try metrics.expectCounter("martlet_client_retries_total").totalValue > 0 }
         run.cancel()
         await run.value
         #expect(await code { try await waiting.value } == .stopped)

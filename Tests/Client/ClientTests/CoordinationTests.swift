@@ -15,7 +15,7 @@ import Testing
             let revoked = await code {
                 try await client.withLease(timeToLive: .seconds(2)) { lease in
                     try await client.revoke(lease.id)
-                    try await Task.sleep(for: .seconds(60))
+                    try await awaitCancellation()
                 }
             }
             #expect(revoked == .lost)
@@ -28,7 +28,7 @@ import Testing
             let first = Task {
                 try await client.withLock("name", timeToLive: .seconds(2)) { _ in
                     log.change { $0.append("first") }
-                    try? await Task.sleep(for: .seconds(60))
+                    try? await awaitCancellation()
                     try await Task { try await Task.sleep(for: .seconds(4)) }.value
                     log.change { $0.append("clean") }
                 }
@@ -51,7 +51,7 @@ import Testing
                     let first = Task {
                         try await cutOff.withLock("name", timeToLive: .seconds(3)) { lock in
                             log.change { $0.append("first") }
-                            try? await Task.sleep(for: .seconds(60))
+                            try? await awaitCancellation()
                             log.change { $0.append("cancelled") }
                             return lock
                         }
@@ -74,7 +74,7 @@ import Testing
                 Task {
                     try await client.withLeadership(of: "office", as: name) { leadership in
                         held.change { $0.append(leadership) }
-                        try? await Task.sleep(for: .seconds(60))
+                        try? await awaitCancellation()
                     }
                 }
             }

@@ -19,7 +19,7 @@ import Testing
             @Sendable func hold(_ client: EtcdClient) async throws {
                 try await client.withLock("name", timeToLive: .seconds(2)) { _ in
                     log.change { $0.append("first") }
-                    try? await Task.sleep(for: .seconds(60))
+                    try? await awaitCancellation()
                     // For longer than the lease would last.
                     try await Task {
                         try await Task.sleep(for: .seconds(3))
@@ -79,7 +79,7 @@ import Testing
             tasks[name] = Task { [inside] in
                 try await lock { _ in
                     inside.change { $0.insert(name) }
-                    try? await Task.sleep(for: .seconds(60))
+                    try? await awaitCancellation()
                     inside.change { $0.remove(name) }
                 }
             }

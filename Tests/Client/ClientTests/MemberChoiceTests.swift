@@ -136,7 +136,10 @@ import Testing
                 let quiet = Reading(try await client.updates(of: "quiet"))
                 try await eventually { try await watchers(at: members[0]) == 1 }
                 try await compact()
-                try await Task.sleep(for: .seconds(1))
+                // The member tells the watch its progress. The first answer may be from before the compaction.
+                let answers = "grpc_server_msg_sent_total{grpc_method=\"Watch\""
+                let before = try await metric(answers, of: members[0])
+                try await eventually { try await metric(answers, of: members[0]) >= before + 2 }
                 for member in members[1...] { member.pause() }
                 try await eventually { quiet.all.count == 1 }
                 for member in members[1...] { member.resume() }

@@ -13,6 +13,8 @@ final class Relay: Sendable {
         /// How late, and how fast, the member's bytes arrive.
         var delay: TimeAmount = .zero
         var bytesPerSecond: Int64?
+        /// All that clients have sent.
+        var requests: [UInt8] = []
     }
 
     let state: Locked<State>
@@ -33,7 +35,7 @@ final class Relay: Sendable {
                 return ClientBootstrap(group: near.eventLoop)
                     .channelInitializer { $0.pipeline.addHandlers(Throttle(state), Carrier(to: near, while: carries)) }
                     .connect(host: "127.0.0.1", port: state.value.port)
-                    .flatMap { near.pipeline.addHandler(Carrier(to: $0, while: carries)) }
+                    .flatMap { near.pipeline.addHandlers(Recorder(state), Carrier(to: $0, while: carries)) }
                     .flatMap { near.setOption(.autoRead, value: true) }
             }
             .bind(host: "127.0.0.1", port: 0).get()
@@ -43,6 +45,9 @@ final class Relay: Sendable {
         listener.close(promise: nil)
         cut()
     }
+
+    /// Whether a client has sent these bytes in one piece.
+    func hasReceived(_ bytes: some Collection<UInt8>) -> Bool { state.value.requests.firstRange(of: bytes) != nil }
 
     /// Silences the connections that exist, and so many further ones.
     func forget(andNext further: Int = 0) { state.change { $0.silentUpTo = $0.accepted + further } }
@@ -68,6 +73,20 @@ private final class Carrier: ChannelInboundHandler, Sendable {
 
     func channelInactive(context: ChannelHandlerContext) {
         if carries() { context.eventLoop.execute { [other] in other.close(promise: nil) } }
+    }
+}
+
+private final class Recorder: ChannelInboundHandler, Sendable {
+    typealias InboundIn = ByteBuffer
+
+    private let state: Locked<Relay.State>
+
+    init(_ state: Locked<Relay.State>) { self.state = state }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        let bytes: ByteBuffer = Self.unwrapInboundIn(data)
+        state.change { $0.requests += bytes.readableBytesView }
+        context.fireChannelRead(data)
     }
 }
 

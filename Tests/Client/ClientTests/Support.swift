@@ -26,7 +26,9 @@ final class Locked<Value: Sendable>: Sendable {
     private let guarded: Mutex<Value>
     init(_ value: Value) { guarded = Mutex(value) }
     var value: Value { guarded.withLock { $0 } }
-    func change(_ body: (inout Value) -> Void) { guarded.withLock { body(&$0) } }
+    @discardableResult func change<Result: Sendable>(_ body: (inout Value) -> Result) -> Result {
+        guarded.withLock { body(&$0) }
+    }
 }
 
 func withClient(_ configuration: EtcdClient.Configuration, _ body: (EtcdClient) async throws -> Void) async throws {
@@ -56,6 +58,23 @@ func withCluster(
         try await body(&members, client)
     }
     for member in members { await member.crash() }
+}
+
+/// Pauses a member, and returns once it has stopped. Its threads run on until one of them has taken the signal.
+func freeze(_ member: TestServer) async throws {
+    member.pause()
+    let tasks: String = "/proc/\(member.pid)/task"
+    try await eventually {
+        try FileManager.default.contentsOfDirectory(atPath: tasks).allSatisfy {
+            (try? String(contentsOfFile: "\(tasks)/\($0)/stat", encoding: .utf8))?.contains(") T ") != false
+        }
+    }
+}
+
+/// Throws `CancellationError` when the task is cancelled; the test fails if that does not happen.
+func awaitCancellation(sourceLocation: SourceLocation = #_sourceLocation) async throws {
+    try await Task.sleep(for: patience)
+    Issue.record("the task was not cancelled", sourceLocation: sourceLocation)
 }
 
 /// Finds a hung member in a second. Servers take pings so often only with `--grpc-keepalive-min-time`.

@@ -464,9 +464,8 @@ var targets: [Target] = [
         "ClientTests", in: "Client",
         [
             "Base", "MartletClient", "MartletClientConfiguration", "MartletTesting", "MartletEtcdProto", "Checkers",
-            "MartletHTTP2", "TestSupport", "LoggingTestSupport", protobuf, nioCore, nioPosix, logging, lifecycle,
-            tracing,
-            configuration,
+            "MartletHTTP2", "MartletProxy", "TestSupport", "LoggingTestSupport", protobuf, nioCore, nioPosix, logging,
+            lifecycle, tracing, configuration,
             .product(name: "InMemoryTracing", package: "swift-distributed-tracing"),
             .product(name: "MetricsTestKit", package: "swift-metrics"),
         ]),

@@ -6,27 +6,31 @@ internal import NIOCore
 internal import Synchronization
 
 /// Probes a gateway's members while it has clients without TLS. With TLS it has no certificate to do so.
-///
-/// A member that fails while another one serves is tried last. If that happens twice in a row, its connections are
-/// closed. Slowness counts for that only beside a member that is much quicker: all may be slow.
+/// `GatewayHealth` decides when, and what follows from the answers.
 final class GatewayMonitor: Sendable {
     private struct State {
         /// By the member's index: the sockets to it, and to its clients.
         var channels: [[ObjectIdentifier: any Channel]]
         var unfit: Set<Int> = []
-        var isRunning: Bool = false
+        var lastConnection: NIODeadline = .distantPast
+        /// Nil while the gateway does not probe.
+        var run: (loop: any EventLoop, bound: NIOLoopBound<Run>)?
     }
 
-    /// The connections of the probes. Used on one event loop.
-    private final class Rounds {
+    /// The probes, from a first client until there has been none for a while. Used on one event loop.
+    private final class Run {
+        let loop: any EventLoop
+        var health: GatewayHealth
         var probes: [Int: MemberProbe] = [:]
-        /// Those that have failed in the last round, in a way that counts.
-        var outdone: Set<Int> = []
+        var timer: Scheduled<Void>?
+        var isOver: Bool = false
+
+        init(_ health: GatewayHealth, on loop: any EventLoop) { (self.health, self.loop) = (health, loop) }
     }
 
     private static let probeTime: TimeAmount = .seconds(2)
-    private static let quickTime: TimeAmount = .milliseconds(500)
-    private static let pause: TimeAmount = .seconds(2)
+    /// The probes go on for this long after a new connection, so that short connections lead to verdicts, too.
+    private static let shortestRun: TimeAmount = .seconds(4)
 
     private let urls: [ServerURL]
     private let logger: Logger
@@ -48,41 +52,56 @@ final class GatewayMonitor: Sendable {
             state.withLock { $0.channels[index][key] = channel }
             channel.closeFuture.whenComplete { [self] _ in state.withLock { $0.channels[index][key] = nil } }
         }
-        if !state.withLock({ exchange(&$0.isRunning, with: true) }) { run(Rounds(), on: client.eventLoop) }
+        let (loop, bound): (any EventLoop, NIOLoopBound<Run>) = state.withLock { state in
+            state.lastConnection = .now()
+            if let run = state.run { return (run.loop, run.bound) }
+            let health: GatewayHealth = GatewayHealth(count: urls.count, unfit: state.unfit)
+            let loop: any EventLoop = client.eventLoop
+            let bound: NIOLoopBound<Run> = NIOLoopBound(Run(health, on: loop), eventLoop: loop)
+            state.run = (loop, bound)
+            return (loop, bound)
+        }
+        loop.execute { [self] in
+            bound.value.health.connected(to: index)
+            advance(bound.value)
+        }
     }
 
-    private func run(_ rounds: Rounds, on loop: any EventLoop) {
-        let start: NIODeadline = .now()
-        var faults: [Int: GRPCStatus] = [:]
-        var (answers, hasQuickMember): (Int, Bool) = (0, false)
-        for index in urls.indices {
-            probe(index, rounds, on: loop) { [self] fault in
-                (faults[index], answers) = (fault, answers + 1)
-                if fault == nil, .now() - start <= Self.quickTime { hasQuickMember = true }
-                guard answers == urls.count else { return }
-                judge(faults.count == urls.count ? [:] : faults, hasQuickMember: hasQuickMember, rounds)
-                loop.assumeIsolated().scheduleTask(in: Self.pause) { [self] in
-                    let goesOn: Bool = state.withLock { state in
-                        state.isRunning = state.channels.contains { !$0.isEmpty }
-                        return state.isRunning
-                    }
-                    if goesOn { return run(rounds, on: loop) }
-                    for probe in rounds.probes.values { probe.close() }
+    /// Carries out the actions of an event, and sends the probes that are due.
+    private func advance(_ run: Run, after actions: [GatewayHealth.Action] = []) {
+        guard !run.isOver else { return }
+        let now: NIODeadline = .now()
+        run.timer?.cancel()
+        run.isOver = state.withLock { state in
+            state.unfit = run.health.unfit
+            if state.channels.allSatisfy(\.isEmpty), now - state.lastConnection >= Self.shortestRun { state.run = nil }
+            return state.run == nil
+        }
+        guard !run.isOver else {
+            for probe in run.probes.values { probe.close() }
+            return
+        }
+        let probes: [GatewayHealth.Action] = run.health.tick(at: now)
+        // Before the actions: a probe that fails at once comes back here, and sets the timer anew.
+        if let next = run.health.nextTick {
+            run.timer = run.loop.assumeIsolated().scheduleTask(deadline: max(next, now)) { [self] in advance(run) }
+        }
+        for action in actions + probes { perform(action, in: run) }
+    }
+
+    private func perform(_ action: GatewayHealth.Action, in run: Run) {
+        switch action {
+        case .probe(let index):
+            probe(index, in: run) { [self] status in
+                let fault: GatewayHealth.Fault? = status.map {
+                    GatewayHealth.Fault($0.message, isTimeout: $0.code == GRPCStatus.deadlineExceeded)
                 }
+                advance(run, after: run.health.probeEnded(index, with: fault, at: .now()))
             }
-        }
-    }
-
-    private func judge(_ faults: [Int: GRPCStatus], hasQuickMember: Bool, _ rounds: Rounds) {
-        let failed: Set<Int> = Set(faults.keys)
-        let before: Set<Int> = state.withLock { exchange(&$0.unfit, with: failed) }
-        for index in failed.subtracting(before).sorted() {
+        case .report(let index, let error):
             logger.warning(
-                "an endpoint does not serve",
-                metadata: ["address": "\(urls[index].address)", "error": "\(faults[index]?.message ?? "")"])
-        }
-        let outdone: Set<Int> = failed.filter { hasQuickMember || faults[$0]?.code != GRPCStatus.deadlineExceeded }
-        for index in exchange(&rounds.outdone, with: outdone).intersection(outdone).sorted() {
+                "an endpoint does not serve", metadata: ["address": "\(urls[index].address)", "error": "\(error)"])
+        case .closeConnections(let index):
             let channels: [any Channel] = state.withLock { Array($0.channels[index].values) }
             if !channels.isEmpty {
                 logger.warning("leaving an endpoint", metadata: ["address": "\(urls[index].address)"])
@@ -92,28 +111,27 @@ final class GatewayMonitor: Sendable {
     }
 
     /// - Parameter finish: gets nil if the member serves.
-    private func probe(
-        _ index: Int, _ rounds: Rounds, on loop: any EventLoop, _ finish: @escaping (GRPCStatus?) -> Void
-    ) {
+    private func probe(_ index: Int, in run: Run, _ finish: @escaping (GRPCStatus?) -> Void) {
         func read(_ probe: MemberProbe) {
             probe.read(within: Self.probeTime) { fault in
                 // The network may have lost this connection alone.
-                if fault?.code == GRPCStatus.deadlineExceeded { rounds.probes.removeValue(forKey: index)?.close() }
+                if fault?.code == GRPCStatus.deadlineExceeded { run.probes.removeValue(forKey: index)?.close() }
                 finish(fault)
             }
         }
-        if let probe = rounds.probes[index], probe.connection.takesCalls { return read(probe) }
-        rounds.probes.removeValue(forKey: index)?.close()
+        if let probe = run.probes[index], probe.connection.takesCalls { return read(probe) }
+        run.probes.removeValue(forKey: index)?.close()
         let url: ServerURL = urls[index]
         var settings: ClientConfiguration = ClientConfiguration()
         settings.connectTimeout = Self.probeTime
-        GRPCClientConnection.connect(host: url.host, port: url.port, group: loop, configuration: settings)
+        GRPCClientConnection.connect(host: url.host, port: url.port, group: run.loop, configuration: settings)
             .assumeIsolated().whenComplete { result in
                 switch result {
                 case .failure(let error): finish(.retryable(NetworkErrorText.text(error)))
                 case .success(let connection):
                     let probe: MemberProbe = MemberProbe(url, connection)
-                    rounds.probes[index] = probe
+                    guard !run.isOver else { return probe.close() }
+                    run.probes[index] = probe
                     read(probe)
                 }
             }

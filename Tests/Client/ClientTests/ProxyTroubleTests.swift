@@ -58,24 +58,35 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
         try await client.addMember(peerURLs: ["http://127.0.0.1:\(LoopbackPorts.next())"], asLearner: false)
     }
 
+    /// Sends a watch and a renewal, and returns once the proxy has passed both on.
+    private func pass(
+        watchOf key: String, on watches: Watches, renewalOf lease: Int64, on renewals: Renewals, through relay: Relay
+    ) async throws {
+        let renewal: Etcdserverpb_LeaseKeepAliveRequest = .with { $0.id = lease }
+        let bytes: [UInt8] = try renewal.serializedBytes()
+        try watches.watch(key)
+        try renewals.send(renewal)
+        try await eventually { relay.hasReceived(key.utf8) && relay.hasReceived(bytes) }
+    }
+
     @Test func aWatchAndARenewalOutlastTheDeathOfTheirMember() async throws {
         try await withCluster(.martlet) { members, direct in
             let old: TestServer = members[0]
             let lease: Int64 = try await direct.grantLease(timeToLive: .seconds(60)).id.rawValue
-            try await Front.run("grpc-proxy", before: members) { front, _ in
+            let relay: Relay = try await Relay(to: old)
+            defer { relay.cut() }
+            try await Front.run("grpc-proxy", before: [], ["--endpoints=\(relay.endpoint)"]) { front, _ in
                 let watches: Watches = try await Watches("Watch/Watch", at: front)
                 let renewals: Renewals = try await Renewals("Lease/LeaseKeepAlive", at: front)
                 try watches.watch("a")
                 try await watches.wait(for: 1)
-                old.pause()
-                try watches.watch("b")
-                try renewals.send(Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = lease })
-                try await Task.sleep(for: .milliseconds(300))
+                try await freeze(old)
+                try await pass(watchOf: "second", on: watches, renewalOf: lease, on: renewals, through: relay)
                 await old.crash()
                 members[0] = try await TestServer.start(old.program, old.options)
                 try await renewals.wait(for: 1)
                 try await watches.wait(for: 2)
-                for key in ["a", "b"] as [ByteString] { try await direct.put(key, "") }
+                for key in ["a", "second"] as [ByteString] { try await direct.put(key, "") }
                 try await watches.wait(for: 4)
                 #expect(watches.responses.value.filter { !$0.events.isEmpty }.map(\.watchID).sorted() == [0, 1])
                 #expect(renewals.responses.value.map(\.ttl) == [60])
@@ -88,14 +99,14 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
         try await withCluster(.etcd35, size: 3) { members, direct in
             let lease: Int64 = try await direct.grantLease(timeToLive: .seconds(60)).id.rawValue
             let members: [TestServer] = members
-            try await Front.run("grpc-proxy", before: [members[0]]) { front, client in
+            let relay: Relay = try await Relay(to: members[0])
+            defer { relay.cut() }
+            try await Front.run("grpc-proxy", before: [], ["--endpoints=\(relay.endpoint)"]) { front, client in
                 let watches: Watches = try await Watches("Watch/Watch", at: front)
                 let renewals: Renewals = try await Renewals("Lease/LeaseKeepAlive", at: front)
                 for member in members[1...] { member.pause() }
                 try await eventually { try await client.status().leader ?? 0 == 0 }
-                try watches.watch("a")
-                try renewals.send(Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = lease })
-                try await Task.sleep(for: .milliseconds(100))
+                try await pass(watchOf: "first", on: watches, renewalOf: lease, on: renewals, through: relay)
                 for member in members[1...] { member.resume() }
                 try await watches.wait(for: 1)
                 try await renewals.wait(for: 1)
@@ -206,14 +217,37 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
                 let watches: Watches = try await Watches("Watch/Watch", at: front)
                 try watches.watch("a")
                 try await watches.wait(for: 1)
+                let start: ContinuousClock.Instant = .now
                 member.pause()
                 try watches.watch("b")
-                try await Task.sleep(for: .seconds(15))
-                #expect(watches.end.value == nil)
                 try await eventually { watches.end.value != nil }
+                #expect(.now - start >= .seconds(15))
                 // Go's client opens its watches again after it.
                 #expect(watches.end.value?.code == GRPCStatus.unavailable)
                 #expect(watches.end.value?.message.hasPrefix("grpc-proxy: no member serves") == true)
+            }
+        }
+    }
+
+    /// The first client has just begun the probes. `GatewayHealthTests` has the orders in which they may end.
+    @Test func aGatewayLeavesALeaderThatHangsJustAfterItsProbe() async throws {
+        try await withCluster(.martlet, size: 3) { members, direct in
+            let members: [TestServer] = members
+            var leader: Int = 0
+            try await eventually {
+                leader = (leader + 1) % 3
+                let status = try await direct.eachEndpoint[leader].client.status()
+                return status.leader == status.id
+            }
+            try await Front.run("gateway", before: members) { front, _ in
+                try await freeze(members[leader])
+                // The connection of the first client keeps the probes going.
+                try await eventually {
+                    front.log.split(separator: "\n").contains {
+                        $0.contains("does not serve") && $0.contains(members[leader].endpoint)
+                    }
+                }
+                for _ in 0..<6 { #expect(try await front.page("/version").contains("etcdserver")) }
             }
         }
     }
@@ -222,9 +256,7 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
     @Test func aGatewayAvoidsAMemberThatAnswersNoHandshake() async throws {
         try await withCluster(.martlet, size: 2) { members, _ in
             let members: [TestServer] = members
-            // With `https` it probes nobody. A probe that the pause cuts in two would blame the member that still runs.
-            let endpoints: [String] = members.map { "--endpoints=https://127.0.0.1:\($0.options.clientPort)" }
-            try await Front.run("gateway", before: [], endpoints) { front, _ in
+            try await Front.run("gateway", before: members) { front, _ in
                 members[0].pause()
                 try await eventually {
                     _ = try await Subprocess.run(

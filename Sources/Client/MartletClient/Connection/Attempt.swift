@@ -18,7 +18,6 @@ final class Attempt: Sendable {
 
     /// For an attempt that has other members to go to.
     struct Oversight {
-        let monitor: Monitor
         let kind: CallKind
         let patience: Duration
     }
@@ -37,6 +36,7 @@ final class Attempt: Sendable {
     private let deadline: ContinuousClock.Instant
     private let options: CallOptions
     private let maxRequestBytes: Int
+    private let monitor: Monitor<Endpoint>
     private let oversight: Oversight?
     /// It goes ahead of other calls.
     private let isUrgent: Bool
@@ -44,9 +44,10 @@ final class Attempt: Sendable {
 
     init(
         at endpoint: Endpoint, _ metadata: Metadata, until deadline: ContinuousClock.Instant,
-        _ configuration: EtcdClient.Configuration, oversight: Oversight? = nil, isUrgent: Bool = false
+        _ configuration: EtcdClient.Configuration, monitor: Monitor<Endpoint>, oversight: Oversight? = nil,
+        isUrgent: Bool = false
     ) {
-        (self.oversight, self.isUrgent) = (oversight, isUrgent)
+        (self.monitor, self.oversight, self.isUrgent) = (monitor, oversight, isUrgent)
         self.endpoint = endpoint
         link = endpoint.linkForCall()
         self.metadata = metadata
@@ -63,7 +64,7 @@ final class Attempt: Sendable {
     init(following other: Attempt) {
         (endpoint, link, metadata, deadline) = (other.endpoint, other.link, other.metadata, other.deadline)
         (options, maxRequestBytes, oversight) = (other.options, other.maxRequestBytes, other.oversight)
-        isUrgent = other.isUrgent
+        (monitor, isUrgent) = (other.monitor, other.isUrgent)
     }
 
     /// Final: an attempt that was still connecting is abandoned.
@@ -78,23 +79,29 @@ final class Attempt: Sendable {
         else { throw Self.unconnected }
     }
 
-    private func beginOversight(leave: @escaping @Sendable (Monitor.Move) -> Void) {
+    private func beginOversight(leave: @escaping @Sendable (Monitor<Endpoint>.Move) -> Void) {
         guard let oversight else { return }
-        oversight.monitor.begin(
-            self,
-            Monitor.Call(
-                endpoint: endpoint, kind: oversight.kind, patience: oversight.patience, since: .now, leave: leave))
+        monitor.begin(
+            ObjectIdentifier(self), at: endpoint, as: oversight.kind, patience: oversight.patience, leave: leave)
+    }
+
+    private func endOversight(isAbandoned: Bool = false) {
+        if oversight != nil { monitor.end(ObjectIdentifier(self), isAbandoned: isAbandoned) }
     }
 
     /// For a resumable stream: whether a request of it is unanswered.
-    func expectResponse(_ isExpected: Bool) { oversight?.monitor.expectResponse(isExpected, for: self) }
+    func expectResponse(_ isExpected: Bool) {
+        if oversight != nil { monitor.expectResponse(isExpected, for: ObjectIdentifier(self)) }
+    }
 
     /// - Parameter hedge: keeps the exchange running if the call moves on.
     func unary<Response: Message>(_ method: String, _ request: some Message, hedge: Hedge? = nil) async throws
         -> Response
     {
         let bytes: [UInt8] = try encode(request)
-        return try Self.decode(await perform(method, [bytes], hedge) { _ in true })
+        let response: Response = try Self.decode(await perform(method, [bytes], hedge) { _ in true })
+        if let header = (response as? any ResponseWithHeader)?.header { monitor.observe(term: header.raftTerm) }
+        return response
     }
 
     /// Renews leases on one stream.
@@ -149,7 +156,7 @@ final class Attempt: Sendable {
         defer {
             timer.cancel()
             connecting?.cancel()
-            oversight?.monitor.end(self, isAbandoned: Task.isCancelled)
+            endOversight(isAbandoned: Task.isCancelled)
         }
         do {
             let message: [UInt8] = try await withTaskCancellationHandler {
@@ -160,7 +167,7 @@ final class Attempt: Sendable {
             call.cancel()
             return message
         } catch {
-            if let hedge, error is Monitor.Move { hedge.keep(call) } else { call.cancel() }
+            if let hedge, error is Monitor<Endpoint>.Move { hedge.keep(call) } else { call.cancel() }
             throw error
         }
     }
@@ -223,7 +230,7 @@ final class Attempt: Sendable {
         let wait = Wait()
         let (moves, mover) = AsyncThrowingStream<Never, any Error>.makeStream()
         beginOversight { mover.finish(throwing: $0) }
-        defer { oversight?.monitor.end(self) }
+        defer { endOversight() }
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { [self, options] in
                 try await link.grpc.bidirectionalStreaming(
@@ -231,7 +238,7 @@ final class Attempt: Sendable {
                     serializer: Verbatim(), deserializer: Verbatim(), options: options
                 ) { response in
                     for try await message in response.messages {
-                        if !isResumable { self.oversight?.monitor.end(self) }
+                        if !isResumable { self.endOversight() }
                         wait.since.withLock { $0 = nil }
                         try await receive(Self.decode(message))
                         wait.since.withLock { $0 = .now }

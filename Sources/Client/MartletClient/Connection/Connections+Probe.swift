@@ -3,25 +3,37 @@ internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 extension Connections {
+    /// Runs the monitor and its probes, until it is cancelled.
+    func runMonitor() async {
+        let (requests, sink) = AsyncStream<Endpoint>.makeStream()
+        monitor.start { sink.yield($0) }
+        defer { monitor.stop() }
+        await withDiscardingTaskGroup { group in
+            for await endpoint in requests {
+                group.addTask { self.monitor.record(await self.probe(endpoint), of: endpoint) }
+            }
+        }
+    }
+
     /// Asks a member for what a client would: a linearizable read, and the members, which it holds back, like new
     /// watches, while it installs a snapshot.
-    @Sendable func probe(_ endpoint: Endpoint) async -> Monitor.Answer {
+    private func probe(_ endpoint: Endpoint) async -> Monitor<Endpoint>.Answer {
         var metadata: Metadata = ["hasleader": "true"]
         // Martlet refuses a call without a user at once, and one without a permission after it has caught up.
         let token: String? = if case .token(let text) = configuration.credentials { text } else { tokens.newest?.text }
         if let token { metadata.addString(token, forKey: "token") }
         let first: Attempt = Attempt(
             at: endpoint, metadata, until: .now + max(configuration.keepaliveTimeout.bounded, .seconds(1)),
-            configuration, isUrgent: true)
+            configuration, monitor: monitor, isUrgent: true)
         do {
-            let _: Etcdserverpb_RangeResponse? = try await answer(
+            let range: Etcdserverpb_RangeResponse? = try await answer(
                 to: "KV/Range",
                 Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (ByteString("health").data, true) }, first)
             let list: Etcdserverpb_MemberListResponse? = try await answer(
                 to: "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true },
                 Attempt(following: first))
             endpoint.hasServed()
-            return .serves(term: list?.header.raftTerm ?? 0)
+            return .serves(term: (list?.header ?? range?.header)?.raftTerm ?? 0)
         } catch {
             guard let status = RPCError(ofCall: error) else { return .fails }
             let verdict: Verdict = Verdict(status, from: endpoint.name)

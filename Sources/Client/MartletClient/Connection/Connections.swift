@@ -16,7 +16,10 @@ package final class Connections: Sendable {
     let renewals: Renewals
     let lifetime: Lifetime = Lifetime()
     let tokens: Tokens = Tokens()
-    private let monitor: Monitor
+    let monitor: Monitor<Endpoint>
+    let clock: any ClientClock
+    /// Runs probes and renewals on the clock's event loop, ahead of other calls and without Swift's threads.
+    let urgent: LoopExecutor.Urgent
 
     init(_ configuration: EtcdClient.Configuration, logger: Logger) throws {
         guard configuration.keepaliveInterval.map({ $0 > .zero && configuration.keepaliveTimeout > .zero }) ?? true,
@@ -26,8 +29,11 @@ package final class Connections: Sendable {
             throw ClientError(.configuration, "the token has a space, a line break or another character that none has")
         }
         endpoints = try Endpoints(configuration, logger: logger) { [tokens] in tokens.doubt() }
-        monitor = Monitor(endpoints)
-        renewals = Renewals(on: endpoints.all[0].executor)
+        let executor: LoopExecutor = endpoints.all[0].executor
+        urgent = executor.urgent
+        clock = LoopClock(loop: executor.loop)
+        monitor = Monitor(clock: clock) { [endpoints] in endpoints.all }
+        renewals = Renewals(clock: clock)
         telemetry = Telemetry(configuration)
         self.configuration = configuration
         self.logger = logger
@@ -39,7 +45,7 @@ package final class Connections: Sendable {
         let connections = Task {
             await withDiscardingTaskGroup { group in
                 group.addTask { await self.endpoints.run() }
-                group.addTask { await self.monitor.run(probe: self.probe) }
+                group.addTask(executorPreference: self.urgent) { await self.runMonitor() }
                 group.addTask { await self.followMembership() }
             }
         }
@@ -90,7 +96,7 @@ package final class Connections: Sendable {
         var last: ClientError?
         let hasChoice: Bool = pinned == nil && endpoints.hasChoice
         var limit: Duration? = hasChoice ? firstLimit : nil
-        var patience: Duration = Monitor.patience(within: timeout.bounded)
+        var patience: Duration = Monitor<Endpoint>.patience(within: timeout.bounded)
         var (successor, hasMoved): (Endpoint?, Bool) = (nil, false)
         while true {
             try Task.checkCancellation()
@@ -108,8 +114,9 @@ package final class Connections: Sendable {
             let endpoint: Endpoint = pinned ?? successor.take() ?? endpoints.next(avoidsSilent: avoidsSilent)
             let attempt = Attempt(
                 at: endpoint, metadata, until: limit.map { min(deadline, .now + $0) } ?? deadline, configuration,
-                oversight: hasChoice && kind != .maintenance
-                    ? Attempt.Oversight(monitor: monitor, kind: kind, patience: patience) : nil, isUrgent: isUrgent)
+                monitor: monitor,
+                oversight: hasChoice && kind != .maintenance ? Attempt.Oversight(kind: kind, patience: patience) : nil,
+                isUrgent: isUrgent)
             let verdict: Verdict
             do {
                 let result = try await body(attempt)
@@ -118,9 +125,10 @@ package final class Connections: Sendable {
                 if kind.needsLeader, !hasMoved { endpoint.hasServed() }
                 return result
             } catch {
-                if let move = error as? Monitor.Move {
+                if let move = error as? Monitor<Endpoint>.Move {
                     // A read that keeps each member from serving must not reach them all in a row.
                     (successor, hasMoved, patience) = (move.successor, true, patience * 3)
+                // Each change of a user or a role makes signed tokens stale.
                     if successor === endpoint { continue }
                 }
                 verdict = try judge(error, of: attempt, kind, token)
@@ -128,7 +136,6 @@ package final class Connections: Sendable {
             // The last attempt may have had no time; the one before it knows why there was no other result.
             if verdict.error.code != .timedOut || last == nil { last = verdict.error }
             if verdict.remedy == .newToken {
-                // Each change of a user or a role makes signed tokens stale.
                 guard token != nil, logins < 5 else { throw verdict.error }
                 logins += 1
                 tokens.wasRefused(token)

@@ -6,7 +6,7 @@ internal import NIOPosix
 internal import Synchronization
 
 /// The address of one member, whether it serves, and the link to it.
-final class Endpoint: Sendable {
+final class Endpoint: MonitoredEndpoint {
     /// What the client does for all its endpoints.
     struct Hooks {
         /// Runs a link until it has been shut down.
@@ -78,6 +78,8 @@ final class Endpoint: Sendable {
 
     /// A call is answered there, if only with a refusal.
     var isResponsive: Bool { state.withLock { !$0.isSilent && $0.link.connectedSince != nil } }
+
+    func isReceiving(within time: Duration) -> Bool { link.isReceiving(within: time) }
 
     func hasServed() { state.withLock { ($0.failingSince, $0.isSilent) = (nil, false) } }
 

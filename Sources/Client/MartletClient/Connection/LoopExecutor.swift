@@ -25,10 +25,14 @@ final class LoopExecutor: TaskExecutor {
         var used: TimeAmount = .zero
     }
 
+    private struct Reference {
+        weak var executor: LoopExecutor?
+    }
+
     private static let slice: TimeAmount = .milliseconds(2)
     private static let pause: TimeAmount = .microseconds(100)
-    /// One for each loop: two would fill each other's pauses.
-    private static let all: Mutex<[ObjectIdentifier: LoopExecutor]> = Mutex([:])
+    /// A loop has one executor at a time: two would fill each other's pauses. It ends with the last client there.
+    private static let all: Mutex<[Reference]> = Mutex([])
 
     let loop: any EventLoop
     let urgent: Urgent
@@ -36,8 +40,10 @@ final class LoopExecutor: TaskExecutor {
 
     static func of(_ loop: any EventLoop) -> LoopExecutor {
         all.withLock { all in
-            let executor: LoopExecutor = all[ObjectIdentifier(loop)] ?? LoopExecutor(loop)
-            all[ObjectIdentifier(loop)] = executor
+            all.removeAll { $0.executor == nil }
+            if let known = all.compactMap(\.executor).first(where: { $0.loop === loop }) { return known }
+            let executor: LoopExecutor = LoopExecutor(loop)
+            all.append(Reference(executor: executor))
             return executor
         }
     }

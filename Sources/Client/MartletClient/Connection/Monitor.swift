@@ -1,32 +1,43 @@
 internal import Synchronization
 
+/// What `Monitor` asks of an endpoint, and tells it.
+package protocol MonitoredEndpoint: AnyObject, Sendable {
+    var isSuspect: Bool { get }
+    func isReceiving(within time: Duration) -> Bool
+    func hasFailed(callBegunAt start: ContinuousClock.Instant, isSilent: Bool)
+}
+
 /// Tells a member that does not serve from a call that is slow, and moves calls away from the first.
 ///
 /// 1. A call that is overdue makes its member get a probe. While that is answered, the call is slow, and stays.
 /// 2. If it is not, the other members get probes. Calls move only to one that has answered a later probe much sooner,
 ///    so none moves while all members are slow or have the same trouble.
 /// 3. An endpoint has one probe open at a time, however many calls wait.
-final class Monitor: Sendable {
-    typealias Instant = ContinuousClock.Instant
+/// 4. The monitor has no timer while no call waits and no endpoint is suspect.
+package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
+    private typealias Instant = ContinuousClock.Instant
 
     /// A call that is open at a member.
-    struct Call {
+    private struct Call {
         let endpoint: Endpoint
         let kind: CallKind
         /// How long it waits before the probe, and then for the probe.
         let patience: Duration
         /// Nil for a stream that expects no response now.
         var since: Instant?
+        /// The cluster's term when the call began, or the first one that the client has learnt since; 0 until then.
+        var term: UInt64
         /// Ends the attempt. Never called for a `change`.
         let leave: @Sendable (Move) -> Void
     }
 
     /// Ends an attempt whose call is to go on at `successor`.
-    struct Move: Error {
-        let successor: Endpoint
+    package struct Move: Error {
+        package let successor: Endpoint
     }
 
-    enum Answer: Equatable {
+    package enum Answer: Equatable, Sendable {
+        /// The term is 0 if the member has not told it.
         case serves(term: UInt64)
         /// The member runs, and may serve calls that need no leader.
         case refuses
@@ -43,9 +54,11 @@ final class Monitor: Sendable {
     private struct State {
         var calls: [ObjectIdentifier: Call] = [:]
         var probes: [ObjectIdentifier: Probes] = [:]
-        /// The newest term that a probe has found, and when.
-        var term: (number: UInt64, since: Instant) = (0, .now)
-        var isAsleep: Bool = true
+        /// The newest term that a response has shown; 0 before the first.
+        var term: UInt64 = 0
+        /// Nil unless the monitor runs.
+        var sendProbe: (@Sendable (Endpoint) -> Void)?
+        var timer: ClockTimer?
 
         subscript(endpoint: Endpoint) -> Probes {
             get { probes[ObjectIdentifier(endpoint)] ?? Probes() }
@@ -55,86 +68,114 @@ final class Monitor: Sendable {
 
     /// What one look at the calls has decided.
     private struct Review {
-        let now: Instant = .now
+        let now: Instant
         var probes: [Endpoint] = []
         var silent: [(endpoint: Endpoint, since: Instant)] = []
         var moves: [(call: Call, successor: Endpoint)] = []
     }
 
-    private static let tick: Duration = .milliseconds(50)
-    private static let longestPatience: Duration = .milliseconds(500)
+    private static var tick: Duration { .milliseconds(50) }
+    private static var longestPatience: Duration { .milliseconds(500) }
     /// A stream that has to move interrupts all its watches.
-    private static let patienceOfIdleStreams: Duration = .seconds(2)
-    private static let probeInterval: Duration = .seconds(1)
+    private static var patienceOfIdleStreams: Duration { .seconds(2) }
+    private static var probeInterval: Duration { .seconds(1) }
 
-    private let endpoints: Endpoints
+    private let clock: any ClientClock
+    private let endpoints: @Sendable () -> [Endpoint]
     private let state: Mutex<State> = Mutex(State())
-    private let alarms: (stream: AsyncStream<Void>, continuation: AsyncStream<Void>.Continuation) =
-        AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
 
-    init(_ endpoints: Endpoints) { self.endpoints = endpoints }
+    package init(clock: any ClientClock, endpoints: @escaping @Sendable () -> [Endpoint]) {
+        self.clock = clock
+        self.endpoints = endpoints
+    }
 
     /// Leaves a call that has to move more than half of its time.
     static func patience(within timeout: Duration) -> Duration { max(tick, min(timeout / 6, longestPatience)) }
 
-    // MARK: Calls
+    /// - Parameter sendProbe: begins a probe, whose answer goes to `record`.
+    package func start(sendProbe: @escaping @Sendable (Endpoint) -> Void) { change { $0.sendProbe = sendProbe } }
 
-    func begin(_ attempt: Attempt, _ call: Call) { change { $0.calls[ObjectIdentifier(attempt)] = call } }
-
-    func expectResponse(_ isExpected: Bool, for attempt: Attempt) {
-        change { $0.calls[ObjectIdentifier(attempt)]?.since = isExpected ? .now : nil }
+    package func stop() {
+        state.withLock { state in
+            state.sendProbe = nil
+            return state.timer.take()
+        }?.cancel()
     }
 
-    func end(_ attempt: Attempt, isAbandoned: Bool = false) {
+    // MARK: Calls
+
+    package func begin(
+        _ attempt: ObjectIdentifier, at endpoint: Endpoint, as kind: CallKind, patience: Duration,
+        leave: @escaping @Sendable (Move) -> Void
+    ) {
+        let now: Instant = clock.now
+        change { state in
+            let call: Call = Call(
+                endpoint: endpoint, kind: kind, patience: patience, since: now, term: state.term, leave: leave)
+            state.calls[attempt] = call
+        }
+    }
+
+    package func expectResponse(_ isExpected: Bool, for attempt: ObjectIdentifier) {
+        change { $0.calls[attempt]?.since = isExpected ? clock.now : nil }
+    }
+
+    package func end(_ attempt: ObjectIdentifier, isAbandoned: Bool = false) {
         state.withLock { state in
-            guard let call = state.calls.removeValue(forKey: ObjectIdentifier(attempt)) else { return }
+            guard let call = state.calls.removeValue(forKey: attempt) else { return }
             if isAbandoned, state[call.endpoint].abandoned == nil { state[call.endpoint].abandoned = call.since }
         }
     }
 
+    /// Takes the term of any response. Probes alone would make an old election look as recent as the probe.
+    package func observe(term: UInt64) { state.withLock { if term > $0.term { Self.learn(term, &$0) } } }
+
     /// An endpoint has become suspect.
-    func wake() { change { _ in } }
+    package func wake() { change { _ in } }
+
+    private static func learn(_ term: UInt64, _ state: inout State) {
+        if state.term == 0 { for id in Array(state.calls.keys) { state.calls[id]?.term = term } }
+        state.term = term
+    }
 
     private func change(_ body: (inout State) -> Void) {
-        let wasAsleep: Bool = state.withLock { state in
+        state.withLock { state in
             body(&state)
-            defer { state.isAsleep = false }
-            return state.isAsleep
+            if state.timer == nil, state.sendProbe != nil { state.timer = scheduleReview(after: Self.tick) }
         }
-        if wasAsleep { alarms.continuation.yield() }
     }
 
     // MARK: Probes
 
-    /// Until it is cancelled. It has no timer while no call waits and no endpoint is suspect.
-    func run(probe: @escaping @Sendable (Endpoint) async -> Answer) async {
-        await withDiscardingTaskGroup { group in
-            for await _ in alarms.stream {
-                var pause: Duration? = Self.tick
-                while let duration = pause, (try? await Task.sleep(for: duration)) != nil {
-                    var review: Review = Review()
-                    pause = state.withLock { look(at: &$0, &review) }
-                    for (endpoint, since) in review.silent { endpoint.hasFailed(callBegunAt: since, isSilent: true) }
-                    for (call, successor) in review.moves { call.leave(Move(successor: successor)) }
-                    for endpoint in review.probes {
-                        group.addTask { self.record(await probe(endpoint), of: endpoint) }
-                    }
-                }
-            }
+    package func record(_ answer: Answer, of endpoint: Endpoint) {
+        change { state in
+            guard let sent = state[endpoint].open else { return }
+            state[endpoint] = Probes(last: (sent, clock.now, answer))
+            // A probe is linearizable, so a lower term than the known one is that of a restored cluster.
+            if case .serves(let term) = answer, term != 0 { Self.learn(term, &state) }
         }
     }
 
-    private func record(_ answer: Answer, of endpoint: Endpoint) {
-        change { state in
-            guard let sent = state[endpoint].open else { return }
-            state[endpoint] = Probes(last: (sent, .now, answer))
-            if case .serves(let term) = answer, term != state.term.number { state.term = (term, .now) }
+    private func scheduleReview(after pause: Duration) -> ClockTimer {
+        clock.schedule(at: clock.now + pause) { self.reviewCalls() }
+    }
+
+    private func reviewCalls() {
+        var review: Review = Review(now: clock.now)
+        let sendProbe: (@Sendable (Endpoint) -> Void)? = state.withLock { state in
+            guard state.sendProbe != nil else { return nil }
+            let pause: Duration? = look(at: &state, &review)
+            state.timer = pause.map { scheduleReview(after: $0) }
+            return state.sendProbe
         }
+        for (endpoint, since) in review.silent { endpoint.hasFailed(callBegunAt: since, isSilent: true) }
+        for (call, successor) in review.moves { call.leave(Move(successor: successor)) }
+        for endpoint in review.probes { sendProbe?(endpoint) }
     }
 
     /// - Returns: the time until the next look; nil if there is nothing to look at.
     private func look(at state: inout State, _ review: inout Review) -> Duration? {
-        let all: [Endpoint] = endpoints.all
+        let all: [Endpoint] = endpoints()
         state.probes = state.probes.filter { id, _ in all.contains { ObjectIdentifier($0) == id } }
         for endpoint in all where all.count > 1 {
             if endpoint.isSuspect { probe(endpoint, after: Self.probeInterval, &state, &review) }
@@ -142,7 +183,6 @@ final class Monitor: Sendable {
         }
         if state.calls.values.contains(where: { $0.since != nil }) { return Self.tick }
         if all.count > 1, all.contains(where: { $0.isSuspect || state[$0].abandoned != nil }) { return Self.tick * 4 }
-        state.isAsleep = true
         return nil
     }
 
@@ -165,7 +205,7 @@ final class Monitor: Sendable {
         guard isAbandoned || !overdue.isEmpty else { return }
         let patience: Duration = overdue.values.reduce(Self.longestPatience) { min($0, $1.patience) }
         // On a slow link the answer to a probe would wait behind the response that is arriving.
-        guard !endpoint.link.isReceiving(within: patience * 3) else { return }
+        guard !endpoint.isReceiving(within: patience * 3) else { return }
         probe(endpoint, after: patience, &state, &review)
 
         let isSilent: Bool = silence >= patience
@@ -184,9 +224,11 @@ final class Monitor: Sendable {
         }
         if let trouble, isSilent, serving != nil { review.silent.append((endpoint, trouble)) }
 
+        var term: UInt64 = 0
+        if case .serves(let found)? = own.last?.answer { term = found }
         for (id, call) in overdue where call.kind != .change {
             // A proposal that went to the former leader is lost, and etcd waits seven seconds for it.
-            let isLost: Bool = call.kind == .idempotent && trouble == nil && call.since ?? now < state.term.since
+            let isLost: Bool = call.kind == .idempotent && trouble == nil && call.term != 0 && call.term < term
             guard let successor = serving ?? (call.kind == .local ? running : isLost ? endpoint : nil) else { continue }
             state.calls[id] = nil
             review.moves.append((call, successor))

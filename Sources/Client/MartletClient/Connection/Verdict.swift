@@ -95,7 +95,7 @@ extension RPCError {
     init?(ofCall error: any Error) {
         switch error {
         case let status as RPCError: self = status
-        case is Monitor.Move: self.init(code: .unavailable, message: Verdict.overtaken)
+        case is Monitor<Endpoint>.Move: self.init(code: .unavailable, message: Verdict.overtaken)
         // The endpoint is that of a member which has left the cluster.
         case let error as RuntimeError: self.init(code: .unavailable, message: error.message)
         default: return nil

@@ -1,7 +1,7 @@
 internal import CoreMetrics
+internal import Logging
 package import MartletEtcdProto
 internal import SwiftProtobuf
-internal import Synchronization
 
 /// A lease that the client keeps alive.
 public struct Lease: Sendable, Hashable {
@@ -34,7 +34,7 @@ public struct LeaseStatus: Sendable, Hashable {
 }
 
 extension EtcdClient {
-    private static let leaseNotFound: ClientError = ClientError(.leaseNotFound, "etcdserver: requested lease not found")
+    static let leaseNotFound: ClientError = ClientError(.leaseNotFound, "etcdserver: requested lease not found")
 
     /// Grants a lease, which ends after its time to live unless it is renewed.
     /// - Parameter timeToLive: rounded up to seconds.
@@ -97,20 +97,22 @@ extension EtcdClient {
     private func hold<Result: Sendable>(
         timeToLive: Duration, readable: ByteString?, _ body: @escaping @Sendable (Lease) async throws -> Result
     ) async throws -> Result {
-        let asked: ContinuousClock.Instant = .now
+        let clock: any ClientClock = connections.clock
+        let asked: ContinuousClock.Instant = clock.now
         let lease: Lease = try await grantLease(timeToLive: timeToLive)
-        let tenure: Tenure = Tenure(lease, renewed: asked, readable: readable.map { namespace + $0 })
+        let tenure: Tenure = Tenure(lease, renewed: asked, readable: readable.map { namespace + $0 }, clock: clock)
         let result: Swift.Result<Result, any Error>
         do {
             let race = Race()
-            connections.renewals.add(tenure, of: self, for: race)
+            connections.renewals.add(
+                Renewals.Holder(tenure, race: race, timeout: timeout, pinned: pinned.map { ObjectIdentifier($0) }) {
+                    batch in
+                    Task.detached(executorPreference: connections.urgent) { await renew(batch) }
+                })
             defer { connections.renewals.remove(tenure) }
             // The grant may have waited for a leader, or behind many others.
-            if ContinuousClock.now > tenure.nextRenewal {
-                try await tenure.awaitAnswer(within: timeout)
-                guard tenure.hasBeenRenewed else { throw Self.leaseNotFound }
-            }
-            tenure.setAlarm(on: connections.endpoints.all[0].executor.loop, for: race)
+            if clock.now > tenure.nextRenewal { try await tenure.awaitFirstRenewal(within: timeout) }
+            tenure.setAlarm(for: race)
             defer { tenure.endAlarm() }
             result = .success(
                 try await race.run(
@@ -131,28 +133,32 @@ extension EtcdClient {
         for _ in 0..<2 where (try? await client.revoke(lease.id)) != nil { return }
     }
 
+    private func renew(_ batch: Renewals.Batch) async {
+        do {
+            try await connections.telemetry.observing(Attempt.renewal) {
+                try await connections.attempting(
+                    .repeatable, within: batch.limit, at: pinned, firstLimit: batch.tenures.map(\.patience).max(),
+                    isUrgent: true
+                ) { try await renew(batch, in: $0) }
+            }
+        } catch {
+            connections.logger.debug("cannot renew leases", metadata: ["error": "\(error)"])
+            connections.renewals.fail(batch, with: error as? ClientError ?? ClientError(.refused, "\(error)"))
+        }
+    }
+
     /// The member first shows that it keeps up. A former leader whose disk hangs confirms renewals of a lease that its
     /// successor lets expire (as in etcd 3.5.1); a follower would keep one alive who cannot see that its turn has come.
-    /// - Parameter report: gets each lease's answer as soon as it comes.
-    func renew(
-        _ tenures: [Tenure], within limit: Duration, report: @escaping @Sendable (LeaseID, _ exists: Bool) -> Void
-    ) async throws {
-        let open: Mutex<[Int64: Tenure]> = Mutex(Dictionary(tenures.map { ($0.lease.id.rawValue, $0) }) { $1 })
-        let readable: ByteString? = tenures.lazy.compactMap(\.readable).first
-        try await connections.telemetry.observing(Attempt.renewal) {
-            try await connections.attempting(
-                .repeatable, within: limit, at: pinned, firstLimit: tenures.map(\.patience).max(), isUrgent: true
-            ) { attempt in
-                try await connections.catchUp(attempt, reading: readable)
-                let leases: Set<Int64> = open.withLock { Set($0.keys) }
-                if leases.isEmpty { return }
-                try await Attempt(following: attempt).renew(leases) { response in
-                    guard let tenure = open.withLock({ $0.removeValue(forKey: response.id) }) else { return }
-                    if response.ttl > 0 { tenure.wasRenewed(asOf: attempt.start) }
-                    tenure.answered.open()
-                    report(tenure.lease.id, response.ttl > 0)
-                }
-            }
+    private func renew(_ batch: Renewals.Batch, in attempt: Attempt) async throws {
+        let renewals: Renewals = connections.renewals
+        // A success would say that the member serves.
+        guard !renewals.openLeases(of: batch).isEmpty else { throw CancellationError() }
+        try await connections.catchUp(attempt, reading: batch.tenures.lazy.compactMap(\.readable).first)
+        // The read may have waited for as long as a partition lasted, and holders may have left meanwhile.
+        let leases: Set<Int64> = Set(renewals.openLeases(of: batch).map(\.rawValue))
+        if leases.isEmpty { return }
+        try await Attempt(following: attempt).renew(leases) { response in
+            renewals.record(LeaseID(rawValue: response.id), exists: response.ttl > 0, asOf: attempt.start, in: batch)
         }
     }
 

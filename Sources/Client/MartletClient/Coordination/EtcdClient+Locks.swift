@@ -39,8 +39,11 @@ extension EtcdClient {
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
     ) async throws -> Result? {
         let queue = Queue(name)
-        return try await entering(queue, timeToLive: timeToLive) { own in
-            try await ahead(of: own, in: queue).keys.isEmpty ? body(own) : nil
+        return try await entering(queue, timeToLive: timeToLive) { own -> Result? in
+            guard try await ahead(of: own, in: queue).keys.isEmpty else { return nil }
+            // The lease or the key may have been lost just as the answer came.
+            try Task.checkCancellation()
+            return try await body(own)
         }
     }
 

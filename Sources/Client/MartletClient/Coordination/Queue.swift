@@ -32,6 +32,8 @@ extension EtcdClient {
                     try await awaitDeletion(ofOneOf: keys, under: queue.rivals, after: point)
                 }
             }
+            // The lease or the key may have been lost just as the turn came.
+            try Task.checkCancellation()
             return try await body(own)
         }
     }

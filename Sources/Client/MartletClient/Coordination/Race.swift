@@ -1,7 +1,7 @@
 internal import Synchronization
 
 /// Work that guards may end. It is cancelled on the thread that finds the cause, and needs no other for that.
-final class Race: Sendable {
+package final class Race: Sendable {
     private struct State {
         var loss: (any Error)?
         var cancel: (@Sendable () -> Void)?
@@ -9,8 +9,10 @@ final class Race: Sendable {
 
     private let state: Mutex<State> = Mutex(State())
 
+    package init() {}
+
     /// Cancels the work; `run` throws the error.
-    func lose(_ error: any Error) {
+    package func lose(_ error: any Error) {
         let cancel = state.withLock { state in
             // A loss during the clean-up says more than the stop that has caused that.
             if state.loss == nil || state.loss as? ClientError == Lifetime.stopped { state.loss = error }
@@ -19,13 +21,18 @@ final class Race: Sendable {
         cancel?()
     }
 
-    /// Runs `body` until it ends. A guard that throws loses the race.
+    /// Runs `body` until it ends. A guard that throws loses the race. `body` does not begin if the race is lost
+    /// already, or the caller is cancelled, which is how an enclosing race shows its loss.
     ///
     /// The caller's cancellation reaches `body` alone: while that cleans up, its lease must still be renewed.
-    func run<Result: Sendable>(
+    package func run<Result: Sendable>(
         _ body: @escaping @Sendable () async throws -> Result, against guards: (@Sendable () async throws -> Never)...
     ) async throws -> Result {
-        let work = Task { try await body() }
+        let isCancelled: Bool = Task.isCancelled
+        let work: Task<Result, any Error> = Task {
+            guard !isCancelled, self.state.withLock({ $0.loss == nil }) else { throw CancellationError() }
+            return try await body()
+        }
         let isLost = state.withLock { state in
             state.cancel = { work.cancel() }
             return state.loss != nil

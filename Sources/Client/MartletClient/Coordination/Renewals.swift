@@ -1,18 +1,52 @@
-internal import Logging
-internal import NIOCore
 internal import Synchronization
 
-/// Renews the leases of a client's holders, those that are due at about the same time together. It runs on an event
-/// loop ahead of other calls, and needs none of Swift's threads while the renewals succeed.
-final class Renewals: Sendable {
-    private struct Entry {
+/// Decides when the leases of a client's holders are renewed: those that are due at about the same time together.
+///
+/// Only this table knows which leases are held. The sender of a batch asks it before each try, so a lease that has been
+/// released gets no further renewal, however long its batch waits for a member.
+package final class Renewals: Sendable {
+    package struct Holder: Sendable {
         let tenure: Tenure
+        /// It is lost if the lease has ended.
         let race: Race
-        let client: EtcdClient
-        /// Nil while it is being renewed.
-        var due: ContinuousClock.Instant?
+        /// The time for the first renewal, which the holder's body may be waiting for.
+        let timeout: Duration
+        /// The one endpoint that the holder's client uses.
+        let pinned: ObjectIdentifier?
+        /// Begins to renew a batch, and reports with `record` and `fail`. One holder sends for all of its batch.
+        let send: @Sendable (Batch) -> Void
+
+        package init(
+            _ tenure: Tenure, race: Race, timeout: Duration, pinned: ObjectIdentifier?,
+            send: @escaping @Sendable (Batch) -> Void
+        ) {
+            (self.tenure, self.race, self.timeout, self.pinned, self.send) = (tenure, race, timeout, pinned, send)
+        }
+    }
+
+    /// Leases that are renewed on one stream.
+    package struct Batch: Sendable {
+        fileprivate let number: Int
+        /// As they were when the batch began; `openLeases(of:)` has those that are still to be renewed.
+        let tenures: [Tenure]
+        /// The time for all tries.
+        package let limit: Duration
+    }
+
+    private enum Phase: Equatable {
+        case waiting(until: ContinuousClock.Instant)
+        case renewing(batch: Int)
+        /// The lease has had its answer, and no renewal is planned.
+        case idle
+    }
+
+    private struct Entry {
+        let holder: Holder
+        var phase: Phase = .idle
         /// A refusal ends its stream, so a lease that may have caused one gets its own.
         var isAlone: Bool = false
+
+        var due: ContinuousClock.Instant? { if case .waiting(let due) = phase { due } else { nil } }
     }
 
     /// What the leases of a batch have in common.
@@ -24,91 +58,134 @@ final class Renewals: Sendable {
 
     private struct State {
         var entries: [ObjectIdentifier: Entry] = [:]
-        var timer: (due: ContinuousClock.Instant, task: Scheduled<Void>)?
+        var next: (due: ContinuousClock.Instant, timer: ClockTimer)?
+        var batches: Int = 0
+
+        subscript(tenure: Tenure) -> Entry? {
+            get { entries[ObjectIdentifier(tenure)] }
+            set { entries[ObjectIdentifier(tenure)] = newValue }
+        }
+
+        /// The holders that still wait for this batch.
+        func holders(in batch: Batch) -> [Holder] {
+            batch.tenures.compactMap { self[$0] }.filter { $0.phase == .renewing(batch: batch.number) }.map(\.holder)
+        }
     }
 
     /// etcd renews those of a stream one after the other, each with a round trip to the leader.
-    private static let maxBatch: Int = 32
+    package static let maxBatch: Int = 32
 
-    private let executor: LoopExecutor
+    private let clock: any ClientClock
     private let state: Mutex<State> = Mutex(State())
 
-    init(on executor: LoopExecutor) { self.executor = executor }
+    package init(clock: any ClientClock) { self.clock = clock }
 
-    /// - Parameter race: is lost if the lease has ended.
-    func add(_ tenure: Tenure, of client: EtcdClient, for race: Race) {
-        state.withLock { $0.entries[ObjectIdentifier(tenure)] = Entry(tenure: tenure, race: race, client: client) }
-        // One that is due already waits a moment for others.
-        schedule(tenure, at: max(tenure.nextRenewal, .now + tenure.lease.timeToLive / 100))
+    // MARK: Holders
+
+    package func add(_ holder: Holder) {
+        let tenure: Tenure = holder.tenure
+        state.withLock { $0[tenure] = Entry(holder: holder) }
+        // A lease that is due already waits a moment for others.
+        schedule(tenure, at: max(tenure.nextRenewal, clock.now + tenure.lease.timeToLive / 100))
     }
 
-    func remove(_ tenure: Tenure) {
+    package func remove(_ tenure: Tenure) {
         state.withLock { state in
-            state.entries[ObjectIdentifier(tenure)] = nil
-            return state.entries.isEmpty ? state.timer.take() : nil
-        }?.task.cancel()
+            state[tenure] = nil
+            return state.entries.isEmpty ? state.next.take() : nil
+        }?.timer.cancel()
     }
+
+    // MARK: Batches
+
+    /// The leases of a batch that are still held, and have had no answer.
+    package func openLeases(of batch: Batch) -> [LeaseID] {
+        state.withLock { $0.holders(in: batch) }.map(\.tenure.lease.id)
+    }
+
+    /// Takes a member's answer for one lease.
+    /// - Parameter sent: when the try began that got it.
+    package func record(_ lease: LeaseID, exists: Bool, asOf sent: ContinuousClock.Instant, in batch: Batch) {
+        for holder in settle(in: batch, where: { $0 == lease }) {
+            guard exists else {
+                holder.race.lose(ClientError(.lost, "lease \(lease) has been revoked, or has expired"))
+                holder.tenure.hasFailed(EtcdClient.leaseNotFound, isRefusal: true)
+                continue
+            }
+            holder.tenure.wasRenewed(asOf: sent)
+            schedule(holder.tenure, at: holder.tenure.nextRenewal)
+        }
+    }
+
+    /// Ends a batch, and plans the next try for its open leases.
+    package func fail(_ batch: Batch, with error: ClientError) {
+        // The refusal of a batch does not say which lease it is for.
+        let isRefusal: Bool = !error.isPassing && batch.tenures.count == 1
+        for holder in settle(in: batch, where: { _ in true }) {
+            holder.tenure.hasFailed(error, isRefusal: isRefusal)
+            let pause: Duration = isRefusal ? holder.tenure.lease.timeToLive / 10 : .milliseconds(20)
+            schedule(holder.tenure, at: clock.now + pause, isAlone: !error.isPassing)
+        }
+    }
+
+    /// Takes open leases out of their batch.
+    private func settle(in batch: Batch, where isMeant: (LeaseID) -> Bool) -> [Holder] {
+        state.withLock { state in
+            let holders: [Holder] = state.holders(in: batch).filter { isMeant($0.tenure.lease.id) }
+            for holder in holders { state[holder.tenure]?.phase = .idle }
+            return holders
+        }
+    }
+
+    // MARK: The timer
 
     private func schedule(_ tenure: Tenure, at due: ContinuousClock.Instant, isAlone: Bool = false) {
         state.withLock { state in
-            let id: ObjectIdentifier = ObjectIdentifier(tenure)
-            guard state.entries[id] != nil else { return }
-            state.entries[id]?.due = due
-            if isAlone { state.entries[id]?.isAlone = true }
+            guard state[tenure] != nil else { return }
+            state[tenure]?.phase = .waiting(until: due)
+            if isAlone { state[tenure]?.isAlone = true }
             setTimer(due, &state)
         }
     }
 
     private func setTimer(_ due: ContinuousClock.Instant, _ state: inout State) {
-        guard state.timer.map({ due < $0.due }) ?? true else { return }
-        state.timer?.task.cancel()
-        state.timer = (due, executor.loop.scheduleTask(in: TimeAmount((due - .now).bounded)) { self.renewDue() })
+        guard state.next.map({ due < $0.due }) ?? true else { return }
+        state.next?.timer.cancel()
+        state.next = (due, clock.schedule(at: due) { self.renewDue() })
     }
 
     private func renewDue() {
-        var batches: [Kind: [Entry]] = [:]
+        let now: ContinuousClock.Instant = clock.now
+        var begun: [(batch: Batch, sender: Holder)] = []
         state.withLock { state in
-            state.timer.take()?.task.cancel()
-            let now: ContinuousClock.Instant = .now
+            state.next.take()?.timer.cancel()
+            var kinds: [Kind: [Holder]] = [:]
             for (id, entry) in state.entries {
-                let timeToLive: Duration = entry.tenure.lease.timeToLive
-                // One that is renewed early stays with the others from then on.
+                let timeToLive: Duration = entry.holder.tenure.lease.timeToLive
+                // A lease that is renewed early stays with the others from then on.
                 guard let due = entry.due, due <= now + (entry.isAlone ? .zero : timeToLive / 8) else { continue }
                 let kind: Kind = Kind(
-                    timeToLive: timeToLive, pinned: entry.client.pinned.map(ObjectIdentifier.init),
-                    alone: entry.isAlone ? id : nil)
-                batches[kind, default: []].append(entry)
+                    timeToLive: timeToLive, pinned: entry.holder.pinned, alone: entry.isAlone ? id : nil)
+                kinds[kind, default: []].append(entry.holder)
             }
-            for entry in batches.values.joined() { state.entries[ObjectIdentifier(entry.tenure)]?.due = nil }
+            for holders in kinds.values {
+                for start in stride(from: 0, to: holders.count, by: Self.maxBatch) {
+                    let part: [Holder] = Array(holders[start...].prefix(Self.maxBatch))
+                    begun.append((Self.begin(part, at: now, &state), part[0]))
+                }
+            }
             if let next = state.entries.values.compactMap(\.due).min() { setTimer(next, &state) }
         }
-        for entries in batches.values {
-            for start in stride(from: 0, to: entries.count, by: Self.maxBatch) {
-                let batch: [Entry] = Array(entries[start...].prefix(Self.maxBatch))
-                Task.detached(executorPreference: executor.urgent) { await self.renew(batch) }
-            }
-        }
+        for (batch, sender) in begun { sender.send(batch) }
     }
 
-    private func renew(_ batch: [Entry]) async {
-        let (client, timeToLive): (EtcdClient, Duration) = (batch[0].client, batch[0].tenure.lease.timeToLive)
-        let open: Mutex<[LeaseID: Entry]> = Mutex(Dictionary(batch.map { ($0.tenure.lease.id, $0) }) { $1 })
-        let limit: Duration = batch.reduce(timeToLive / 5) { limit, entry in
-            max(limit, entry.tenure.hasBeenRenewed ? entry.tenure.end - .now : entry.client.timeout)
+    private static func begin(_ holders: [Holder], at now: ContinuousClock.Instant, _ state: inout State) -> Batch {
+        state.batches += 1
+        let number: Int = state.batches
+        for holder in holders { state[holder.tenure]?.phase = .renewing(batch: number) }
+        let limit: Duration = holders.reduce(holders[0].tenure.lease.timeToLive / 5) { limit, holder in
+            max(limit, holder.tenure.hasBeenRenewed ? holder.tenure.end - now : holder.timeout)
         }
-        do {
-            try await client.renew(batch.map(\.tenure), within: limit) { id, exists in
-                guard let entry = open.withLock({ $0.removeValue(forKey: id) }) else { return }
-                if exists { return self.schedule(entry.tenure, at: entry.tenure.nextRenewal) }
-                entry.race.lose(ClientError(.lost, "lease \(id) has been revoked, or has expired"))
-            }
-        } catch {
-            client.connections.logger.debug("cannot renew leases", metadata: ["error": "\(error)"])
-            let isPassing: Bool = (error as? ClientError)?.isPassing == true
-            let pause: Duration = isPassing || batch.count > 1 ? .milliseconds(20) : timeToLive / 10
-            for entry in open.withLock({ exchange(&$0, with: [:]) }).values {
-                schedule(entry.tenure, at: .now + pause, isAlone: !isPassing)
-            }
-        }
+        return Batch(number: number, tenures: holders.map(\.tenure), limit: limit)
     }
 }

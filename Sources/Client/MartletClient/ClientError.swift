@@ -50,4 +50,12 @@ public struct ClientError: Error, Hashable, CustomStringConvertible {
 
     /// Whether the same call may succeed later.
     package var isPassing: Bool { code == .unavailable || code == .timedOut }
+
+    /// Whether users or roles have changed between a member's look at the user and its check of the permissions.
+    package var isOldAuthRevision: Bool { Self.namesOldAuthRevision(message) }
+
+    /// Older versions of etcd pass on their internal text.
+    static func namesOldAuthRevision(_ text: String) -> Bool {
+        text.contains("revision of auth store is old") || text.contains("revision in header is old")
+    }
 }

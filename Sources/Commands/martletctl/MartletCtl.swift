@@ -87,10 +87,14 @@ extension CommandFailure {
     init(_ error: ClientError, _ code: Code = .failed) {
         switch error.code {
         case .configuration: self.init(.arguments, "\(error)")
+        case .unauthenticated where error.message.contains("authentication failed"):
+            self.init(.noConnection, "\(error)\nCheck the user's name and password.")
+        case .unauthenticated where error.message.contains("user name is empty"):
+            self.init(code, "\(error)\nName a user: --user NAME:PASSWORD, or --cert and --key.")
         case .unauthenticated:
-            let isLogin: Bool = error.message.contains("authentication failed")
-            self.init(
-                isLogin ? .noConnection : code, "\(error)\nName a user: --user NAME:PASSWORD, or --cert and --key.")
+            self.init(code, "\(error)\nTry again; with --auth-jwt-token, get a new token first.")
+        case .timedOut where error.isOldAuthRevision:
+            self.init(code, "\(error)\nUsers or roles changed during each try. Try again, or raise --command-timeout.")
         case .timedOut, .unavailable:
             self.init(
                 code,

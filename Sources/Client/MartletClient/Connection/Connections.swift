@@ -7,6 +7,9 @@ internal import SwiftProtobuf
 /// What the copies of a client share. Makes the attempts of a call, and decides after each on the next.
 package final class Connections: Sendable {
     private static let longestPause: Duration = .milliseconds(500)
+    /// The pause of etcd's client. It does not grow: a call needs a gap between two changes of users or roles, and
+    /// finds one sooner with more tries.
+    private static let pauseAfterOldAuthRevision: Duration = .milliseconds(25)
     private static let reminderInterval: Duration = .seconds(10)
 
     let endpoints: Endpoints
@@ -83,6 +86,9 @@ package final class Connections: Sendable {
 
     var canLogIn: Bool { if case .password = configuration.credentials { true } else { false } }
 
+    /// A signed token carries its auth revision, so one that the client was given stays stale.
+    private var hasFixedToken: Bool { if case .token = configuration.credentials { true } else { false } }
+
     /// Makes attempts until one succeeds, one fails for good, or the time is over.
     /// - Parameter firstLimit: for the first attempt of a call that a member can lose while it serves others, if there
     ///   are other endpoints. It doubles after each attempt that has used it up.
@@ -128,13 +134,20 @@ package final class Connections: Sendable {
                 if let move = error as? Monitor<Endpoint>.Move {
                     // A read that keeps each member from serving must not reach them all in a row.
                     (successor, hasMoved, patience) = (move.successor, true, patience * 3)
-                // Each change of a user or a role makes signed tokens stale.
                     if successor === endpoint { continue }
                 }
                 verdict = try judge(error, of: attempt, kind, token)
             }
             // The last attempt may have had no time; the one before it knows why there was no other result.
             if verdict.error.code != .timedOut || last == nil { last = verdict.error }
+            if verdict.error.isOldAuthRevision, !hasFixedToken {
+                // Each change of a user or a role makes signed tokens stale. It also fails the calls that are under
+                // way, even those whose user a certificate names.
+                tokens.wasRefused(token)
+                let wait: Duration = Self.pauseAfterOldAuthRevision * Double.random(in: 0.5...1)
+                try await Task.sleep(until: min(deadline, .now + wait))
+                continue
+            }
             if verdict.remedy == .newToken {
                 guard token != nil, logins < 5 else { throw verdict.error }
                 logins += 1

@@ -26,9 +26,7 @@ struct Verdict {
 
     /// The text of an attempt that `Monitor` has ended.
     fileprivate static let overtaken: String = "no response, while another member answers"
-    private static let staleTokens: [String] = [
-        "invalid auth token", "revision of auth store is old", "user name is empty",
-    ]
+    private static let staleTokens: [String] = ["invalid auth token", "user name is empty"]
     /// Answers of a member that has not proposed the request.
     private static let unserved: [String] = [
         "etcdserver: no leader", "rpc not supported for learner", "too many requests", "raft proposal dropped",
@@ -57,7 +55,7 @@ struct Verdict {
     init(_ status: RPCError, from endpoint: String) {
         let text: String = innermostCause(of: status)
         let (code, remedy, isUnapplied): (ClientError.Code, Remedy, Bool) =
-            if Self.staleTokens.contains(where: text.contains) {
+            if Self.staleTokens.contains(where: text.contains) || ClientError.namesOldAuthRevision(text) {
                 (.unauthenticated, .newToken, true)
             } else if Self.unserved.contains(where: text.contains) {
                 (.unavailable, .anotherMember, true)

@@ -291,7 +291,9 @@ package struct WatchTable {
         guard let watch = watches[id], watch.stream == stream else { return }
         // etcd 3.5.1 calls a stale token a lack of permission.
         let isStale = verdict.remedy == .newToken || verdict.error.code == .permissionDenied && watch.joinedLate
-        guard canLogIn, isStale, watch.staleTokens < Self.maxStaleTokens else { return end(id, verdict.error) }
+        // A user whom a certificate names needs no log-in to get the current auth revision.
+        let mayPass: Bool = canLogIn && isStale || verdict.error.isOldAuthRevision
+        guard mayPass, watch.staleTokens < Self.maxStaleTokens else { return end(id, verdict.error) }
         watches[id]?.staleTokens += 1
         if current == stream { current = nil }
         let waiting = [id] + (streams[stream]?.queue ?? [])

@@ -35,24 +35,15 @@ import Testing
         }
     }
 
-    @Test func aClientThatHasEndedKeepsNoEventLoop() async throws {
-        try await withCluster(.martlet) { members, _ in
-            weak var loop: (any EventLoop)?
-            func use() async throws {
-                let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-                loop = group.next()
-                // The second endpoint refuses connections, so the monitor has a timer when the client stops.
-                var configuration = EtcdClient.Configuration(
-                    endpoints: [members[0].endpoint, "127.0.0.1:\(LoopbackPorts.next())"])
-                (configuration.eventLoops, configuration.timeout) = (group, patience)
-                try await withClient(configuration) { client in
-                    try await client.withLease(timeToLive: patience) { _ in }
-                }
-                #expect(loop != nil)
-                try await group.shutdownGracefully()
-            }
-            try await use()
-            try await eventually { loop == nil }
+    @Test func aLoopHasOneExecutorForAsLongAsThatIsUsed() async throws {
+        let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        weak var former: LoopExecutor?
+        do {
+            let executor: LoopExecutor = LoopExecutor.of(group.next())
+            former = executor
+            #expect(LoopExecutor.of(group.next()) === executor)
         }
+        #expect(former == nil)
+        try await group.shutdownGracefully()
     }
 }

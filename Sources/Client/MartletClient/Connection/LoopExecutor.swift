@@ -1,11 +1,11 @@
-internal import NIOCore
+package import NIOCore
 internal import Synchronization
 
 /// Runs the tasks of calls on an event loop, in slices.
 ///
 /// NIO reads no socket while its queue has tasks. Calls that are cancelled wait for no socket, so a flood of them would
 /// keep every response unread. After each slice the jobs pause, and the loop's queue runs empty.
-final class LoopExecutor: TaskExecutor {
+package final class LoopExecutor: TaskExecutor {
     /// Runs its jobs ahead of those that wait for a slice.
     final class Urgent: TaskExecutor {
         private let loop: any EventLoop
@@ -38,7 +38,7 @@ final class LoopExecutor: TaskExecutor {
     let urgent: Urgent
     private let state: Mutex<State> = Mutex(State())
 
-    static func of(_ loop: any EventLoop) -> LoopExecutor {
+    package static func of(_ loop: any EventLoop) -> LoopExecutor {
         all.withLock { all in
             all.removeAll { $0.executor == nil }
             if let known = all.compactMap(\.executor).first(where: { $0.loop === loop }) { return known }
@@ -50,7 +50,7 @@ final class LoopExecutor: TaskExecutor {
 
     private init(_ loop: any EventLoop) { (self.loop, urgent) = (loop, Urgent(loop)) }
 
-    func enqueue(_ job: consuming ExecutorJob) {
+    package func enqueue(_ job: consuming ExecutorJob) {
         let job: UnownedJob = UnownedJob(job)
         let wasScheduled: Bool = state.withLock { state in
             state.jobs.append(job)

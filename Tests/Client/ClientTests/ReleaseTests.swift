@@ -35,6 +35,25 @@ import Testing
         }
     }
 
+    @Test func aClientThatHasEndedKeepsNoEventLoop() async throws {
+        try await withCluster(.martlet) { members, _ in
+            weak var loop: (any EventLoop)?
+            func use() async throws {
+                let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+                loop = group.next()
+                var configuration = EtcdClient.Configuration(endpoints: [members[0].endpoint])
+                (configuration.eventLoops, configuration.timeout) = (group, patience)
+                try await withClient(configuration) { client in
+                    try await client.withLease(timeToLive: patience) { _ in }
+                }
+                #expect(loop != nil)
+                try await group.shutdownGracefully()
+            }
+            try await use()
+            try await eventually { loop == nil }
+        }
+    }
+
     @Test func aLoopHasOneExecutorForAsLongAsThatIsUsed() async throws {
         let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         weak var former: LoopExecutor?

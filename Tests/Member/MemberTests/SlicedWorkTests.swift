@@ -166,6 +166,16 @@ import Testing
         #expect(member.answered == 0)
     }
 
+    @Test("The hash of a large store may outlast the limit for a change") func slowHash() throws {
+        let member = try filled(8000)
+        member.post([ClientRequest(callID: 3, client: 1, body: .hashKV([]))])
+        member.iterate()
+        #expect(member.answered == 0)
+        member.clock.advance(.seconds(20))
+        #expect(member.run { $0.responses[3] != nil })
+        _ = try #require(member.takeResponse(3)).get()
+    }
+
     @Test("A compaction waits for reads that need what it removes")
     func compactionBehindReads() throws {
         let member = try filled(4000)

@@ -90,7 +90,10 @@ extension Member {
         case .snapshot: try commits.requestCopy(for: address, toHash: false, context)
         case .hash: try commits.requestCopy(for: address, toHash: true, context)
         case .defragment: try defragmentation.accept(address, context)
-        case .hashKV(let bytes): try integrity.acceptHash(bytes, for: address, until: deadline, context)
+        case .hashKV(let bytes):
+            // A peer gives up after the limit for a request, and says nothing.
+            let end: Instant = request.isFromPeer ? deadline : readLimit(request)
+            try integrity.acceptHash(bytes, for: address, until: end, context)
         case .downgrade(let message):
             try VersionAgreement.checkDowngrade(message, context)
             awaitReadIndex(request, address, deadline)

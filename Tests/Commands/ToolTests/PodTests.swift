@@ -29,20 +29,29 @@ import Testing
         try await Subprocess.run(tool("martletctl"), arguments(data, replicas: replicas))
     }
 
+    /// Starts a pod, and returns when it has logged `reason`. Its output is in the directory's file `output`.
+    private func podThatWaits(
+        for reason: String, in directory: String, _ arguments: [String], environment: [String: String] = [:]
+    ) async throws -> ChildProcess {
+        let log = directory + "/log"
+        let pod = try ChildProcess(
+            tool("martletctl"), arguments, environment: environment, outputPath: directory + "/output", errorPath: log)
+        do { try await eventually { try String(contentsOfFile: log, encoding: .utf8).contains(reason) } } catch {
+            pod.signal(.kill)
+            throw error
+        }
+        return pod
+    }
+
     @Test func aRestoredPodDoesNotStartBesideSilentOnes() async throws {
         try await withStoppedMember { directory in
             let data: String = directory + "/restored"
             try await Subprocess.run(
                 tool("martletutl"), ["snapshot", "restore", directory + "/backup.db", "--data-dir", data]
             ).succeeded()
-            let pod: ChildProcess = try ChildProcess(
-                tool("martletctl"), arguments(data, replicas: 3), outputPath: directory + "/output",
-                errorPath: directory + "/log")
+            let pod = try await podThatWaits(
+                for: "Waiting to start a restored cluster", in: directory, arguments(data, replicas: 3))
             defer { pod.signal(.kill) }
-            try await eventually {
-                try String(contentsOfFile: directory + "/log", encoding: .utf8)
-                    .contains("Waiting to start a restored cluster")
-            }
             #expect(await pod.waitForEnd(timeout: .seconds(3)) == nil)
             pod.signal(.kill)
             _ = await pod.waitForEnd()
@@ -63,14 +72,10 @@ import Testing
             try transaction.createBucketIfMissing(Array("members_removed".utf8)).put(id, Array("removed".utf8))
             try transaction.commit()
             try database.close()
-            let pod = try ChildProcess(
-                tool("martletctl"), arguments(data, replicas: 3), outputPath: directory + "/output",
-                errorPath: directory + "/log")
+            let pod = try await podThatWaits(
+                for: "Waiting for the cluster that has removed this member", in: directory, arguments(data, replicas: 3)
+            )
             defer { pod.signal(.kill) }
-            try await eventually {
-                try String(contentsOfFile: directory + "/log", encoding: .utf8)
-                    .contains("Waiting for the cluster that has removed this member")
-            }
             #expect(try contents(directory + "/output").isEmpty)
             let refusal = await #expect(throws: TestServer.NotReady.self) {
                 try await TestServer.start(martlet, .init(dataDirectory: data))
@@ -159,13 +164,10 @@ import Testing
     @Test(arguments: ["MARTLET_RESTORED_RECORD", "MARTLET_UNRENAMED_RECORD"])
     func aReleaseThatHadDataFoundsNothing(variable: String) async throws {
         try await withDirectory { directory in
-            let pod: ChildProcess = try ChildProcess(
-                tool("martletctl"), arguments(directory + "/data", replicas: 1), environment: [variable: "db"],
-                outputPath: directory + "/output", errorPath: directory + "/log")
+            let pod = try await podThatWaits(
+                for: "Waiting to enter", in: directory, arguments(directory + "/data", replicas: 1),
+                environment: [variable: "db"])
             defer { pod.signal(.kill) }
-            try await eventually {
-                try String(contentsOfFile: directory + "/log", encoding: .utf8).contains("Waiting to enter")
-            }
             #expect(try contents(directory + "/output").isEmpty)
         }
     }

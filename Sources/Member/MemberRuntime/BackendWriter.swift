@@ -37,7 +37,7 @@ package struct BackendWriter {
     private var nextAttempt = Instant(nanoseconds: 0)
     private var defragmenter: Defragmenter
 
-    /// - Parameter pipeline: the log's, whose next segment is created here.
+    /// - Parameter pipeline: the log's, whose next segment is created here, and whose removed ones are freed.
     package init(
         _ slot: BackendSlot, _ installer: SnapshotInstaller, pipeline: SegmentPipeline, clock: any Clock
     ) {
@@ -88,7 +88,9 @@ package struct BackendWriter {
             hasMadeRoom = true
         }
         let isReplacedFileOpen = defragmenter.closeReplacedFiles()
+        pipeline.removed.freeStep()
         if lacksNextSegment(report) { return nextAttempt }
+        if !pipeline.removed.isEmpty { return clock.now() + RemovedSegments.pause }
         return isReplacedFileOpen ? clock.now() + .milliseconds(100) : nil
     }
 

@@ -40,7 +40,8 @@ package final class WALWriter {
     /// allows.
     /// - Parameters:
     ///   - completed: called for each step as soon as it is durable.
-    ///   - cut: called when a new segment was begun or is overdue, so that the next one can be created.
+    ///   - cut: called when a new segment was begun or is overdue, so that the next one can be created, and when
+    ///     removed ones are to be freed.
     /// - Throws: `.noSpace` when the disk is full: the rest waits for the next call. Any other error is final.
     package func perform(
         _ batch: [WALWork], completed: (WALCompletion) -> Void, cut: () -> Void
@@ -60,7 +61,7 @@ package final class WALWriter {
                     }
                 case .snapshot(let sequence, let snapshot):
                     try append(&merged, completed, cut)
-                    try save(snapshot, sequence, completed)
+                    try save(snapshot, sequence, completed, cut)
                 case .received(let sequence, let snapshot, let hardState, let entries):
                     try append(&merged, completed, cut)
                     try receive(snapshot, hardState, entries, sequence, completed, cut)
@@ -105,7 +106,7 @@ package final class WALWriter {
 
     /// Writes the snapshot's file, then its record; only then may older segments be removed.
     private func save(
-        _ snapshot: Snapshot, _ sequence: UInt64, _ completed: (WALCompletion) -> Void
+        _ snapshot: Snapshot, _ sequence: UInt64, _ completed: (WALCompletion) -> Void, _ cut: () -> Void
     ) throws(MemberError) {
         let start = clock.now()
         let saved = try record(snapshot)
@@ -118,7 +119,7 @@ package final class WALWriter {
         completed(completion)
         // A leader's snapshot that is still to be installed is newer.
         do { _ = try snapshots.releaseSnapDBs(below: snapshot.metadata.index.next()) } catch { throw notRemoved(error) }
-        try purge()
+        try purge(cut)
     }
 
     private func notRemoved(_ error: any Error) -> MemberError {
@@ -176,15 +177,13 @@ package final class WALWriter {
         completion.file = log.tailPath
         completion.received = snapshot
         completed(completion)
-        try purge()
+        try purge(cut)
     }
 
-    private func purge() throws(MemberError) {
+    private func purge(_ cut: () -> Void) throws(MemberError) {
+        defer { if !pipeline.removed.isEmpty { cut() } }
         do {
-            if keptSegments > 0 {
-                _ = try WriteAheadLog.purge(
-                    on: disk, directory: log.directory, keeping: keptSegments, firstLocked: log.firstLocked)
-            }
+            if keptSegments > 0 { _ = try log.purge(keeping: keptSegments) }
             if keptSnapshots > 0 { _ = try snapshots.purge(keeping: keptSnapshots) }
         } catch WALError.disk(let error) where error.isHarmlessToPurge {
         } catch SnapshotError.disk(let error) where error.isHarmlessToPurge {

@@ -98,6 +98,13 @@ final class SimFile: DiskFile {
         }
     }
 
+    var isOrphan: Bool {
+        disk.state.withLock { state in
+            state.file(node)?.descriptions == [description]
+                && !state.nodes.keys.contains { state.entries(of: $0)?.values.contains(node) == true }
+        }
+    }
+
     func lock(_ kind: LockKind) throws(DiskError) {
         let name = kind == .flock ? "flock" : "fcntl"
         try perform(.lock, name) { state, _ throws(DiskError) in

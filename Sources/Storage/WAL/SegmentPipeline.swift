@@ -14,6 +14,8 @@ public final class SegmentPipeline: Sendable {
         var closed = false
     }
 
+    /// The old segments that still take space. They are the first to go on a full disk.
+    package let removed: RemovedSegments
     private let disk: any Disk
     private let directory: String
     private let size: Int64
@@ -29,6 +31,7 @@ public final class SegmentPipeline: Sendable {
         self.directory = directory
         self.size = size
         self.keepsAllSegments = keepsAllSegments
+        removed = RemovedSegments(segmentSize: size)
     }
 
     /// Allocates a segment unless one is ready: a file of zeros of the segment's size, with its blocks reserved. A cut
@@ -46,11 +49,12 @@ public final class SegmentPipeline: Sendable {
 
     func markOverdue() { overdue.store(true, ordering: .relaxed) }
 
-    /// Frees half of the prepared segment on a full disk. The other half remains for deletions and compactions, so the
-    /// disk does not count as full. The next cut needs the whole segment again.
-    /// - Returns: false if no whole segment is prepared.
+    /// Frees the removed segments on a full disk, or else half of the prepared one. The other half remains for
+    /// deletions and compactions, so the disk does not count as full. The next cut needs the whole segment again.
+    /// - Returns: false if neither is there.
     package func lendRoom() -> Bool {
-        state.withLock { state in
+        if removed.freeAll() { return true }
+        return state.withLock { state in
             guard let ready = state.ready, ready.size == size, (try? ready.file.truncate(to: size / 2)) != nil else {
                 return false
             }
@@ -93,6 +97,13 @@ public final class SegmentPipeline: Sendable {
     }
 
     private func wholeSegment(_ state: inout State) throws(DiskError) -> PreparedSegment {
+        do throws(DiskError) { return try allocateSegment(&state) } catch {
+            guard error.reason == .noSpace, removed.freeAll() else { throw error }
+            return try allocateSegment(&state)
+        }
+    }
+
+    private func allocateSegment(_ state: inout State) throws(DiskError) -> PreparedSegment {
         guard var ready = state.ready else { return try make(&state) }
         if ready.size < size { try ready.file.grow(from: ready.size, to: size) }
         ready.size = size
@@ -125,6 +136,7 @@ public final class SegmentPipeline: Sendable {
 
     /// Removes the prepared segment. Later calls of `prepare` do nothing.
     func close() {
+        removed.freeAll()
         state.withLock { state in
             state.closed = true
             guard let ready = state.ready.take() else { return }

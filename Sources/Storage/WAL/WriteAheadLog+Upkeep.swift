@@ -79,6 +79,19 @@ extension WriteAheadLog {
     public static func purge(
         on disk: any Disk, directory: String, keeping count: Int, firstLocked: UInt64 = 0
     ) throws(WALError) -> [String] {
+        try purge(on: disk, directory: directory, keeping: count, firstLocked: firstLocked, into: nil)
+    }
+
+    /// Removes this log's oldest segments in the same way, and leaves their blocks to `pipeline.removed`.
+    package func purge(keeping count: Int) throws(WALError) -> [String] {
+        try Self.purge(
+            on: disk, directory: directory, keeping: count, firstLocked: firstLocked,
+            into: disk.isLocal(directory) ? pipeline.removed : nil)
+    }
+
+    private static func purge(
+        on disk: any Disk, directory: String, keeping count: Int, firstLocked: UInt64, into later: RemovedSegments?
+    ) throws(WALError) -> [String] {
         precondition(count >= 0, "\(count) segments to keep")
         guard count > 0 else { return [] }
         let names = try segmentNames(on: disk, directory)
@@ -86,31 +99,32 @@ extension WriteAheadLog {
         for name in names.dropLast(count) {
             let path = join(directory, name.description)
             let isRemoved = try onDisk { () throws(DiskError) in
-                try removeUnlocked(path, on: disk, isUnused: name.sequence < firstLocked)
+                try removeUnlocked(path, on: disk, isUnused: name.sequence < firstLocked, into: later)
             }
             guard isRemoved else { break }
-            // One at a time, so that a crash leaves no gap between segments.
-            try onDisk { () throws(DiskError) in try disk.syncDirectory(directory) }
             removed.append(path)
         }
         return removed
     }
 
-    private static func removeUnlocked(_ path: String, on disk: any Disk, isUnused: Bool) throws(DiskError) -> Bool {
-        let file: any DiskFile
+    /// Makes the removal durable, so that a crash leaves no gap between segments, and brings back no truncated one.
+    private static func removeUnlocked(
+        _ path: String, on disk: any Disk, isUnused: Bool, into later: RemovedSegments?
+    ) throws(DiskError) -> Bool {
+        var file: (any DiskFile)?
         do throws(DiskError) { file = try disk.open(path, .readWrite) } catch {
             guard isUnused, error.reason == .permissionDenied else { throw error }
-            try disk.remove(path)
-            return true
         }
         do throws(DiskError) {
-            try file.lock(.openFileDescription)
+            try file?.lock(.openFileDescription)
         } catch {
             guard error.reason == .locked else { throw error }
             return false
         }
         try disk.remove(path)
-        try file.close()
+        if later == nil { try file?.close() }
+        try disk.syncDirectory(parent(of: path))
+        if let file { later?.add(file) }
         return true
     }
 }

@@ -66,7 +66,7 @@ public final class WriteAheadLog {
     /// The sequence number of the oldest segment that this log has locked.
     public var firstLocked: UInt64 { segments[0].name.sequence }
 
-    private let disk: any Disk
+    let disk: any Disk
     private let clock: any Clock
     private let options: Options
     private let metadata: [UInt8]

@@ -73,6 +73,8 @@ public protocol DiskFile: AnyObject, Sendable {
     func allocate(upTo length: Int64) throws(DiskError)
     /// Truncates the file, or extends it with zeros, to `length`.
     func truncate(to length: Int64) throws(DiskError)
+    /// Whether the file is known to have no name left, and to be open only here. Nobody else can then see a change.
+    var isOrphan: Bool { get }
     /// Takes a lock of the given kind, without waiting: a shared one if the file is open for reading only, else an
     /// exclusive one. Fails with `.locked` if another open file has a lock that conflicts, or if the file is no longer
     /// the one at `path`.
@@ -90,6 +92,7 @@ public protocol DiskFile: AnyObject, Sendable {
 extension DiskFile {
     public func releaseCache(upTo end: Int64) {}
     public func makeAppender() -> (any DiskAppender)? { nil }
+    public var isOrphan: Bool { false }
 }
 
 /// Writes at the end of the data of a file that has zeros from there on. One thread uses it at a time.

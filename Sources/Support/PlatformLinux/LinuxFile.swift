@@ -182,6 +182,20 @@ final class LinuxFile: DiskFile {
         }
     }
 
+    /// The kernel grants a write lease only to a file's sole open description (fcntl(2), "Leases").
+    var isOrphan: Bool {
+        let answer: Bool? = try? use("fcntl") { descriptor throws(DiskError) in
+            var status: stat = stat()
+            guard fstat(descriptor, &status) == 0, status.st_nlink == 0 else { return false }
+            // An open that breaks the lease would send SIGIO, which ends a process. SIGURG is ignored.
+            guard fcntl(descriptor, setSignal, SIGURG) == 0, fcntl(descriptor, setLease, F_WRLCK) == 0 else {
+                return false
+            }
+            return fcntl(descriptor, setLease, F_UNLCK) == 0
+        }
+        return answer ?? false
+    }
+
     func lock(_ kind: LockKind) throws(DiskError) {
         try use("lock") { descriptor throws(DiskError) in
             // NFS 4 gives an exclusive lock only to a descriptor that may write.
@@ -232,6 +246,9 @@ private func isReadOnly(_ descriptor: Int32) -> Bool { fcntl(descriptor, F_GETFL
 
 /// `F_OFD_SETLK`, which the Swift import of fcntl.h omits.
 private let openFileDescriptionSetLock: Int32 = 37
+/// `F_SETSIG` and `F_SETLEASE`, which that import omits, too.
+private let setSignal: Int32 = 10
+private let setLease: Int32 = 1024
 
 /// A lock of the given type (`F_RDLCK`, `F_WRLCK`, `F_UNLCK`) on the whole file, including bytes appended later.
 private func wholeFile(_ type: Int32) -> flock {

@@ -62,6 +62,18 @@ import Testing
         #expect(try !segments(on: disk).contains(first))
     }
 
+    @Test func theBackendThreadFreesOldSegments() throws {
+        let disk = SimDisk()
+        let member = try started(on: disk, maxWALs: 2)
+        let first = try #require(try segments(on: disk).first)
+        try put(0..<20, at: member)
+        try #require(try segments(on: disk).count > 1)
+        disk.startRecording()
+        try put(20..<100, at: member)
+        let calls = disk.recording.filter { $0.contains("\(first)") }
+        #expect(calls.first?.hasPrefix("remove") == true && calls.count { $0.hasPrefix("truncate") } >= 15, "\(calls)")
+    }
+
     /// The index of the newest snapshot that has a file.
     private func newestSnapshot(on disk: any Disk) throws -> LogIndex {
         let indexes = try disk.list("data/member/snap").filter { $0.hasSuffix(".snap") }.compactMap {

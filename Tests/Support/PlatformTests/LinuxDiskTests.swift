@@ -1,6 +1,7 @@
 import Foundation
 import MartletPlatformLinux
 import Platform
+import TestSupport
 import Testing
 
 @Suite("LinuxDisk") struct LinuxDiskTests {
@@ -13,6 +14,21 @@ import Testing
         var found = stat()
         return stat(path, &wanted) == 0 && fstat(descriptor, &found) == 0 && wanted.st_ino == found.st_ino
             && wanted.st_dev == found.st_dev
+    }
+
+    @Test func anOrphanHasNoNameAndNoOtherReader() async throws {
+        let directory = try TemporaryDirectory()
+        let (path, second) = (directory.path + "/a", directory.path + "/b")
+        let file = try disk.open(path, .create)
+        try #require(link(path, second) == 0)
+        try disk.remove(path)
+        #expect(!file.isOrphan)
+        let reader = try disk.open(second, .read)
+        try disk.remove(second)
+        #expect(!file.isOrphan)
+        try reader.close()
+        // Another test's child process shares the descriptor until its `exec`.
+        #expect(await becomesTrue { file.isOrphan })
     }
 
     @Test("What is written is read back, at any offset, up to the end of the file")

@@ -310,6 +310,7 @@ package final class Member {
     private func commitBackend(_ output: inout MemberOutput) {
         // The changes of an entry that could not be applied may be incomplete.
         guard context.failure == nil else { return }
+        commits.planRoom(isDiskFull: space.isDiskFull(at: context.now), context)
         let isDue = commits.isDue(
             entryBytes: entries.bytesSinceFreeze, isUrgent: defragmentation.awaitsCommit || space.isScarce(context),
             context)

@@ -153,8 +153,8 @@ public final class BackendFile: Sendable {
     }
 
     /// Writes all changes as one transaction.
-    func commit(_ changes: BackendChanges) throws(BackendError) -> CommitResult {
-        try write(changes) { _ in .all }
+    func commit(_ changes: BackendChanges, room: Int = 0) throws(BackendError) -> CommitResult {
+        try write(changes, room: room) { _ in .all }
         return CommitResult(version: try read())
     }
 
@@ -169,13 +169,17 @@ public final class BackendFile: Sendable {
         }
     }
 
-    func write(_ changes: BackendChanges, within extent: (BackendBucket) -> Extent) throws(BackendError) {
+    /// - Parameter room: see ``BufferedBackend/room``.
+    func write(
+        _ changes: BackendChanges, room: Int = 0, within extent: (BackendBucket) -> Extent
+    ) throws(BackendError) {
         precondition(changes.tables[BackendBucket.key.rawValue].isEmpty, "changes of bucket key would be lost")
         if let last = changes.removedRows.last, let first = changes.rows.rows.first {
             precondition(last.revision < first.revision, "row \(last.revision) is removed and written in one commit")
         }
         do throws(BoltError) {
             let transaction = try database.beginWrite()
+            transaction.keepRoom(room)
             do throws(BoltError) {
                 if !changes.removedRows.isEmpty, extent(.key) != .nothing {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)
@@ -243,6 +247,6 @@ extension BackendChanges {
 extension CommitBatch {
     /// Writes the batch as one transaction. Blocks; call it on the backend's thread.
     public func write(to file: BackendFile) throws(BackendError) -> CommitResult {
-        try file.commit(changes)
+        try file.commit(changes, room: room)
     }
 }

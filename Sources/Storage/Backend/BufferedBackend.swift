@@ -46,6 +46,10 @@ public final class BufferedBackend {
     /// Bytes that count towards the quota: those in use in the file and those waiting to be written. Free space in the
     /// file does not count, because it is reused or returned.
     public var liveBytes: Int { sizeInUse + frozen.byteCount + pending.byteCount }
+    /// Free bytes that the file keeps when it shrinks, because they will be filled again.
+    package var room: Int = 0
+    /// The room that the last batch has passed to the file.
+    private var frozenRoom: Int = 0
     /// Commits so far.
     public private(set) var commits = 0
     /// The checksum over the effects of all entries applied so far.
@@ -132,7 +136,7 @@ public final class BufferedBackend {
     }
 
     /// Whether the next commits move pages towards the beginning of the file, or cut off its end.
-    public var isReclaiming: Bool { stored.statistics.hasReclaimWork }
+    public var isReclaiming: Bool { stored.statistics.hasReclaimWork || room < frozenRoom }
     /// The number of the commit that will contain all changes so far, counted like `commits`. Once an entry has been
     /// applied there is such a commit even without changes, because the consistent index has moved.
     public var nextCommit: Int { commits + (isCommitting ? 2 : 1) }
@@ -167,7 +171,8 @@ public final class BufferedBackend {
         precondition(pending.isEmpty && pending.byteCount == 0, "the buffer of the batch before was not emptied")
         isCommitting = true
         frozenIndex = consistentIndex
-        return CommitBatch(changes: frozen)
+        frozenRoom = room
+        return CommitBatch(changes: frozen, room: room)
     }
 
     /// Switches reads to another view or copy of the last committed version.

@@ -139,7 +139,7 @@ final class Tree {
         guard found else {
             throw .corrupted(file: pages.source.path, page: 0, reason: "a key found a moment ago is gone")
         }
-        pages.looseBytes += leaf.items[index].size
+        pages.deletedBytes += leaf.items[index].size
         leaf.remove(at: index)
         return true
     }

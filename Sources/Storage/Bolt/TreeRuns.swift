@@ -78,7 +78,7 @@ extension Tree {
                 let (at, found) = leaf.lowerBound(run.key(index))
                 if found {
                     guard !leaf.items[at].isBucket else { throw .incompatibleValue }
-                    pages.looseBytes += leaf.items[at].size
+                    pages.deletedBytes += leaf.items[at].size
                     leaf.remove(at: at)
                     removed += 1
                 }

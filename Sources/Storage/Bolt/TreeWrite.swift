@@ -25,6 +25,7 @@ extension Tree {
             // Only the root of an empty bucket has no items.
             return parent.append(.empty, .page(try writePage(leaf, 0..<0)))
         }
+        if leaf.isShrunk { pages.unusedLeafBytes += max(0, pages.pageRoom - leaf.size) }
         var start = 0
         var rest = leaf.size - Layout.pageHeader
         while start < leaf.count {

@@ -6,7 +6,8 @@
 /// pages written there meanwhile, and commits cut it.
 ///
 /// A sweep begins when the file is much longer than the pages in use, or the pages are much emptier, and pages were
-/// freed since the last one. So the work is proportional to the freed pages, and ends.
+/// freed since the last one. So the work is proportional to the freed pages, and ends. Pages that the file's owner
+/// expects to fill again, the *room*, count as in use.
 struct Vacuum: Sendable {
     /// Where the sweep resumes: a key, or the name of a bucket followed by the position in it. Nil when no sweep runs.
     private(set) var position: [[UInt8]]?
@@ -14,8 +15,12 @@ struct Vacuum: Sendable {
     private(set) var cutoff: UInt64 = 0
     /// Pages freed since the last sweep began, without those that the sweep has moved.
     private var releasedPages = 0
-    /// Bytes deleted since the last sweep began.
+    /// Bytes that deletes have left unused in leaves since the last sweep began.
     private var looseBytes = 0
+    /// Free pages that stay in the file. Those that it gives up count as freed.
+    var room: Int = 0 {
+        didSet { releasedPages += max(0, oldValue - room) }
+    }
     /// Commits until all pages that the sweep freed can be cut off.
     private var settling = 0
     /// Whether a sweep has ended and its pages are not yet free.
@@ -36,12 +41,12 @@ struct Vacuum: Sendable {
 
     // MARK: The sweep
 
-    private static func goal(_ pagesInUse: Int) -> Int { pagesInUse + pagesInUse / 32 + slack }
+    private func goal(_ pagesInUse: Int) -> Int { pagesInUse + pagesInUse / 32 + Vacuum.slack + room }
 
     /// - Parameter coming: pages that the next commits free, because no reader pins them.
     func isDue(pagesInUse: Int, pageCount: UInt64, pageSize: Int, coming: Int = 0) -> Bool {
         precondition(pagesInUse <= pageCount, "more pages are in use than there are")
-        let goal = Vacuum.goal(pagesInUse)
+        let goal = self.goal(pagesInUse)
         let isLong =
             Int(pageCount) > goal + goal / 10 && releasedPages + coming >= Vacuum.slack + pagesInUse / 16
         let isLoose = looseBytes > max(Vacuum.slack, pagesInUse / 8) * pageSize
@@ -58,7 +63,7 @@ struct Vacuum: Sendable {
         guard position == nil else { return }
         precondition(pagesInUse >= Layout.firstPage, "the meta pages are always in use")
         position = []
-        cutoff = UInt64(Vacuum.goal(pagesInUse))
+        cutoff = UInt64(goal(pagesInUse))
         releasedPages = 0
         looseBytes = 0
     }

@@ -85,6 +85,9 @@ public final class WriteTransaction {
 
     // MARK: End
 
+    /// From this commit on, the file does not shrink below its pages in use and `bytes` of free ones.
+    package func keepRoom(_ bytes: Int) { pages.space.vacuum.room = bytes / pages.pageSize }
+
     /// Discards all changes. Does nothing after the transaction has ended.
     public func rollback() {
         guard !pages.isEnded else { return }

@@ -55,7 +55,9 @@ final class WritePages {
     private(set) var freed: [PageRun] = []
     private(set) var freedCount = 0
     /// Bytes of deleted items.
-    var looseBytes = 0
+    var deletedBytes: Int = 0
+    /// Unused bytes of the leaves that have lost items. A leaf that has lost all is freed, and needs no sweep.
+    var unusedLeafBytes: Int = 0
     /// Pages in live slots, which the commit writes.
     private(set) var laidOutPages = 0
     private var slots: [Slot] = []
@@ -179,9 +181,10 @@ final class WritePages {
         }
     }
 
-    /// Lowers the high-water mark below the free pages at the end. Does nothing for fewer than `minimum` of them.
+    /// Lowers the high-water mark below the free pages at the end, as far as the file keeps its room. Does nothing for
+    /// fewer than `minimum` of them.
     func cutFreeTail(minimum: Int) -> Bool {
-        let tail = space.free.freeTail(of: pageCount)
+        let tail = min(space.free.freeTail(of: pageCount), space.free.freeCount - space.vacuum.room)
         guard tail >= max(1, minimum) else { return false }
         pageCount -= UInt64(tail)
         precondition(pageCount > Layout.firstPage, "the root page is in use")
@@ -217,7 +220,7 @@ final class WritePages {
         precondition(transactionID == base.meta.transactionID + 1, "transaction ids count the commits")
         assert(freedCount == freed.reduce(into: PageSet()) { $0.insert($1) }.count, "a page was freed twice")
         space.free.addPending(freed, transactionID: transactionID)
-        space.vacuum.loosened(looseBytes)
+        space.vacuum.loosened(min(deletedBytes, unusedLeafBytes))
     }
 
     /// Ends the transaction, and returns the memory for the pages of the next one.

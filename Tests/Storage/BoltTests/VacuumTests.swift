@@ -87,6 +87,56 @@ import Testing
         #expect(try database.check() == [])
     }
 
+    /// Each cycle appends rows of one to three pages, and then deletes those of the cycle before it.
+    @Test(arguments: [0, 8 << 20]) func aSteadyCycleMovesPagesOnlyWithoutRoom(room: Int) throws {
+        let database = try Database.open("db", on: SimDisk(), options: smallOptions())
+        var (moved, cut, hadWork) = (0, Int64(0), false)
+        func commit(room: Int, _ change: (WriteTransaction) throws -> Void) throws {
+            let tx = try database.beginWrite()
+            tx.keepRoom(room)
+            try tx.createBucketIfMissing(bytes("meta"))
+            try tx.createBucketIfMissing(bytes("key"))
+            try change(tx)
+            let statistics = try tx.commit()
+            (moved, cut) = (moved + statistics.pagesMoved, cut + statistics.bytesCut)
+            hadWork = hadWork || database.statistics.hasReclaimWork
+        }
+        for cycle in 0..<6 {
+            for start in stride(from: cycle * 400, to: (cycle + 1) * 400, by: 40) {
+                var run = SortedRun()
+                for i in start..<start + 40 {
+                    run.append(key: rowKey(i), value: Array(repeating: 1, count: i * 997 % 12000))
+                }
+                try commit(room: room) { try $0.putSorted(run, in: bytes("key")) }
+            }
+            var run = SortedRun()
+            for i in max(0, cycle - 1) * 400..<cycle * 400 { run.append(key: rowKey(i)) }
+            try commit(room: room) { try $0.deleteSorted(run, in: bytes("key")) }
+        }
+        guard room > 0 else { return #expect(moved > 100) }
+        #expect(moved == 0 && cut == 0 && !hadWork)
+
+        let size = database.statistics.size
+        try commit(room: 0) { _ in }
+        try settle(database, changes: false)
+        #expect(database.statistics.size < size * 2 / 3)
+        #expect(try database.check() == [])
+    }
+
+    /// The quota counts half-empty leaves, so room does not keep them.
+    @Test func leavesAreJoinedInAFileWithRoom() throws {
+        let (database, live) = try shrunken(SimDisk(), rows: 8000, every: 1) { _ in 250 }
+        var run = SortedRun()
+        for i in 0..<8000 where i % 3 != 0 { run.append(key: rowKey(i)) }
+        let tx = try database.beginWrite()
+        tx.keepRoom(1 << 30)
+        try tx.deleteSorted(run, in: bytes("key"))
+        try tx.commit()
+        let size = database.statistics.size
+        try settle(database)
+        #expect(Int(database.statistics.bytesInUse) < live / 2 && database.statistics.size >= size)
+    }
+
     @Test func nothingMovesWithoutTheOption() throws {
         var options = smallOptions()
         options.vacuumBytes = 0

@@ -42,6 +42,7 @@ struct BackendCommits {
     /// Copies requested from the backend thread.
     private var copiesUnderWay = 0
     var schedule: CheckpointSchedule
+    private var cycles: CompactionCycles
     private var nextReaderReport: Instant
     /// The last one that needed the memory which the backend keeps for rows.
     private var lastLargeCommit: Instant
@@ -54,8 +55,15 @@ struct BackendCommits {
 
     init(_ configuration: MemberConfiguration, now: Instant) {
         schedule = CheckpointSchedule(configuration)
+        cycles = CompactionCycles(now: now)
         nextReaderReport = now
         lastLargeCommit = now
+    }
+
+    /// Tells the backend how much free space its file keeps. A full disk needs all of it back.
+    mutating func planRoom(isDiskFull: Bool, _ context: MemberContext) {
+        if isDiskFull { cycles = CompactionCycles(now: context.now) }
+        context.applier.backend.room = cycles.room(compacted: context.applier.store.compactRevision, at: context.now)
     }
 
     /// Whether the schedule demands a commit.
@@ -86,6 +94,7 @@ struct BackendCommits {
     mutating func begin(_ context: MemberContext) -> Bool {
         guard let batch = context.applier.backend.freeze() else { return false }
         schedule.began()
+        cycles.wrote(batch.byteCount)
         held = (batch, context.configuration.has(.commitAheadOfLog) ? 0 : context.node.sequenceOfApplied)
         return true
     }

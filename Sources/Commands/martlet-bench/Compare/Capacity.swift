@@ -1,84 +1,96 @@
 internal import Foundation
-internal import MartletEtcdProto
 internal import MartletHTTP2
+internal import NIOCore
 
-/// The highest multiple of Kubernetes' mix that three members carry: no call fails, 99 % of the renewals take less than
+/// The most nodes whose ``KubernetesMix`` three members carry: no call fails, 99 % of the renewals take less than
 /// 100 ms, and no watch is a second behind.
-enum Capacity {
-    /// A multiple that is carried, and what it takes.
-    private struct Level {
-        var multiple: Double = 0
-        var cores: Double = 0
-        var generatorCores: Double = 0
+struct Capacity: Sendable {
+    static let unit: String = "nodes"
+    private static let renewalMilliseconds: Int = 100
+    /// The search ends when a load that is not carried is at most so much higher than one that is.
+    private static let precision: Double = 1.1
+    private static let fewestNodes: Double = 200
+
+    static let betweenCompactions: Capacity = Capacity(name: "capacity between compactions", seconds: 30)
+    static let throughCompaction: Capacity = Capacity(
+        name: "capacity through a compaction", seconds: 40, compactions: .init(interval: 20, history: 5))
+
+    /// One trial with the API server's own compactions. The second of them is the first that removes much.
+    static let confirmation: Workload = Workload(
+        name: "eleven minutes with mutual TLS",
+        setting: Workload.Setting(members: 3, isFilled: true, isSecure: true, isShared: false), needsNodes: true
+    ) { cluster, size in
+        guard let nodes = size.nodes else { throw LoadFailure(description: "--nodes is missing") }
+        let mix: KubernetesMix = KubernetesMix(
+            nodes: nodes, seconds: 660, compactions: .init(interval: 300, history: 300))
+        let outcome: KubernetesMix.Outcome = try await mix.run(on: cluster, size)
+        let figures: [(unit: String, value: Double)] = [
+            (unit, nodes), ("ms latency, 99 %", Double(outcome.renewals.latencies.microseconds(at: 0.99)) / 1000),
+            ("ms latency, 99.9 %", Double(outcome.renewals.latencies.microseconds(at: 0.999)) / 1000),
+            ("ms that a watch is behind", outcome.watchLag / .milliseconds(1)), ("cores of the members", outcome.cores),
+        ]
+        return figures.map {
+            Sample(name: "eleven minutes with mutual TLS", unit: $0.unit, value: $0.value, better: .neither)
+        }
     }
 
-    private static let name: String = "capacity for Kubernetes' mix"
-    /// The search ends when a multiple that is not carried is at most so much higher than one that is.
-    private static let precision: Double = 1.1
-    private static let lowest: Double = 1 / 16
+    let name: String
+    let seconds: Double
+    var compactions: KubernetesMix.Compactions?
 
-    static let workload: Workload = Workload(name: name, setting: KubernetesMix.setting) { cluster, size in
-        var best: Level = Level()
-        var tooMuch: Double = .infinity
-        var multiple: Double = 1
-        while multiple >= lowest, tooMuch > best.multiple * precision {
-            // One pause of the machine is enough to fail a trial, so a multiple has two.
-            var level: Level? = try await trial(multiple, on: cluster, size)
-            if level == nil { level = try await trial(multiple, on: cluster, size) }
-            if let level { best = level } else { tooMuch = multiple }
-            multiple =
-                tooMuch.isInfinite ? 2 * multiple : best.multiple == 0 ? multiple / 2 : sqrt(best.multiple * tooMuch)
+    var workload: Workload { Workload(name: name, setting: KubernetesMix.setting, run: search) }
+
+    @Sendable
+    private func search(_ cluster: RunningCluster, _ size: Workload.Size) async throws -> [Sample] {
+        var best: (nodes: Double, outcome: KubernetesMix.Outcome)?
+        var tooMany: Double?
+        var nodes: Double = max(Self.fewestNodes, size.nodes ?? 10_000)
+        // A given start is probably near the result. The steps grow until the result lies between two loads.
+        var step: Double = size.nodes == nil ? 2 : Self.precision
+        while true {
+            if let outcome = try await trial(nodes, on: cluster, size) {
+                best = (nodes, outcome)
+            } else {
+                tooMany = nodes
+            }
+            if let best, let tooMany {
+                if tooMany < best.nodes * (Self.precision + 0.001) { break }
+                nodes = sqrt(best.nodes * tooMany)
+            } else {
+                (nodes, step) = (best == nil ? nodes / step : nodes * step, min(2, step * step))
+                if nodes < Self.fewestNodes { break }
+            }
+            try await cluster.members.startOver()
+            try await cluster.waitForLeader()
+            try await Workload.fill(cluster, size)
         }
         return [
-            Sample(name: name, unit: "nodes", value: best.multiple * KubernetesMix.nodes, better: .more),
-            Sample(name: name, unit: "cores of the members", value: best.cores, better: .neither),
-            Sample(name: name, unit: "cores of the load generator", value: best.generatorCores, better: .neither),
+            Sample(name: name, unit: Self.unit, value: best?.nodes ?? 0, better: .more),
+            Sample(name: name, unit: "cores of the members", value: best?.outcome.cores ?? 0, better: .neither),
+            Sample(
+                name: name, unit: "cores of the generator", value: best?.outcome.generatorCores ?? 0, better: .neither),
         ]
     }
 
-    /// - Returns: nil if the cluster does not carry it.
-    private static func trial(
-        _ multiple: Double, on cluster: RunningCluster, _ size: Workload.Size
-    ) async throws -> Level? {
-        // An overload may have moved the leadership.
-        try await cluster.waitForLeader()
-        let mix: KubernetesMix = KubernetesMix(multiple: multiple)
-        // Long enough for two compactions.
-        let seconds: Double = max(7, 4 * size.seconds)
-        var outcome: KubernetesMix.Outcome?
-        var failure: String = ""
-        // A wrong response is no GRPCStatus, and ends the run.
-        do { outcome = try await mix.run(on: cluster, size, seconds: seconds) } catch let status as GRPCStatus {
-            failure = status.message
+    /// - Returns: nil if the cluster does not carry so many nodes.
+    private func trial(
+        _ nodes: Double, on cluster: RunningCluster, _ size: Workload.Size
+    ) async throws -> KubernetesMix.Outcome? {
+        func report(_ text: String) { FileHandle.standardError.write(Data("\(Int(nodes)) nodes: \(text)\n".utf8)) }
+        let mix: KubernetesMix = KubernetesMix(
+            nodes: nodes, seconds: seconds, compactions: compactions,
+            renewalLimit: .milliseconds(Int64(Self.renewalMilliseconds)))
+        // Other errors, such as a wrong response, end the run.
+        do {
+            let outcome: KubernetesMix.Outcome = try await mix.run(on: cluster, size)
+            let latency: Int = outcome.renewals.latencies.microseconds(at: 0.99) / 1000
+            report("\(latency) ms, watches \(Int(outcome.watchLag / .milliseconds(1))) ms behind")
+            return latency < Self.renewalMilliseconds && outcome.watchLag < .seconds(1) ? outcome : nil
+        } catch let overload as Traffic.Overload {
+            report("too many slow renewals after \(Int(overload.seconds)) s")
+        } catch let status as GRPCStatus {
+            report(status.message)
         }
-        try await clear([mix.leases, mix.objects], in: cluster)
-        let latency: Int? = outcome?.renewals.latencies.microseconds(at: 0.99)
-        let report: String =
-            outcome.map { "\((latency ?? 0) / 1000) ms, watches \(Int($0.watchLag / .milliseconds(1))) ms behind" }
-            ?? failure
-        FileHandle.standardError.write(Data("\(Int(multiple * KubernetesMix.nodes)) nodes: \(report)\n".utf8))
-        guard let outcome, let latency, latency < 100_000, outcome.watchLag < .seconds(1) else { return nil }
-        return Level(multiple: multiple, cores: outcome.cores, generatorCores: outcome.generatorCores)
-    }
-
-    /// Removes what a trial has written, with its history, once the cluster has caught up.
-    private static func clear(_ resources: [Resource], in cluster: RunningCluster) async throws {
-        for attempt in 1... {
-            do {
-                var (deleted, revision): (Int64, Int64) = (0, 0)
-                for resource in resources {
-                    let response: WireMessage = try await cluster.call(.delete(resource.prefix, to: resource.end))
-                    (deleted, revision) = (deleted + (try response.signed(2)), try response.revision)
-                }
-                // Calls of an overloaded trial may still arrive.
-                if deleted > 0 { continue }
-                _ = try await cluster.call(.compact(at: revision, isPhysical: true))
-                return try await Task.sleep(for: .seconds(1))
-            } catch let status as GRPCStatus {
-                if status.message.hasSuffix("has been compacted") { return }
-                guard attempt < 20 else { throw status }
-                try await Task.sleep(for: .seconds(1))
-            }
-        }
+        return nil
     }
 }

@@ -19,8 +19,11 @@ extension MartletBench {
         @Option(help: "Number of rounds, each with new clusters.")
         var rounds: Int = 3
 
-        @Option(help: "Length of a measurement; the everyday workloads take longer.")
+        @Option(help: "Length of a measurement; those of capacity and the everyday workloads take longer.")
         var seconds: Double = 3
+
+        @Option(help: "The load of the eleven minutes, and the start of the search for capacity. One for each server.")
+        var nodes: [Int] = []
 
         @Option(help: "Number of keys that a cluster begins with.")
         var keys: Int = 50_000
@@ -41,7 +44,7 @@ extension MartletBench {
         var chart: String?
 
         private var workloads: [Workload] {
-            Workload.all.filter { workload in only.isEmpty || only.contains(where: workload.isNamed) }
+            Workload.all.filter { only.isEmpty ? !$0.needsNodes : only.contains(where: $0.isNamed) }
         }
 
         private static func isDirectory(_ path: String) -> Bool {
@@ -61,6 +64,10 @@ extension MartletBench {
                 throw ValidationError("--keys must be \(Pages.size) to 99,999,999, and --value-size 1 to 1,048,576")
             }
             guard (1...65530).contains(port) else { throw ValidationError("--port must be 1 to 65530") }
+            let needsNodes: Bool = !nodes.isEmpty || workloads.contains(where: \.needsNodes)
+            guard !needsNodes || nodes.count == programs.count, nodes.allSatisfy((200...1_000_000).contains) else {
+                throw ValidationError("give --nodes once for Martlet and once for each peer, 200 to 1,000,000")
+            }
             guard chart == nil || !peer.isEmpty else { throw ValidationError("--chart needs a --peer") }
             for part in only where !Workload.all.contains(where: { $0.isNamed(part) }) {
                 throw ValidationError("no workload's name contains \"\(part)\"; --help lists them")
@@ -93,7 +100,12 @@ extension MartletBench {
                 for group in groups {
                     // Each server comes first in every other round, so that a drift of the machine favours none.
                     for server in round % 2 == 1 ? Array(programs.indices) : programs.indices.reversed() {
-                        try await measure(group, on: programs[server]) { sample in
+                        let start: Double? =
+                            comparison.last(group[0].name, unit: Capacity.unit, of: server)
+                            ?? (nodes.isEmpty ? nil : Double(nodes[server]))
+                        let size: Workload.Size = .init(
+                            keys: keys, valueBytes: valueSize, seconds: seconds, nodes: start)
+                        try await measure(group, size, on: programs[server]) { sample in
                             comparison.record(sample, of: server)
                             let line: String = """
                                 round \(round) of \(rounds), \(comparison.servers[server]): \(sample.name): \
@@ -109,9 +121,10 @@ extension MartletBench {
             if let chart { try Data(comparison.chart.utf8).write(to: URL(filePath: chart)) }
         }
 
-        private func measure(_ group: [Workload], on program: String, _ record: (Sample) -> Void) async throws {
+        private func measure(_ group: [Workload], _ size: Workload.Size, on program: String, _ record: (Sample) -> Void)
+            async throws
+        {
             let setting: Workload.Setting = group[0].setting
-            let size: Workload.Size = Workload.Size(keys: keys, valueBytes: valueSize, seconds: seconds)
             let members: MemberProcesses = try MemberProcesses(
                 URL(filePath: program).path, setting, in: data, firstPort: port)
             defer { members.stop() }

@@ -36,6 +36,11 @@ struct Comparison: Encodable {
         rows[row].values[server].append(sample.value)
     }
 
+    /// The server's figure of the newest round that has one.
+    func last(_ name: String, unit: String, of server: Int) -> Double? {
+        rows.first { $0.name == name && $0.unit == unit }?.values[server].last
+    }
+
     private static func median(_ values: [Double]) -> Double {
         let sorted: [Double] = values.sorted()
         return sorted.isEmpty ? 0 : (sorted[(sorted.count - 1) / 2] + sorted[sorted.count / 2]) / 2

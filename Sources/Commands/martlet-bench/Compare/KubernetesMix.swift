@@ -1,5 +1,10 @@
-/// What three API servers bring with 5,000 nodes, or a multiple of it: renewals of node leases, updates of objects,
-/// reads, lists, watches with previous values, and compactions.
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import NIOCore
+
+/// What three API servers bring for so many nodes: renewals of node leases, updates of objects, reads, lists, and
+/// watches with previous values. Each uses its own member, with a connection and a watch for each kind of object.
+/// Requests come at random times.
 struct KubernetesMix {
     struct Outcome {
         let renewals: Traffic.Outcome
@@ -11,14 +16,18 @@ struct KubernetesMix {
         let generatorCores: Double
     }
 
-    static let nodes: Double = 5000
+    /// A compaction after each `interval` of seconds, which keeps the last `history` seconds: at most that interval.
+    struct Compactions: Sendable {
+        let interval: Double
+        let history: Double
+    }
+
     static let setting: Workload.Setting = Workload.Setting(members: 3, isFilled: true, isShared: false)
-    private static let apiServers: Int = 3
 
     static let workload: Workload = Workload(name: "three members, Kubernetes' mix", setting: setting) {
         cluster, size in
         let name: String = "three members, Kubernetes' mix"
-        let outcome: Outcome = try await KubernetesMix().run(on: cluster, size, seconds: 4 * size.seconds)
+        let outcome: Outcome = try await KubernetesMix(nodes: 5000, seconds: 4 * size.seconds).run(on: cluster, size)
         let peak: Int = try cluster.usage().map(\.peakBytes).max() ?? 0
         return [
             Sample(name: name, unit: "cores", value: outcome.cores), Workload.tail(name, outcome.renewals),
@@ -26,43 +35,70 @@ struct KubernetesMix {
         ]
     }
 
-    var multiple: Double = 1
-    /// The objects that it creates. They must not exist.
-    let leases: Resource = Resource("leases")
-    let objects: Resource = Resource("deployments")
+    let nodes: Double
+    let seconds: Double
+    var compactions: Compactions?
+    /// The run ends with a ``Traffic/Overload`` once it is certain that 1 % of the renewals take this long.
+    var renewalLimit: TimeAmount?
 
-    func run(on cluster: RunningCluster, _ size: Workload.Size, seconds: Double) async throws -> Outcome {
-        let pods: Resource = Workload.pods
-        let (renewalRate, updateRate): (Double, Double) = (500 * multiple, 200 * multiple)
+    /// The cluster must hold the pods, and nothing else.
+    func run(on cluster: RunningCluster, _ size: Workload.Size) async throws -> Outcome {
+        let (leases, objects, pods): (Resource, Resource, Resource) = (
+            Resource("leases"), Resource("deployments"), Workload.pods
+        )
         let renewals: any RequestSource = try await Self.created(
-            Updates(resource: leases, keys: Int(Self.nodes * multiple), bytes: 500...500), in: cluster)
+            Updates(resource: leases, keys: Int(nodes), bytes: 500...500), in: cluster)
         let updates: any RequestSource = try await Self.created(
-            Updates(resource: objects, keys: Int(300 * multiple), bytes: 1024...20480), in: cluster)
-        try await Task.sleep(for: .seconds(1))
+            Updates(resource: objects, keys: Int(nodes * 0.06), bytes: 1024...20480), in: cluster)
+        _ = try await cluster.settledDeviceUsage()
         let next: Int64 = try await cluster.call(.range([1])).revision + 1
-        let traffic: [Traffic] = [
-            Traffic(renewals, .openLoop(perSecond: renewalRate)), Traffic(updates, .openLoop(perSecond: updateRate)),
-            Traffic(Reads(resource: pods, keys: size.keys), .openLoop(perSecond: 300 * multiple)),
-            Traffic(Pages(resource: pods, keys: size.keys), .openLoop(perSecond: 5 * multiple)),
-            Traffic(Compactions(lowest: next), .openLoop(perSecond: 0.5)),
+        let slowLimit: Traffic.SlowLimit? = renewalLimit.map { .init(latency: $0, count: Int(nodes * seconds / 1000)) }
+        // Each with the number of its kind of object.
+        let traffic: [(Traffic, Int)] = [
+            (Traffic(renewals, .random(nodes * 0.1, seed: 1), slowLimit: slowLimit), 0),
+            (Traffic(updates, .random(nodes * 0.04, seed: 2)), 1),
+            (Traffic(Reads(resource: pods, keys: size.keys), .random(nodes * 0.06, seed: 3)), 2),
+            (Traffic(Pages(resource: pods, keys: size.keys), .random(nodes * 0.001, seed: 4)), 2),
         ]
-        let subjects: [Watchers.Subject] = [(leases, renewalRate), (objects, updateRate), (pods, nil)].flatMap {
-            (resource: Resource, rate: Double?) in
+        let members: Int = cluster.ports.count
+        let watched: [(Resource, Traffic?)] = [(leases, traffic[0].0), (objects, traffic[1].0), (pods, nil)]
+        let subjects: [Watchers.Subject] = watched.flatMap { resource, changes in
             let subject: Watchers.Subject = Watchers.Subject(
-                key: resource.prefix, end: resource.end, revision: next, hasPrevious: true, eventsPerSecond: rate)
-            return repeatElement(subject, count: Self.apiServers)
+                key: resource.prefix, end: resource.end, revision: next, hasPrevious: true,
+                dueTimes: changes?.pace.dueTimes)
+            return repeatElement(subject, count: members)
         }
         let before: Double = ProcessUsage(of: nil)?.processorSeconds ?? 0
         let (used, result): (Double, (Traffic.Outcome, Duration)) = try await cluster.processorTime {
-            try await cluster.withConnections(Self.apiServers) { connections in
+            try await cluster.withConnectionToEach(sets: watched.count) { connections in
                 let watchers: Watchers = Watchers(subjects, on: connections)
-                let outcomes: [Traffic.Outcome] = try await cluster.run(traffic, until: .after(seconds: seconds))
-                try await watchers.wait(for: Self.apiServers * (outcomes[0].requests + outcomes[1].requests))
+                let runs: [EventLoopFuture<Traffic.Outcome>] = traffic.map { each, kind in
+                    each.run(
+                        on: Array(connections[(kind * members)...].prefix(members)), until: .after(seconds: seconds))
+                }
+                async let compacted: Void = compact(on: connections[2 * members])
+                let outcomes: [Traffic.Outcome] = try await EventLoopFuture.whenAllSucceed(runs, on: cluster.loop).get()
+                try await compacted
+                try await watchers.wait(for: members * (outcomes[0].requests + outcomes[1].requests))
                 return (outcomes[0], watchers.longestLag)
             }
         }
         let own: Double = (ProcessUsage(of: nil)?.processorSeconds ?? 0) - before
         return Outcome(renewals: result.0, watchLag: result.1, cores: used / seconds, generatorCores: own / seconds)
+    }
+
+    private func compact(on connection: GRPCClientConnection) async throws {
+        guard let compactions else { return }
+        func call(_ request: Request) async throws -> WireMessage {
+            try WireMessage(try await connection.call(path: request.path, message: request.message).get())
+        }
+        let began: ContinuousClock.Instant = .now
+        for due in stride(from: compactions.interval, to: seconds, by: compactions.interval) {
+            try await Task.sleep(until: began + .seconds(due - compactions.history))
+            let revision: Int64 = try await call(.range([1])).revision
+            try await Task.sleep(until: began + .seconds(due))
+            _ = try await call(.compact(at: revision))
+        }
     }
 
     /// Creates all objects, so that each measured change has a previous value.

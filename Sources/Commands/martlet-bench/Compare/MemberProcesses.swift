@@ -52,7 +52,7 @@ final class MemberProcesses {
             "--name=m\(member)", "--data-dir=\(directory.path)/m\(member)", "--listen-client-urls=\(client)",
             "--advertise-client-urls=\(client)", "--listen-peer-urls=\(peer)", "--initial-advertise-peer-urls=\(peer)",
             "--initial-cluster=\(known)", "--initial-cluster-state=\(member < setting.members ? "new" : "existing")",
-            "--quota-backend-bytes=\(8 << 30)",
+            "--quota-backend-bytes=\(16 << 30)",
         ]
         let process: Process = Process()
         process.executableURL = URL(filePath: "/usr/bin/env")
@@ -64,6 +64,17 @@ final class MemberProcesses {
         Self.ending.withLock { _ in
             if member < processes.count { processes[member] = process } else { processes.append(process) }
         }
+    }
+
+    /// Replaces the cluster with an empty one.
+    func startOver() async throws {
+        for member in processes.indices {
+            try await end(member, by: SIGKILL)
+            try FileManager.default.removeItem(at: directory.appending(path: "m\(member)"))
+        }
+        // The new members would wait while the device frees the blocks.
+        try Process.check(["sync", "--file-system", directory.path])
+        for member in processes.indices { try start(member) }
     }
 
     /// Returns when the member has ended.

@@ -109,18 +109,3 @@ struct Pages: RequestSource {
         if isPinned, revision == 0 { revision = try response.revision }
     }
 }
-
-/// Reads the revision, and compacts at it with the next request.
-struct Compactions: RequestSource {
-    /// Earlier revisions may be compacted already. It must exist by the second request.
-    let lowest: Int64
-    var revision: Int64?
-
-    mutating func next() -> (request: Request, tag: Int) {
-        revision.take().map { (.compact(at: $0), 1) } ?? (.range([1]), 0)
-    }
-
-    mutating func receive(_ response: WireMessage, tag: Int) throws {
-        if tag == 0 { revision = max(lowest, try response.revision) }
-    }
-}

@@ -44,8 +44,11 @@ final class RunningCluster {
         try await withConnections(to: Array(repeating: ports[leader], count: count), body)
     }
 
-    func withConnectionToEach<R>(_ body: ([GRPCClientConnection]) async throws -> R) async throws -> R {
-        try await withConnections(to: ports, body)
+    /// - Parameter sets: how many connections each member gets. They are listed set by set.
+    func withConnectionToEach<R>(
+        sets: Int = 1, _ body: ([GRPCClientConnection]) async throws -> R
+    ) async throws -> R {
+        try await withConnections(to: repeatElement(ports, count: sets).flatMap(\.self), body)
     }
 
     private func withConnections<R>(

@@ -13,6 +13,46 @@ struct Traffic: Sendable {
         case openLoop(perSecond: Double)
         /// The same at random times: a Poisson process with this mean.
         case random(_ perSecond: Double, seed: UInt64)
+
+        /// Nil for a closed loop.
+        var dueTimes: DueTimes? {
+            switch self {
+            case .closedLoop: nil
+            case .openLoop(let rate): DueTimes(rate: rate, seed: nil)
+            case .random(let rate, let seed): DueTimes(rate: rate, seed: seed)
+            }
+        }
+    }
+
+    /// When the requests of an open loop are due.
+    struct DueTimes: Sendable {
+        private let rate: Double
+        private var generator: SeededGenerator?
+        /// The next request's, from the beginning.
+        private(set) var seconds: Double = 0
+
+        /// - Parameter seed: nil for equal gaps.
+        fileprivate init(rate: Double, seed: UInt64?) {
+            (self.rate, generator) = (rate, seed.map { SeededGenerator(seed: $0) })
+            if seed != nil { advance() }
+        }
+
+        mutating func advance() {
+            guard var random = generator else { return seconds += 1 / rate }
+            seconds -= log(1 - Double.random(in: 0..<1, using: &random)) / rate
+            generator = random
+        }
+    }
+
+    /// More responses than `count` that take `latency` or longer end the run with an ``Overload``.
+    struct SlowLimit: Sendable {
+        let latency: TimeAmount
+        var count: Int
+    }
+
+    struct Overload: Error {
+        /// From the beginning.
+        let seconds: Double
     }
 
     enum End: Sendable {
@@ -32,8 +72,10 @@ struct Traffic: Sendable {
     let source: any RequestSource
     let connections: Int
     let pace: Pace
+    let slowLimit: SlowLimit?
 
-    init(_ source: any RequestSource, connections: Int = 1, _ pace: Pace) {
+    init(_ source: any RequestSource, connections: Int = 1, _ pace: Pace, slowLimit: SlowLimit? = nil) {
+        self.slowLimit = slowLimit
         self.source = source
         self.connections = connections
         self.pace = pace
@@ -55,44 +97,38 @@ private final class TrafficRun {
     private let began: NIODeadline = .now()
     private var outcome: Traffic.Outcome = Traffic.Outcome()
     private var sent: Int = 0
-    /// When the next request of an open loop is due, from the beginning.
-    private var dueSeconds: Double = 0
+    private var slowLimit: Traffic.SlowLimit?
     private var hasSentAll: Bool = false
 
     init(_ traffic: Traffic, _ connections: [GRPCClientConnection], _ end: Traffic.End) {
-        (source, pace) = (traffic.source, traffic.pace)
+        (source, pace, slowLimit) = (traffic.source, traffic.pace, traffic.slowLimit)
         self.end = end
         self.connections = connections
         done = connections[0].eventLoop.makePromise()
     }
 
     func start() -> EventLoopFuture<Traffic.Outcome> {
-        switch pace {
-        case .closedLoop(let streams):
+        if let times = pace.dueTimes { sendDue(times) }
+        if case .closedLoop(let streams) = pace {
             for connection in connections {
                 for _ in 0..<streams { send(on: connection, due: .now()) }
             }
-        case .openLoop(let rate): sendDue { 1 / rate }
-        case .random(let rate, let seed):
-            var generator: SeededGenerator = SeededGenerator(seed: seed)
-            let gap: () -> Double = { -log(1 - Double.random(in: 0..<1, using: &generator)) / rate }
-            dueSeconds = gap()
-            sendDue(gap)
         }
         return done.futureResult
     }
 
-    /// - Parameter gap: the seconds between two requests.
-    private func sendDue(_ gap: @escaping () -> Double) {
+    private func sendDue(_ first: Traffic.DueTimes) {
+        var times: Traffic.DueTimes = first
         while !hasSentAll {
+            var dueSeconds: Double = times.seconds
             if case .after(let seconds) = end { dueSeconds = min(dueSeconds, seconds + 0.001) }
             let due: NIODeadline = began + .nanoseconds(Int64(dueSeconds * 1e9))
             guard due <= .now() else {
-                connections[0].eventLoop.assumeIsolated().scheduleTask(deadline: due) { self.sendDue(gap) }
+                connections[0].eventLoop.assumeIsolated().scheduleTask(deadline: due) { self.sendDue(times) }
                 return
             }
             send(on: connections[sent % connections.count], due: due)
-            dueSeconds += gap()
+            times.advance()
         }
     }
 
@@ -108,6 +144,7 @@ private final class TrafficRun {
             let now: NIODeadline = .now()
             do {
                 try source.receive(WireMessage(result.get()), tag: tag)
+                try countIfSlow(now - due)
             } catch {
                 hasSentAll = true
                 return done.fail(error)
@@ -116,6 +153,12 @@ private final class TrafficRun {
             outcome.seconds = Double((now - began).nanoseconds) / 1e9
             if case .closedLoop = pace { send(on: connection, due: now) } else { finishIfDone() }
         }
+    }
+
+    private func countIfSlow(_ latency: TimeAmount) throws(Traffic.Overload) {
+        guard let limit = slowLimit, latency >= limit.latency else { return }
+        guard limit.count > 0 else { throw Traffic.Overload(seconds: outcome.seconds) }
+        slowLimit?.count -= 1
     }
 
     private func finishIfDone() {

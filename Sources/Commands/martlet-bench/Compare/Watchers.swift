@@ -11,8 +11,8 @@ final class Watchers: Sendable {
         var end: [UInt8] = []
         var revision: Int64
         var hasPrevious: Bool = false
-        /// The fixed rate at which its changes are due, if there is one.
-        var eventsPerSecond: Double?
+        /// When its changes are due, if that is known.
+        var dueTimes: Traffic.DueTimes?
 
         fileprivate func request(id: Int) -> [UInt8] {
             var create: [UInt8] = []
@@ -29,8 +29,8 @@ final class Watchers: Sendable {
 
     private struct State {
         var events: Int = 0
-        /// By the watch's ID, for those with a rate.
-        var paced: [Int: (eventsPerSecond: Double, events: Int)] = [:]
+        /// By the watch's ID, when its next event is due.
+        var dueTimes: [Int: Traffic.DueTimes] = [:]
         var longestLag: Duration = .zero
         var failure: (any Error)?
     }
@@ -50,7 +50,7 @@ final class Watchers: Sendable {
             connection.open(path: "/etcdserverpb.Watch/Watch") { [weak self] in self?.receive($0) }
         }
         for (number, subject) in subjects.enumerated() {
-            if let rate = subject.eventsPerSecond { state.withLock { $0.paced[number + 1] = (rate, 0) } }
+            state.withLock { $0.dueTimes[number + 1] = subject.dueTimes }
             streams[number % streams.count].send(subject.request(id: number + 1))
         }
     }
@@ -69,9 +69,10 @@ final class Watchers: Sendable {
                 }
                 let (id, count): (Int, Int) = (Int(try response.signed(2)), try response.contents(11).count)
                 state.events += count
-                guard count > 0, let (rate, earlier) = state.paced[id] else { return }
-                state.longestLag = max(state.longestLag, .now - began - .seconds(Double(earlier) / rate))
-                state.paced[id]?.events += count
+                guard count > 0, var due = state.dueTimes[id] else { return }
+                state.longestLag = max(state.longestLag, .now - began - .seconds(due.seconds))
+                for _ in 0..<count { due.advance() }
+                state.dueTimes[id] = due
             } catch {
                 state.failure = LoadFailure(description: "the server has sent no WatchResponse: \(error)")
             }

@@ -31,10 +31,14 @@ struct Workload: Sendable {
         let keys: Int
         let valueBytes: Int
         let seconds: Double
+        /// The load of a single trial of Kubernetes' mix, or the one with which a search begins.
+        var nodes: Double?
     }
 
     let name: String
     let setting: Setting
+    /// Whether it runs only with ``Size/nodes``.
+    var needsNodes: Bool = false
     let run: @Sendable (RunningCluster, Size) async throws -> [Sample]
 
     /// `x` stands for `×`.
@@ -51,7 +55,9 @@ struct Workload: Sendable {
 
     /// Reads come first, because writes change the values' sizes.
     static let all: [Workload] = [
-        Capacity.workload,
+        Capacity.betweenCompactions.workload,
+        Capacity.throughCompaction.workload,
+        Capacity.confirmation,
         Everyday(rate: 0).workload,
         Everyday(rate: 10).workload,
         Everyday(rate: 100).workload,

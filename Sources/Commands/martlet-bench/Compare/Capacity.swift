@@ -66,6 +66,7 @@ struct Capacity: Sendable {
         }
         return [
             Sample(name: name, unit: Self.unit, value: best?.nodes ?? 0, better: .more),
+            Sample(name: name, unit: "nodes that are too many", value: tooMany ?? 0, better: .neither),
             Sample(name: name, unit: "cores of the members", value: best?.outcome.cores ?? 0, better: .neither),
             Sample(
                 name: name, unit: "cores of the generator", value: best?.outcome.generatorCores ?? 0, better: .neither),

@@ -51,11 +51,25 @@ import Testing
         #expect(size > 6_000_000 && backend.size < 2_500_000)
     }
 
+    @Test(arguments: [(minutes: 60, isKept: true), (minutes: 24 * 60, isKept: false)])
+    func rareCompactionsKeepNoRoom(minutes: Int, isKept: Bool) {
+        let start = Instant(nanoseconds: 0)
+        var cycles = CompactionCycles(now: start)
+        let rooms = (0..<4).map { number in
+            defer { cycles.wrote(1000) }
+            return cycles.room(compacted: Int64(number), at: start + .seconds(60 * minutes * number))
+        }
+        #expect(rooms == (isKept ? [0, 0, 2000, 2000] : [0, 0, 0, 0]))
+    }
+
     @Test func aFullDiskGetsTheRoomBack() throws {
         try #require(backend.size > 1_000_000)
         cluster.fillDisk(at: ".wal", of: 0)
         cluster[0].post([ClientRequest(callID: 8, body: try KV.put("other", "v"))])
-        try cluster.pass(.seconds(2))
+        try cluster.pass(.milliseconds(200))
+        // The file is not committed ahead of the log. A real disk has room for the log once it has freed a segment.
+        _ = cluster.healDisk(0)
+        try cluster.pass(.seconds(3))
         #expect(backend.size < 300_000)
     }
 }

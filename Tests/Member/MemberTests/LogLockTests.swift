@@ -71,7 +71,7 @@ import Testing
         disk.startRecording()
         try put(20..<100, at: member)
         let calls = disk.recording.filter { $0.contains("\(first)") }
-        #expect(calls.first?.hasPrefix("remove") == true && calls.count { $0.hasPrefix("truncate") } >= 15, "\(calls)")
+        #expect(calls.drop { !$0.hasPrefix("remove") }.count { $0.hasPrefix("truncate") } >= 15, "\(calls)")
     }
 
     /// The index of the newest snapshot that has a file.

@@ -1,13 +1,15 @@
-internal import Platform
+package import Platform
 
 /// Predicts how much of the space that a compaction frees is filled again before the next one. A pure state machine:
 /// docs/internals/storage.md, "The backend file".
 ///
 /// A *cycle* is the time between two compactions. The prediction is the median of the last three, so neither a single
 /// bulk load nor a single compaction by hand changes it.
-struct CompactionCycles {
+package struct CompactionCycles {
     /// Rows take up to twice their bytes in pages.
     private static let pageBytesPerByte: Int = 2
+    /// Compactions that are further apart are probably by hand, and their operator expects a smaller file.
+    private static let longestCycle: Duration = .seconds(2 * 3600)
 
     private var revision: Int64?
     /// The start and the written bytes of the current cycle.
@@ -17,18 +19,19 @@ struct CompactionCycles {
     private var cycles: [(bytes: Int, length: Duration)] = Array(repeating: (0, .zero), count: 3)
     private var usual: (bytes: Int, length: Duration) = (0, .zero)
 
-    init(now: Instant) { began = now }
+    package init(now: Instant) { began = now }
 
-    mutating func wrote(_ bytes: Int) { written += bytes }
+    package mutating func wrote(_ bytes: Int) { written += bytes }
 
     /// The free bytes that the backend file should keep: none after twice the usual time without a compaction.
     /// - Parameter compacted: the revision of the store's last compaction.
-    mutating func room(compacted: Int64, at now: Instant) -> Int {
+    package mutating func room(compacted: Int64, at now: Instant) -> Int {
         if let former = exchange(&revision, with: compacted), former != compacted {
             cycles = cycles.dropFirst() + [(written, now - began)]
             usual = (cycles.map(\.bytes).sorted()[1], cycles.map(\.length).sorted()[1])
             (began, written) = (now, 0)
         }
-        return now - began < usual.length * 2 ? usual.bytes * Self.pageBytesPerByte : 0
+        let isRegular: Bool = usual.length < Self.longestCycle && now - began < usual.length * 2
+        return isRegular ? usual.bytes * Self.pageBytesPerByte : 0
     }
 }

@@ -106,7 +106,7 @@ import Testing
         let directory = try PackageFiles.temporaryDirectory("damaged")
         defer { try? FileManager.default.removeItem(atPath: directory) }
         var (both, onlyOurs) = (0, 0)
-        for seed in 0..<UInt64(isSoak ? 600 : 40) {
+        for seed in 0..<UInt64(isSoak ? 600 : 80) {
             var random = SeededGenerator(seed: seed &+ 5000)
             var damaged = file
             let page = 2 + random.next(below: file.count / pageSize - 2)

@@ -23,12 +23,19 @@ struct Capacity: Sendable {
         guard let nodes = size.nodes else { throw LoadFailure(description: "--nodes is missing") }
         let mix: KubernetesMix = KubernetesMix(
             nodes: nodes, seconds: 660, compactions: .init(interval: 300, history: 300))
-        let outcome: KubernetesMix.Outcome = try await mix.run(on: cluster, size)
-        let figures: [(unit: String, value: Double)] = [
-            (unit, nodes), ("ms latency, 99 %", Double(outcome.renewals.latencies.microseconds(at: 0.99)) / 1000),
-            ("ms latency, 99.9 %", Double(outcome.renewals.latencies.microseconds(at: 0.999)) / 1000),
-            ("ms that a watch is behind", outcome.watchLag / .milliseconds(1)), ("cores of the members", outcome.cores),
-        ]
+        let began: ContinuousClock.Instant = .now
+        var figures: [(unit: String, value: Double)] = [(unit, nodes)]
+        do {
+            let outcome: KubernetesMix.Outcome = try await mix.run(on: cluster, size)
+            figures += [
+                ("ms latency, 99 %", Double(outcome.renewals.latencies.microseconds(at: 0.99)) / 1000),
+                ("ms latency, 99.9 %", Double(outcome.renewals.latencies.microseconds(at: 0.999)) / 1000),
+                ("ms that a watch is behind", outcome.watchLag / .milliseconds(1)),
+                ("cores of the members", outcome.cores),
+            ]
+        } catch let status as GRPCStatus {
+            figures.append(("s until \"\(status.message)\"", (.now - began) / .seconds(1)))
+        }
         return figures.map {
             Sample(name: "eleven minutes with mutual TLS", unit: $0.unit, value: $0.value, better: .neither)
         }

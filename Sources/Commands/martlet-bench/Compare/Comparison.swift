@@ -50,6 +50,9 @@ struct Comparison: Encodable {
         String(format: value >= 100 ? "%.0f" : value >= 1 ? "%.1f" : "%.2f", value)
     }
 
+    /// The median; empty for a server without this figure.
+    private static func cell(_ values: [Double]) -> String { values.isEmpty ? "" : text(median(values)) }
+
     /// Markdown.
     var table: String {
         let peers: Range<Int> = 1..<servers.count
@@ -58,12 +61,12 @@ struct Comparison: Encodable {
         for row in rows {
             let others: [String] = peers.flatMap { peer -> [String] in
                 let ratios: [Double] = row.ratios(of: peer)
-                let figure: String = Self.text(Self.median(row.values[peer]))
+                let figure: String = Self.cell(row.values[peer])
                 if row.better == .neither { return [figure, ""] }
                 guard let low = ratios.first, let high = ratios.last else { return [figure, "too short to tell"] }
                 return [figure, "\(Self.text(Self.median(ratios)))× (\(Self.text(low))–\(Self.text(high)))"]
             }
-            lines.append([row.name, row.unit, Self.text(Self.median(row.values[0]))] + others)
+            lines.append([row.name, row.unit, Self.cell(row.values[0])] + others)
         }
         return lines.map { "| \($0.joined(separator: " | ")) |" }.joined(separator: "\n")
     }

@@ -5,10 +5,11 @@ import sys
 import time
 
 import aetcd
+from patience import PATIENCE
 
 
 def connect():
-    return aetcd.Client(host="127.0.0.1", port=int(sys.argv[1]), timeout=10)
+    return aetcd.Client(host="127.0.0.1", port=int(sys.argv[1]), timeout=PATIENCE)
 
 
 def show(*words):
@@ -40,7 +41,7 @@ async def main():
     for name, watch, count in zip(["all", "one", "puts"], watches, [3, 2, 4]):
         await show_events(name, watch, count)
     asyncio.get_running_loop().call_later(0.3, lambda: asyncio.ensure_future(client.put(b"once", b"1")))
-    show("once", (await client.watch_once(b"once", timeout=10)).kv.value)
+    show("once", (await client.watch_once(b"once", start_revision=2, timeout=PATIENCE)).kv.value)
     try:
         await client.watch_once(b"never", timeout=0.3)
     except aetcd.exceptions.WatchTimeoutError:
@@ -53,20 +54,22 @@ async def main():
     show("txn", done, len(answers), answers[1][0][0])
     show("replace", await client.replace(b"b", b"1", b"2"), await client.replace(b"b", b"1", b"3"))
 
-    lease = await client.lease(100)
+    lease = await client.lease(1000)
     await client.put(b"leased", b"1", lease=lease)
-    show("lease", await lease.granted_ttl(), await lease.remaining_ttl() > 90, list(await lease.keys()))
+    show("lease", await lease.granted_ttl(), await lease.remaining_ttl() > 1000 - PATIENCE, list(await lease.keys()))
     show("refreshed", (await lease.refresh()).TTL)
     await lease.revoke()
     show("revoked", await client.get(b"leased"), await lease.remaining_ttl())
 
     other = connect()
-    first, second = client.lock(b"l", ttl=60), other.lock(b"l", ttl=2)
+    first, second = client.lock(b"l", ttl=1000), other.lock(b"l", ttl=1000)
     show("lock", await first.acquire(), await first.is_acquired(), await second.acquire(timeout=0.5))
     asyncio.get_running_loop().call_later(0.5, lambda: asyncio.ensure_future(first.release()))
-    show("lock", await second.acquire(timeout=10), await second.is_acquired(), await first.is_acquired())
+    show("lock", await second.acquire(timeout=PATIENCE), await second.is_acquired(), await first.is_acquired())
+    await second.release()
     start = time.monotonic()
-    show("lock", await first.acquire(timeout=20), 1 < time.monotonic() - start < 10, await first.release())
+    await other.lock(b"l", ttl=2).acquire()
+    show("lock", await first.acquire(timeout=PATIENCE), 1 < time.monotonic() - start < PATIENCE, await first.release())
     await other.close()
     await client.close()
 

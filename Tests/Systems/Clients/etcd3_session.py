@@ -6,10 +6,11 @@ import threading
 import time
 
 import etcd3
+from patience import PATIENCE, wait_for
 
 
 def connect():
-    return etcd3.client(host="127.0.0.1", port=int(sys.argv[1]), timeout=10)
+    return etcd3.client(host="127.0.0.1", port=int(sys.argv[1]), timeout=PATIENCE)
 
 
 def show(*words):
@@ -37,7 +38,7 @@ events, cancel = client.watch_prefix("a/", start_revision=2)
 show_events("history", events, 4)
 cancel()
 threading.Timer(0.3, lambda: client.put("once", "1")).start()
-show("once", client.watch_once("once", timeout=10).value)
+show("once", client.watch_once("once", start_revision=2, timeout=PATIENCE).value)
 try:
     client.watch_once("never", timeout=0.3)
 except etcd3.exceptions.WatchTimedOut:
@@ -61,19 +62,23 @@ show("txn", done, answers[0][0][0])
 show("replace", client.replace("b", "1", "2"), client.replace("b", "1", "3"))
 
 # Leases.
-lease = client.lease(100)
+lease = client.lease(1000)
 client.put("leased", "1", lease=lease)
-show("lease", lease.granted_ttl, lease.remaining_ttl > 90, list(lease.keys), [r.TTL for r in lease.refresh()])
+show("lease", lease.granted_ttl, lease.remaining_ttl > 1000 - PATIENCE, list(lease.keys),
+     [r.TTL for r in lease.refresh()])
 lease.revoke()
 show("revoked", client.get("leased")[0], client.get_lease_info(lease.id).TTL)
 short = client.lease(2)
-client.put("short", "1", lease=short)
-show("expired", type(client.watch_once("short", timeout=15)).__name__)
+revision = client.put("short", "1", lease=short).header.revision
+show("expired", type(client.watch_once("short", start_revision=revision + 1, timeout=PATIENCE)).__name__)
 
-# Locks: the second waits for the first, and then for a holder that is gone.
-first, second = client.lock("l", ttl=60), connect().lock("l", ttl=2)
+# Locks: the second waits for the first, and then for a holder that is gone. The package misses a release just before
+# its watch and then sleeps for its whole timeout, so each attempt keeps the default of 10 s.
+first, second = client.lock("l", ttl=1000), connect().lock("l", ttl=1000)
 show("lock", first.acquire(), first.is_acquired(), second.acquire(timeout=0.5))
 threading.Timer(0.5, first.release).start()
-show("lock", second.acquire(timeout=10), second.is_acquired(), first.is_acquired())
+show("lock", wait_for(second.acquire), second.is_acquired(), first.is_acquired())
+second.release()
 start = time.monotonic()
-show("lock", first.acquire(timeout=20), 1 < time.monotonic() - start < 10, first.release())
+connect().lock("l", ttl=2).acquire()
+show("lock", wait_for(first.acquire), 1 < time.monotonic() - start, first.release())

@@ -3,13 +3,13 @@
 import queue
 import sys
 import threading
-import time
 
 import etcd3gw
+from patience import PATIENCE, wait_for
 
 
 def connect():
-    return etcd3gw.client(host="127.0.0.1", port=int(sys.argv[1]), timeout=10)
+    return etcd3gw.client(host="127.0.0.1", port=int(sys.argv[1]), timeout=PATIENCE)
 
 
 def show(*words):
@@ -37,28 +37,25 @@ for _ in range(7):
     show("watch", event.get("type", "PUT"), event["kv"]["key"], value[:5], len(value))
 cancel()
 threading.Timer(0.3, lambda: client.put("once", "1")).start()
-show("once", client.watch_once("once", timeout=10)["kv"]["value"])
+show("once", client.watch_once("once", start_revision=2, timeout=PATIENCE)["kv"]["value"])
 try:
     client.watch_once("never", timeout=0.3)
 except etcd3gw.exceptions.WatchTimedOut:
     show("once", "timed out")
 
 # Leases.
-lease = client.lease(100)
+lease = client.lease(1000)
 client.put("leased", "1", lease=lease)
-show("lease", lease.ttl() > 90, lease.keys(), lease.refresh())
+show("lease", lease.ttl() > 1000 - PATIENCE, lease.keys(), lease.refresh())
 show("revoked", lease.revoke(), client.get("leased"))
 short = client.lease(2)
 client.put("short", "1", lease=short)
-show("expired", client.watch_once("short", timeout=15)["type"])
+show("expired", client.watch_once("short", start_revision=2, filters=["NOPUT"], timeout=PATIENCE)["type"])
 
 # Locks: the second waits for a holder that is gone.
-first, second = client.lock("l", ttl=2), connect().lock("l", ttl=60)
-show("lock", first.acquire(), first.is_acquired(), second.acquire())
-for _ in range(60):
-    if second.acquire():
-        break
-    time.sleep(0.2)
+first, second = client.lock("l", ttl=1000), connect().lock("l", ttl=1000)
+show("lock", first.acquire(), first.is_acquired(), second.acquire(), first.release())
+show("lock", client.lock("l", ttl=2).acquire(), wait_for(second.acquire))
 show("lock", second.is_acquired(), second.release(), second.is_acquired())
 
 # Errors.

@@ -8,6 +8,7 @@ import time
 import warnings
 
 import etcd3
+from patience import PATIENCE, wait_for
 
 # The package calls functions that Python has renamed.
 warnings.simplefilter("ignore")
@@ -15,12 +16,15 @@ port = int(sys.argv[1])
 
 
 def connect(kind=etcd3.Client):
-    while True:
+    def attempt():
+        # The package needs the cluster's version, and for that 0.3 s have to do; a new cluster has none yet.
         try:
-            return kind("127.0.0.1", port, timeout=10)
+            client = kind("127.0.0.1", port, timeout=PATIENCE)
         except AttributeError:
-            # The package needs the cluster's version, and for that 0.3 s have to do; a new cluster has none yet.
-            time.sleep(0.1)
+            return None
+        return client if client.api_prefix == "/v3" else None
+
+    return wait_for(attempt)
 
 
 def show(*words):
@@ -55,11 +59,12 @@ with watcher:
         if count == 6:
             break
 threading.Timer(0.3, lambda: client.put("once", "1")).start()
-show("once", client.Watcher(all=True).watch_once("on.*", timeout=10).value)
-show("once", client.Watcher(key="never").watch_once(timeout=0.5))
+show("once", client.Watcher(all=True, start_revision=2).watch_once("on.*", timeout=PATIENCE).value)
+# The package raises an OSError if the time ends before the watch is created.
+show("once", *wait_for(lambda: [client.Watcher(key="never").watch_once(timeout=0.5)]))
 client.compact(4)
 try:
-    client.Watcher(key="a/1", start_revision=2, max_retries=0).watch_once(timeout=10)
+    client.Watcher(key="a/1", start_revision=2, max_retries=0).watch_once(timeout=PATIENCE)
 except etcd3.errors.Etcd3WatchCanceled as error:
     show("compacted", error.args[0])
 
@@ -80,29 +85,31 @@ result = txn.commit()
 show("txn", result.succeeded, result.responses[0].response_range.kvs[0].value)
 
 # Leases.
-with client.Lease(ttl=100) as lease:
+with client.Lease(ttl=1000) as lease:
     client.put("leased", "1", lease=lease.ID)
-    show("lease", lease.alive(), lease.ttl() > 90, lease.time_to_live(keys=True).keys, lease.refresh().TTL)
+    show("lease", lease.alive(), lease.ttl() > 1000 - PATIENCE, lease.time_to_live(keys=True).keys, lease.refresh().TTL)
 show("revoked", client.range("leased").kvs, lease.ttl())
 short = client.Lease(2)
 short.grant()
-client.put("short", "1", lease=short.ID)
-show("expired", client.Watcher(key="short").watch_once(timeout=15).type.name)
+revision = client.put("short", "1", lease=short.ID).header.revision
+show("expired", client.Watcher(key="short", start_revision=revision + 1).watch_once(timeout=PATIENCE).type.name)
 
 # Locks: the package's own, where the second waits for the first, and the server's.
-first, second = client.Lock("l", lock_ttl=60), connect().Lock("l", lock_ttl=60)
+first, second = client.Lock("l", lock_ttl=1000), connect().Lock("l", lock_ttl=1000)
 first.acquire()
 second.acquire(block=False)
 show("lock", first.is_acquired, second.is_acquired)
-threading.Timer(0.5, first.release).start()
-second.acquire(timeout=10)
+# The package misses a release that comes before its watch.
+threading.Thread(
+    target=lambda: (wait_for(lambda: second._watcher and second._watcher.watching), first.release())).start()
+second.acquire(timeout=PATIENCE)
 show("lock", first.is_acquired, second.is_acquired)
 second.release()
 key = client.lock("served").key
-threading.Timer(0.5, client.unlock, [key]).start()
 start = time.monotonic()
+threading.Timer(0.5, client.unlock, [key]).start()
 client.unlock(connect().lock("served").key)
-show("served", key.startswith(b"served/"), 0.4 < time.monotonic() - start < 5)
+show("served", key.startswith(b"served/"), 0.4 < time.monotonic() - start)
 
 # Errors, of which the package makes types by their texts.
 show_error(client.compact, 999)

@@ -1,5 +1,5 @@
 """PostgreSQL under Patroni, with the store that the arguments name: the primary is killed, the replica takes over, and
-the old primary joins again. Exits with 0 if all of it happens in time, with 77 if PostgreSQL is missing.
+the old primary joins again. Exits with 0 if all of it happens, with 77 if PostgreSQL is missing.
 
 With --members the same happens once more while the leader of the store's members is killed, too."""
 
@@ -23,10 +23,11 @@ import urllib.request
 
 import psycopg2
 import yaml
+from patience import PATIENCE, wait_for
 
 GUIDE = os.path.join(os.path.dirname(__file__), "../../../docs/using/patroni.md")
-# The shortest times that Patroni takes. A dead primary's key lasts for `ttl`.
-TIMES = {"ttl": 20, "loop_wait": 1, "retry_timeout": 3}
+# A dead primary's key lasts for `ttl`: the shortest that Patroni takes, with the longest `retry_timeout` that fits.
+TIMES = {"ttl": 20, "loop_wait": 1, "retry_timeout": 9}
 
 start = time.monotonic()
 
@@ -39,18 +40,18 @@ class Failed(Exception):
     pass
 
 
-def wait(what, seconds, condition):
+def wait(what, condition):
     """Returns the first true result of `condition`, for which a refused connection is a no."""
-    deadline, reason = time.monotonic() + seconds, "no"
-    while time.monotonic() < deadline:
+    def attempt():
         try:
-            if result := condition():
-                return result
-            reason = "no"
-        except (OSError, psycopg2.Error) as error:
-            reason = error
-        time.sleep(0.1)
-    raise Failed(f"waited {seconds} s in vain for {what}: {reason}")
+            return condition()
+        except psycopg2.Error as error:
+            raise OSError(error) from error
+
+    try:
+        return wait_for(attempt)
+    except TimeoutError as error:
+        raise Failed(f"waited in vain for {what}: {error.__cause__ or 'no'}") from error
 
 
 def free_port():
@@ -73,7 +74,7 @@ class Store:
         headers = {"Authorization": self.token} if self.token else {}
         request = urllib.request.Request(
             f"http://{endpoint or self.endpoints[0]}/v3/{path}", json.dumps(body or {}).encode(), headers)
-        with urllib.request.urlopen(request, timeout=10) as response:
+        with urllib.request.urlopen(request, timeout=PATIENCE) as response:
             return json.load(response)
 
     def log_in(self, name, password):
@@ -149,7 +150,7 @@ class Node:
     def run(self, statement):
         connection = psycopg2.connect(
             host="127.0.0.1", port=self.port, dbname="postgres", user=self.login["username"],
-            password=self.login["password"], connect_timeout=3)
+            password=self.login["password"], connect_timeout=PATIENCE)
         try:
             connection.autocommit = True
             with connection.cursor() as cursor:
@@ -166,12 +167,12 @@ class Node:
 
     def members(self):
         """What Patroni has in the store, as this node sees it: the state of each member by its role."""
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.rest_port}/cluster", timeout=3) as response:
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.rest_port}/cluster", timeout=PATIENCE) as response:
             return {member["role"]: (member["name"], member["state"]) for member in json.load(response)["members"]}
 
     def wait_for_replica(self, replica):
         """Waits until `replica` follows this node, and Patroni says so."""
-        wait(f"{replica.name} as a replica of {self.name}", 60, lambda: (
+        wait(f"{replica.name} as a replica of {self.name}", lambda: (
             self.run("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")[0][0] == 1
             and self.members() == {"leader": (self.name, "running"), "replica": (replica.name, "streaming")}))
 
@@ -183,15 +184,15 @@ def fail_over(primary, replica, beside=lambda: None):
     beside()
     killed = time.monotonic()
     say(f"{primary.name}, the primary, is killed")
-    wait(f"the promotion of {replica.name}", 60, replica.is_primary)
+    wait(f"the promotion of {replica.name}", replica.is_primary)
     row = f"{len(before)}: written to {replica.name}"
-    wait("a row in the new primary", 10, lambda: replica.run(f"INSERT INTO rows VALUES ('{row}')"))
+    wait("a row in the new primary", lambda: replica.run(f"INSERT INTO rows VALUES ('{row}')"))
     say(f"{replica.name} takes rows {time.monotonic() - killed:.1f} s later")
     if replica.rows() != before + [row]:
         raise Failed(f"{replica.name} has {replica.rows()} instead of {before + [row]}")
     primary.start()
     replica.wait_for_replica(primary)
-    wait(f"the new row in {primary.name}", 10, lambda: primary.rows() == before + [row])
+    wait(f"the new row in {primary.name}", lambda: primary.rows() == before + [row])
     say(f"{primary.name} is a replica and has all rows")
 
 
@@ -244,17 +245,17 @@ def main():
         store.protect(example["etcd3"]["username"], example["etcd3"]["password"], example["namespace"])
         say("the store asks for passwords")
         one.start()
-        wait("the first primary", 60, one.is_primary)
+        wait("the first primary", one.is_primary)
         one.run("CREATE TABLE rows (text text)")
         one.run("INSERT INTO rows VALUES ('0: written to one')")
         two.start()
         one.wait_for_replica(two)
-        wait("the first row in two", 10, two.rows)
+        wait("the first row in two", two.rows)
         say("two is a replica of one")
         fail_over(one, two)
         if options.members:
             def kill_leader():
-                leader = wait("the store's leader", 10, lambda: [store.leader()])[0]
+                leader = wait("the store's leader", lambda: [store.leader()])[0]
                 os.kill(int(options.members.split(",")[leader]), signal.SIGKILL)
                 say(f"{options.endpoints[leader]}, the store's leader, is killed")
             fail_over(two, one, kill_leader)

@@ -2,11 +2,12 @@
 
 import sys
 
+from patience import PATIENCE
 from tooz import coordination
 
 
 def connect(name):
-    coordinator = coordination.get_coordinator(f"etcd3+http://127.0.0.1:{sys.argv[1]}?timeout=10", name)
+    coordinator = coordination.get_coordinator(f"etcd3+http://127.0.0.1:{sys.argv[1]}?timeout={PATIENCE}", name)
     coordinator.start()
     return coordinator
 
@@ -36,7 +37,7 @@ show("heartbeat", one.heartbeat(), two.heartbeat())
 # Locks.
 first, second = one.get_lock(b"lock"), two.get_lock(b"lock")
 show("lock", first.acquire(), first.acquired, second.acquire(blocking=False))
-show("lock", first.release(), second.acquire(blocking=5), first.acquire(blocking=False), second.release())
+show("lock", first.release(), second.acquire(blocking=PATIENCE), first.acquire(blocking=False), second.release())
 with one.get_lock(b"lock"):
     show("lock", second.acquire(blocking=False))
 

@@ -25,19 +25,15 @@ import Testing
 
         func end(by signal: ChildProcess.Signal = .interrupt) async throws -> String {
             child.signal(signal)
-            let end = await child.waitForEnd(timeout: .seconds(10))
+            let end = await child.waitForEnd()
             #expect(end != nil, "a command does not end")
             return try output
         }
 
         /// Waits until it has printed that.
         func wait(for text: String) async throws {
-            let deadline = ContinuousClock.now + .seconds(10)
-            while try !output.contains(text) {
-                guard ContinuousClock.now < deadline else {
-                    throw ClusterUnderTest.Failed(description: "no \"\(text)\" in \"\(try output)\"")
-                }
-                try await Task.sleep(for: .milliseconds(20))
+            guard try await becomesTrue({ try output.contains(text) }) else {
+                throw ClusterUnderTest.Failed(description: "no \"\(text)\" in \"\(try output)\"")
             }
         }
     }
@@ -97,15 +93,15 @@ import Testing
             let watch = try session.start("watch", "-i", input: Pipe())
             try watch.write("watch a")
             try watch.write("watch --prev-kv --prefix b")
-            try await Task.sleep(for: .milliseconds(500))
+            try await session.server.awaitOpenWatches(2)
             for (key, value) in [("a", "1"), ("b/1", "1"), ("c", "1"), ("b/1", "2")] {
                 try await session.run("put", key, value)
-                try await Task.sleep(for: .milliseconds(50))
+                if key != "c" { try await watch.wait(for: "\(key)\n\(value)\n") }
             }
             try await session.run("del", "b/1")
-            try await watch.wait(for: "DELETE")
+            try await watch.wait(for: "DELETE\nb/1\n2\nb/1\n\n")
             try watch.write("watch --rev 2 c")
-            try await watch.wait(for: "\nc\n")
+            try await watch.wait(for: "\nc\n1\n")
             return [try await watch.end()]
         }
         if let printed { #expect(printed[0].split(separator: "\n").count { $0 == "PUT" } == 4) }
@@ -140,15 +136,22 @@ import Testing
 
     @Test(arguments: ["3.5", "3.4"]) func keptLease(version: String) async throws {
         _ = try await compare(version, "a lease that is kept alive") { session in
-            let lease = String(try await session.run("lease", "grant", "2").split(separator: " ")[1])
-            try await session.run("put", "--lease", lease, "k", "v")
-            let keeper = try session.start("lease", "keep-alive", lease)
-            try await Task.sleep(for: .seconds(5))
+            func keep(_ key: String) async throws -> (lease: String, keeper: Command) {
+                let lease = String(try await session.run("lease", "grant", "6").split(separator: " ")[1])
+                let keeper = try session.start("lease", "keep-alive", lease)
+                try await keeper.wait(for: "keepalived")
+                try await session.run("put", "--lease", lease, key, "v")
+                return (lease, keeper)
+            }
+            // Without its renewals the older lease would end first.
+            let (lease, keeper) = try await keep("k")
+            _ = try await keep("left").keeper.end()
+            let watch = try session.start("watch", "--rev", "1", "left")
+            try await watch.wait(for: "DELETE\nleft\n\n")
             let kept = try await session.run("get", "k")
             let lines = try await keeper.end().replacing(lease, with: "LEASE").split(separator: "\n")
             let said = Set(lines.map(String.init))
-            let watch = try session.start("watch", "k")
-            try await watch.wait(for: "DELETE")
+            #expect(kept == "k\nv\n")
             return [kept] + said.sorted() + [try await watch.end()]
         }
     }
@@ -170,12 +173,15 @@ import Testing
                     )
                     for i in 0..<20 { try await from.run("put", "k/\(i)", "old") }
                     let mirror = try from.start("make-mirror", target.endpoint)
-                    try await Task.sleep(for: .milliseconds(500))
+                    func awaitCopy(of key: String) async throws {
+                        let isCopied = try await becomesTrue { try await !to.run("get", key).isEmpty }
+                        try #require(isCopied, "\(key) from \(source.program)")
+                    }
+                    try await awaitCopy(of: "k/9")
                     for i in 0..<20 where i % 3 > 0 { try await from.run("put", "k/\(i)", "new \(i)") }
                     try await from.run("del", "k/1", "k/13")
                     try await from.run("put", "last", "1")
-                    let deadline = ContinuousClock.now + .seconds(10)
-                    while try await to.run("get", "last").isEmpty, ContinuousClock.now < deadline {}
+                    try await awaitCopy(of: "last")
                     let there = try await to.run("get", "--prefix", "")
                     let here = try await from.run("get", "--prefix", "")
                     #expect(there == here, "from \(source.program) to \(target.program)")

@@ -25,7 +25,7 @@ import Testing
         let result = try await Subprocess.run(
             python,
             ["\(PackageFiles.root)/Tests/Systems/Clients/patroni_session.py"] + processes + members.map(\.endpoint),
-            timeout: .seconds(300))
+            environment: PythonClientTests.environment(for: "patroni"), timeout: patience * 3)
         if result.status == 77, !result.signalled {
             return print("skipped: Patroni (no PostgreSQL; get it with `apt-get install postgresql`)")
         }

@@ -39,7 +39,7 @@ import Testing
     static func environment(for package: String) -> [String: String] {
         // What protobuf's compiler made for etcd3 in 2020 works with the interpreter's own implementation only.
         [
-            "PYTHONPATH": "\(PackageFiles.root)/.build/peers/\(package)",
+            "PYTHONPATH": "\(PackageFiles.root)/.build/peers/\(package):\(PackageFiles.root)/Tests/Helpers/Python",
             "PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION": package == "etcd3" ? "python" : "upb",
         ]
     }

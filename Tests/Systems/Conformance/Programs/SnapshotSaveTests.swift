@@ -21,12 +21,11 @@ import Testing
         let writer = Task {
             let client = try await UnaryClient.connect(to: server)
             var count = 0
-            while !Task.isCancelled {
+            repeat {
                 _ = try await client.call(EdgeCase.put("during/\(count % 100)", value: large))
                 count += 1
-            }
+            } while !Task.isCancelled
             await client.close()
-            return count
         }
         let file = directory + "/saved"
         let save = try await Subprocess.run(
@@ -34,7 +33,7 @@ import Testing
         #expect(save.status == 0, "\(save.errorText)")
         #expect(save.text.contains("Snapshot saved at \(file)"))
         writer.cancel()
-        #expect(try await writer.value > 0)
+        try await writer.value
         await server.stop()
 
         let status = try await Subprocess.run(etcdutl, ["snapshot", "status", file, "-w", "json"])

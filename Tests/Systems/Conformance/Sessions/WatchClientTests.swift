@@ -41,12 +41,23 @@ import Testing
                 outputPath: output, errorPath: output + ".err")
             children.append((name, child, output))
         }
-        try await Task.sleep(for: .milliseconds(1000))
+        /// Puts a value in the range of each watch, and waits until all have printed it.
+        func fence(_ value: String) async throws {
+            for key in ["c", "a"] { _ = try await run("put", key, value) }
+            for (name, _, output) in children {
+                let last = "\(name == "a range" ? "c" : "a")\n\(value)\n"
+                let isPrinted = try await becomesTrue {
+                    try String(contentsOfFile: output, encoding: .utf8).hasSuffix(last)
+                }
+                try #require(isPrinted, "\(program): \(name)")
+            }
+        }
+        try await server.awaitOpenWatches(watches.count)
         var printed: [String: String] = [:]
         for (key, value) in [("a", "1"), ("b", "1"), ("a", "2"), ("d", "1")] { _ = try await run("put", key, value) }
         printed["deleted"] = try await run("del", "a", "c")
 
-        let lease = try await run("lease", "grant", "100").split(separator: " ")[1]
+        let lease = try await run("lease", "grant", "1000").split(separator: " ")[1]
         _ = try await run("put", "--lease", "\(lease)", "a", "leased")
         let keys = try await run("lease", "timetolive", "\(lease)", "--keys")
         printed["keys of the lease"] = "\(keys.contains("attached keys([a])"))"
@@ -55,13 +66,14 @@ import Testing
         printed["revoked"] = try await run("lease", "revoke", "\(lease)").replacing("\(lease)", with: "LEASE")
         printed["gone"] = try await run("lease", "timetolive", "\(lease)").replacing("\(lease)", with: "LEASE")
         printed["locked"] = try await run("lock", "name", "echo", "held")
+        try await fence("before the compaction")
         printed["compacted"] = try await run("compact", "5")
 
-        try await Task.sleep(for: .milliseconds(500))
+        try await fence("after the compaction")
         for (name, child, output) in children {
             #expect(child.isRunning, "\(program): the watch \"\(name)\" ended")
             child.signal(.terminate)
-            _ = await child.waitForEnd(timeout: .seconds(5))
+            _ = await child.waitForEnd()
             printed[name] = try String(contentsOfFile: output, encoding: .utf8)
                 // The keys of locks have the ID of a lease in them.
                 .replacing(/name\/[0-9a-f]+/, with: "name/LEASE")
@@ -69,5 +81,16 @@ import Testing
         #expect(server.isRunning, "\(program) ended")
         await server.stop()
         return printed
+    }
+}
+
+extension TestServer {
+    /// Waits until the server has `count` watches. etcdctl does not print that it has created one.
+    func awaitOpenWatches(_ count: Int) async throws {
+        let areOpen = try await becomesTrue {
+            let page = try await RawHTTP.ask("GET", "/metrics", port: options.clientPort)
+            return page?.body.contains("etcd_debugging_mvcc_watcher_total \(count)\n") ?? false
+        }
+        try #require(areOpen, "\(program) does not have \(count) watches")
     }
 }

@@ -6,6 +6,9 @@ import Testing
 
 /// What a Martlet is asked for has the same effect on etcds beside it, in whatever form the client writes it.
 @Suite(.serialized) struct CanonicalEntryTests {
+    /// A stall of a second causes no election.
+    private static let arguments = ["--election-timeout", "3000"]
+
     private struct Step {
         var name: String
         var path: String
@@ -59,7 +62,7 @@ import Testing
     @Test func etcdsDoTheSame() async throws {
         guard let martlet = Programs.martlet(for: "odd requests"), let etcd = Programs.etcd35(for: "odd requests")
         else { return }
-        try await ClusterUnderTest.with([martlet, etcd, etcd]) { cluster in
+        try await ClusterUnderTest.with([martlet, etcd, etcd], arguments: Self.arguments) { cluster in
             for key in ["a", "b", "c", "d", "e", "f"] { try await cluster.put(key, "v", at: 0) }
             // Now revision 2 is compacted, and 6 is an earlier one that is not.
             let _: Etcdserverpb_CompactionResponse = try await cluster.ask(
@@ -98,7 +101,7 @@ import Testing
     @Test func answersOfTransactionsWithRevisions() async throws {
         guard let martlet = Programs.martlet(for: "reads in writes"), let etcd = Programs.etcd35(for: "reads in writes")
         else { return }
-        try await ClusterUnderTest.with([martlet, etcd]) { cluster in
+        try await ClusterUnderTest.with([martlet, etcd], arguments: Self.arguments) { cluster in
             var answers: [Etcdserverpb_TxnResponse] = []
             for i in 0..<2 {
                 try await cluster.put("old", "1", at: i)

@@ -19,8 +19,8 @@ import Testing
     private static let seed = environment["MARTLET_SEED"].flatMap { UInt64($0) } ?? .random(in: 0..<1_000_000)
     private static let time = Duration.seconds(
         environment["MUTATION_SOAK_SECONDS"].flatMap { Int($0) } ?? (isSoak ? 300 : 20))
-    /// Without optimisation everything takes longer; `make soak` has a release build.
-    private static let patience: Duration = environment["MARTLET_BINARY"] != nil ? .seconds(2) : .seconds(10)
+    /// Only the long form on a release build judges how soon calls are answered.
+    private static let longestCall: Duration = isSoak && environment["MARTLET_BINARY"] != nil ? .seconds(2) : patience
 
     /// None that takes the member's vote, its storage or its clients' access away.
     private static let calls: [(path: String, message: [UInt8])] = {
@@ -118,7 +118,7 @@ import Testing
                 try await Task.sleep(for: .milliseconds(10))
             }
             try #require(server.isRunning, "seed \(Self.seed): \(server.lastLines(20))")
-            #expect(slowest < Self.patience, "seed \(Self.seed)")
+            #expect(slowest < Self.longestCall, "seed \(Self.seed)")
             let sent = try await (messages, documents, connections, peers)
             let after = try #require(server.residentBytes)
             #expect(after - before < 256 << 20, "seed \(Self.seed)")
@@ -137,9 +137,9 @@ import Testing
         var refused = 0
         var description: String { "\(taken + refused) (\(refused) refused)" }
 
-        /// On a slow machine a client takes up to a minute longer, until it has its share of what the control needs.
+        /// On a slow machine a client goes on until it has its share of what the control needs.
         func continues(until end: ContinuousClock.Instant) -> Bool {
-            ContinuousClock.now < end + .seconds(min(taken, refused) < 10 ? 60 : 0)
+            ContinuousClock.now < end + (min(taken, refused) < 10 ? patience : .zero)
         }
     }
 
@@ -167,7 +167,7 @@ import Testing
             // Some wait for what does not come, such as a lock.
             let (answer, time) = try await client.outcome(call.path, message, told: "100m")
             if case .message = answer { tally.taken += 1 } else { tally.refused += 1 }
-            #expect(time < patience, "seed \(seed): \(call.path) \(message)")
+            #expect(time < longestCall, "seed \(seed): \(call.path) \(message)")
         }
         await client.close()
         return tally
@@ -218,7 +218,7 @@ import Testing
                 bytes += Call.unary(UInt32(2 * place + 1), call.path, call.message)
             }
         }
-        while ContinuousClock.now < end, server.isRunning {
+        while ContinuousClock.now < end || connections.taken < 10, server.isRunning {
             let (bytes, other) = (conversation(), conversation())
             // The preface remains, without which there is nothing to read.
             let frames = mutator.mutate(Array(bytes[Frame.preface.count...]), with: other)

@@ -8,7 +8,7 @@ import TestSupport
 /// A client of one server that makes each call as one of several users.
 struct AuthClient: Sendable {
     let connection: UnaryClient
-    var timeout: TimeAmount = .seconds(20)
+    var timeout: TimeAmount = TimeAmount(patience)
 
     static func connect(to server: TestServer) async throws -> AuthClient {
         AuthClient(connection: try await UnaryClient.connect(to: server))
@@ -87,9 +87,14 @@ struct AuthClient: Sendable {
             "Auth/AuthEnable", Etcdserverpb_AuthEnableRequest(), as: Etcdserverpb_AuthEnableResponse.self)
     }
 
+    /// Returns when the member has applied all that is committed. A linearizable read does that even if it is refused.
+    func catchUp() async throws {
+        _ = try await call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("a".utf8) })
+    }
+
     /// The first message of any call, or the status that ended it; nil when neither comes in time.
     func first(
-        _ path: String, _ request: [UInt8], token: String?, timeout: TimeAmount = .seconds(1)
+        _ path: String, _ request: [UInt8], token: String?, timeout: TimeAmount = TimeAmount(patience)
     ) async throws -> Answer? {
         let (events, continuation) = AsyncStream<Answer?>.makeStream()
         let stream = connection.open(path, metadata: token.map { [("token", $0)] } ?? []) { event in

@@ -73,6 +73,8 @@ import Testing
             try await clients[1].addRole("keys", prefix: "k/")
             try await clients[2].addUser("alice", "a", roles: ["keys"])
             try await clients[0].enable()
+            // etcd ignores tokens until it has applied that.
+            try await clients[1].catchUp()
             let put = Etcdserverpb_PutRequest.with { $0.key = Data("k/1".utf8) }
             let foreign = Etcdserverpb_PutRequest.with { $0.key = Data("l".utf8) }
             for round in 0..<20 {

@@ -52,10 +52,8 @@ import Testing
                     }
                 }
                 // etcd 3.5.1 also refuses a revocation that a member received before it had applied the last change of
-                // the users. A linearizable read lets the member catch up, even if the read is refused.
-                if isWithin35, step.path == "Lease/LeaseRevoke" {
-                    _ = try await client.call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data("a".utf8) })
-                }
+                // the users.
+                if isWithin35, step.path == "Lease/LeaseRevoke" { try await client.catchUp() }
                 let answer = try await client.call(step.path, step.request, token: step.user.flatMap { tokens[$0] })
                 recent = recent.suffix(60) + ["\(number) at \(cluster.members[member]): \(step.text): \(answer)"]
                 guard case .message(let bytes) = answer else { continue }

@@ -1,5 +1,6 @@
 import Foundation
 import MartletEtcdProto
+import NIOCore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -164,7 +165,11 @@ import Testing
             ]
             for row in Self.rows {
                 for (user, token) in tokens {
-                    let answer = try await client.first("/\(row.path)", row.request.serializedBytes(), token: token)
+                    // The user before root still holds the lock.
+                    let waits = user == "root" && row.path == "v3lockpb.Lock/Lock"
+                    let answer = try await client.first(
+                        "/\(row.path)", row.request.serializedBytes(), token: token,
+                        timeout: waits ? .seconds(1) : TimeAmount(patience))
                     #expect(Self.refusal(answer) == Self.expected(row, user), "\(row.path) by \(user)")
                 }
             }

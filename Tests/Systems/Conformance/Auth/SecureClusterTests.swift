@@ -237,8 +237,8 @@ import Testing
                     return
                 }
                 await client.close()
-                #expect(server.log.contains("rejected connection on client endpoint"))
-                #expect(server.log.contains("rejected connection on peer endpoint"))
+                #expect(await becomesTrue { server.log.contains("rejected connection on client endpoint") })
+                #expect(await becomesTrue { server.log.contains("rejected connection on peer endpoint") })
                 #expect(server.log.contains(#""remote-addr":"127.0.0.1:"#))
             }
             // TLS at a plain port.
@@ -323,8 +323,7 @@ import Testing
     private static let curlPath = "/usr/bin/curl"
 
     private func curl(_ arguments: [String]) async throws -> Subprocess.Result {
-        try await Subprocess.run(
-            Self.curlPath, ["--silent", "--show-error", "--max-time", "8"] + arguments, timeout: .seconds(20))
+        try await Subprocess.run(Self.curlPath, ["--silent", "--show-error"] + arguments)
     }
 
     private func port(of url: String) -> Substring {

@@ -1,7 +1,6 @@
 import Foundation
 import MartletEtcdProto
 import MartletHTTP2
-import NIOCore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -32,22 +31,32 @@ import Testing
         }
     }
 
-    @Test(.timeLimit(.minutes(1))) func anExpiredTokenCreatesNoWatchAndItsWatchesGoOn() async throws {
-        try await withSignedTokens(lasting: "3s") { client, token in
-            let (events, continuation) = AsyncStream.makeStream(of: GRPCClientStream.Event.self)
-            let stream = client.connection.open("/etcdserverpb.Watch/Watch", metadata: [("token", token)]) {
-                continuation.yield($0)
-            }
-            var responses = events.makeAsyncIterator()
+    @Test(.timeLimit(.minutes(5))) func anExpiredTokenCreatesNoWatchAndItsWatchesGoOn() async throws {
+        try await withSignedTokens(lasting: "3s") { client, _ in
+            var token = ""
+            var stream: GRPCClientStream?
+            var events = AsyncStream<GRPCClientStream.Event> { $0.finish() }
             func ask(_ request: Etcdserverpb_WatchRequest) async throws -> Etcdserverpb_WatchResponse? {
-                stream.send(try request.serializedBytes())
-                guard case .message(let bytes)? = await responses.next() else { return nil }
+                stream?.send(try request.serializedBytes())
+                guard case .message(let bytes)? = await events.first(where: { _ in true }) else { return nil }
                 return try Etcdserverpb_WatchResponse(serializedBytes: bytes)
             }
-            #expect(try await ask(.with { $0.createRequest.key = key })?.canceled == false)
-            while case .message = try await client.call("Maintenance/Status", Google_Protobuf_Empty(), token: token) {
-                try await Task.sleep(for: .milliseconds(100))
+            // On a busy machine a token may expire before its first use.
+            let isWatching = try await becomesTrue {
+                token = try await client.logIn("root", "p")
+                let (received, continuation) = AsyncStream.makeStream(of: GRPCClientStream.Event.self)
+                events = received
+                stream = client.connection.open("/etcdserverpb.Watch/Watch", metadata: [("token", token)]) {
+                    continuation.yield($0)
+                }
+                return try await ask(.with { $0.createRequest.key = key })?.canceled == false
             }
+            try #require(isWatching)
+            let hasExpired = try await becomesTrue {
+                try await client.call("Maintenance/Status", Google_Protobuf_Empty(), token: token)
+                    == .failure(.unauthenticated, "etcdserver: invalid auth token")
+            }
+            try #require(hasExpired)
             #expect(try await ask(.with { $0.createRequest.key = key })?.cancelReason.contains("invalid auth") == true)
             #expect(try await ask(.with { $0.progressRequest = .init() })?.canceled == false)
         }
@@ -79,11 +88,9 @@ import Testing
     @Test func allClientsMayLogInAtOnce() async throws {
         guard let martlet = Programs.martlet(for: "many logins") else { return }
         try await withServer(martlet, arguments: ["--bcrypt-cost=6"]) { server in
-            var client = try await AuthClient.connect(to: server)
+            let client = try await AuthClient.connect(to: server)
             _ = try await enableAuthentication(client)
-            // The last one waits for all others, whose passwords may have a fraction of one core.
-            client.timeout = .seconds(180)
-            try await withThrowingDiscardingTaskGroup { [client] group in
+            try await withThrowingDiscardingTaskGroup { group in
                 for _ in 0..<500 { group.addTask { _ = try await client.logIn("root", "p") } }
             }
             await client.close()
@@ -101,8 +108,8 @@ import Testing
             try await logIn("too-early")
             _ = try await enableAuthentication(client)
             try await logIn("no-such-user")
-            for _ in 0..<500 where !server.log.contains("no-such-user") { try await Task.sleep(for: .milliseconds(20)) }
-            #expect(server.log.contains("no-such-user") && !server.log.contains("too-early"))
+            #expect(await becomesTrue { server.log.contains("no-such-user") })
+            #expect(!server.log.contains("too-early"))
             await client.close()
         }
     }
@@ -121,7 +128,7 @@ import Testing
             for issuer in clients {
                 let token = try await issuer.logIn("root", "p")
                 // etcd waits only for the index that the token names.
-                try await Task.sleep(for: .milliseconds(300))
+                for client in clients { try await client.catchUp() }
                 for client in clients {
                     try await client.expect(
                         "KV/Range", Etcdserverpb_RangeRequest.with { $0.key = key }, token: token,

@@ -25,25 +25,20 @@ import Testing
         func lines() -> [Substring] {
             (try? String(contentsOfFile: view, encoding: .utf8))?.split(separator: "\n") ?? []
         }
-        func wait(_ what: String, until condition: () async -> Bool) async throws {
-            let deadline = ContinuousClock.now + .seconds(30)
-            while await !condition() {
-                guard ContinuousClock.now < deadline, script.isRunning else {
-                    script.signal(.terminate)
-                    _ = await script.waitForEnd(timeout: .seconds(10))
-                    throw ClusterUnderTest.Failed(description: "waited for \(what): \(lines().suffix(20))")
-                }
-                try? await Task.sleep(for: .milliseconds(20))
-            }
-        }
-        try await wait("all members in the view") {
+        func showsAllMembers() -> Bool {
             let lines = lines()
             return (1...count).allSatisfy { i in
                 lines.contains { $0.hasPrefix("m\(i) | ") && $0.contains("ready to serve client requests") }
             }
         }
+        _ = await becomesTrue { showsAllMembers() || !script.isRunning }
+        guard showsAllMembers() else {
+            script.signal(.terminate)
+            _ = await script.waitForEnd()
+            throw ClusterUnderTest.Failed(description: "waited for all members in the view: \(lines().suffix(20))")
+        }
         let endpoints = ports.map { "http://127.0.0.1:\($0)" }.joined(separator: ",")
-        #expect(lines().contains("cluster | martletctl --endpoints \(endpoints) member list"))
+        #expect(await becomesTrue { lines().contains("cluster | martletctl --endpoints \(endpoints) member list") })
 
         let writer = try await UnaryClient.connect(port: ports[0], security: nil)
         let put = Etcdserverpb_PutRequest.with {
@@ -66,7 +61,7 @@ import Testing
         }
 
         script.signal(.terminate)
-        #expect(await script.waitForEnd(timeout: .seconds(20)) != nil, "it does not end")
+        #expect(await script.waitForEnd() != nil, "it does not end")
         for port in ports {
             await #expect(throws: NIOConnectionError.self, "a member has been left behind") {
                 try await RawHTTP.ask("GET", "/version", port: port)

@@ -15,6 +15,7 @@ import Testing
         version == "3.5" ? Programs.etcd35(for: purpose) : Programs.etcd34(for: purpose)
     }
 
+    /// `MemberTests.EndedLeaderTests` bounds the time without a leader, on a simulated clock.
     @Test func threeMembersReplicateAndLoseTheirLeader() async throws {
         guard let martlet = Programs.martlet(for: "a cluster of three") else { return }
         try await ClusterUnderTest.with([martlet, martlet, martlet]) { cluster in
@@ -27,22 +28,19 @@ import Testing
             let load = ClusterLoad(cluster.members.compactMap(\.server))
             let writing = Task { await load.run() }
             let first = try await cluster.leader()
-            load.forgetGap()
             await cluster.crash(first)
             load.use(cluster.members.compactMap(\.server))
             let before = load.acknowledged.count
             try await cluster.wait("writes after the leader's death") { load.acknowledged.count > before + 20 }
-            // Election timeouts are drawn from one to two times the set one, and a client notices after its own second.
-            #expect(load.longestGap < .seconds(4), "no write for \(load.longestGap)")
             try await cluster.restart(first)
 
             let second = try await cluster.leader()
-            load.forgetGap()
+            let leaving = try #require(cluster.members[second].server)
             await cluster.stop(second)
             load.use(cluster.members.compactMap(\.server))
-            try await Task.sleep(for: .seconds(1))
-            // It hands over before it goes.
-            #expect(load.longestGap < .seconds(2), "no write for \(load.longestGap) although the leader handed over")
+            #expect(leaving.log.contains("leadership transfer finished"), "\(leaving.lastLines(12))")
+            let atStop = load.acknowledged.count
+            try await cluster.wait("writes after the leader's stop") { load.acknowledged.count > atStop + 50 }
             try await cluster.restart(second)
             load.stop()
             await writing.value
@@ -106,8 +104,11 @@ import Testing
         try await ClusterUnderTest.with([martlet, etcd], arguments: ["--snapshot-count", "2000"]) { cluster in
             try await cluster.moveLeadership(to: 0)
             try await cluster.fill(Self.beyondTheLog, bytes: 100, at: 0)
+            // The load may have caused an election.
+            try await cluster.moveLeadership(to: 0)
             let i = try await cluster.join(etcd)
-            #expect(try #require(cluster.members[0].server).log.contains("sent database snapshot"))
+            let sender = try #require(cluster.members[0].server)
+            #expect(await becomesTrue { sender.log.contains("sent database snapshot") })
             try await cluster.expectEqualHashes("after the snapshot to Go")
             try await cluster.moveLeadership(to: i)
             for j in cluster.running { try await cluster.put("led/\(j)", "by etcd", at: j) }
@@ -129,14 +130,14 @@ import Testing
                 let gone = cluster.members[2]
                 try await cluster.remove(2)
                 let back = try TestServer(gone.program, gone.options)
-                let end = await back.waitForEnd(timeout: .seconds(20))
+                let end = await back.waitForEnd()
                 #expect(
                     end?.status == 0 && end?.signalled == false, "\(gone), cluster \(index): \(back.log.suffix(1000))")
                 #expect(back.log.contains("the member has been permanently removed from the cluster"))
                 if end == nil { await back.crash() }
                 // Now the data directory records the removal.
                 let again = try TestServer(gone.program, gone.options)
-                let secondEnd = await again.waitForEnd(timeout: .seconds(20))
+                let secondEnd = await again.waitForEnd()
                 #expect(secondEnd?.status == 0, "\(gone): \(again.log.suffix(1000))")
                 if secondEnd == nil { await again.crash() }
             }
@@ -163,6 +164,7 @@ import Testing
             let writing = Task { await load.run() }
             try await replaceAll(in: cluster, by: martlet, load)
             if Self.isSoak { try await replaceAll(in: cluster, by: etcd, load) }
+            try await cluster.wait("enough writes") { load.acknowledged.count > 50 }
             load.stop()
             await writing.value
             try await expectAll(load, in: cluster)
@@ -194,6 +196,5 @@ import Testing
         let present = Set(response.kvs.map { String(decoding: $0.key, as: UTF8.self) })
         let lost = load.acknowledged.filter { !present.contains($0) }
         #expect(lost.isEmpty, "\(lost.count) acknowledged writes are lost")
-        #expect(load.acknowledged.count > 50)
     }
 }

@@ -1,6 +1,6 @@
 import Foundation
 import MartletEtcdProto
-import NIOCore
+import MartletHTTP2
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -37,22 +37,17 @@ import Testing
     }
 
     /// 3.5 lets whoever changes the record wait for an answer that it never gives; the change is made all the same.
-    private func askWithoutAnswer(
-        _ action: Etcdserverpb_DowngradeRequest.DowngradeAction, _ version: String = "", at i: Int,
-        _ cluster: ClusterUnderTest
-    ) async throws {
+    private func enableWithoutAnswer(_ version: String, at i: Int, _ cluster: ClusterUnderTest) async throws {
         let request = Etcdserverpb_DowngradeRequest.with {
-            $0.action = action
+            $0.action = .enable
             $0.version = version
         }
-        do {
-            let _: Etcdserverpb_DowngradeResponse = try await cluster.ask(
-                i, "Maintenance/Downgrade", request, timeout: .seconds(1))
-        } catch let error as ClusterUnderTest.Failed
-            where !["deadline", "timed out"].contains(where: error.description.contains)
-        {
-            throw error
-        } catch is ClusterUnderTest.Failed {}
+        let client = try await UnaryClient.connect(to: cluster.members[i].options)
+        let call = client.open("/etcdserverpb.Maintenance/Downgrade") { _ in }
+        call.send(try request.serializedBytes())
+        call.halfClose()
+        try await expectEnabled(true, cluster)
+        await client.close()
     }
 
     /// What etcd 3.5 begins is known to Martlet, and lets the version of the cluster be.
@@ -66,6 +61,10 @@ import Testing
         print("ran: a downgrade begun by \(etcd)")
         try await ClusterUnderTest.with([martlet, etcd, etcd]) { cluster in
             try await cluster.moveLeadership(to: 0)
+            try await cluster.wait("the version of the cluster") {
+                let answer = try await RawHTTP.ask("GET", "/version", port: cluster.members[1].options.clientPort)
+                return answer?.body.contains(#""etcdcluster":"3.5"#) == true
+            }
             try await expectEnabled(false, cluster)
             for i in 0..<2 {
                 #expect(try await ask(.validate, "3.3", at: i, cluster).contains("invalid downgrade target version"))
@@ -74,8 +73,7 @@ import Testing
             }
             // The target that 3.5 would take: nothing good comes of it.
             #expect(try await ask(.enable, "3.4.0", at: 0, cluster).contains("invalid downgrade target version"))
-            try await askWithoutAnswer(.enable, "3.4.0", at: 1, cluster)
-            try await expectEnabled(true, cluster)
+            try await enableWithoutAnswer("3.4.0", at: 1, cluster)
             for i in 0..<2 {
                 #expect(try await ask(.enable, "3.3", at: i, cluster).contains("invalid downgrade target version"))
             }

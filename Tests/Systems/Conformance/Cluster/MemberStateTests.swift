@@ -28,10 +28,7 @@ import Testing
             if call.method.isHealth, [Self.learner, Self.noLeader].contains(wanted) { return wanted }
             return call.method.service.hasPrefix("grpc.") ? .served : wanted
         }
-        let deadline = ContinuousClock.now + .seconds(20)
-        while walk.calls.contains(where: { wanted($0) != .held && $0.outcome() == nil }), .now < deadline {
-            try await Task.sleep(for: .milliseconds(20))
-        }
+        _ = await becomesTrue { walk.calls.allSatisfy { wanted($0) == .held || $0.outcome() != nil } }
         if walk.calls.contains(where: { wanted($0) == .held }) { try await Task.sleep(for: .milliseconds(500)) }
         for call in walk.calls {
             switch (wanted(call), call.outcome()) {
@@ -73,10 +70,11 @@ import Testing
         var options = TestServer.Options(dataDirectory: directory)
         options.initialCluster = "m1=\(options.peerURL),m2=http://127.0.0.1:\(LoopbackPorts.next())"
         let server = try TestServer(martlet, options)
-        while (try? await RawHTTP.ask("GET", "/livez", port: options.clientPort)) == nil {
+        let listens = try await becomesTrue {
             try #require(server.isRunning, "\(server.log)")
-            try await Task.sleep(for: .milliseconds(20))
+            return (try? await RawHTTP.ask("GET", "/livez", port: options.clientPort)) != nil
         }
+        try #require(listens)
         let walk = try await MethodWalk(at: options, token: nil)
         try await expect(walk, "founding") { _ in .held }
         #expect(await server.stop() != nil)

@@ -1,6 +1,5 @@
 import Foundation
 import MartletEtcdProto
-import NIOCore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -29,22 +28,18 @@ import Testing
             $0.peerUrls = urls
             $0.isLearner = true
         }.serializedBytes()
-        // etcd loses a change that follows closely on another one.
-        try await Task.sleep(for: .milliseconds(20))
+        try await client.awaitEndOfMembershipChange()
         let added: Etcdserverpb_MemberAddResponse
         switch try await client.call("/etcdserverpb.Cluster/MemberAdd", request) {
         case .failure(let code, let text): return "\(code): \(text)"
         case .message(let bytes): added = try Etcdserverpb_MemberAddResponse(serializedBytes: bytes)
         }
         let removal: [UInt8] = try Etcdserverpb_MemberRemoveRequest.with { $0.id = added.member.id }.serializedBytes()
-        for _ in 0..<5 {
-            try await Task.sleep(for: .milliseconds(20))
-            switch try await client.call("/etcdserverpb.Cluster/MemberRemove", removal, timeout: .seconds(2)) {
-            case .message, .failure(.notFound, _): return "\(added.member.peerUrls)"
-            case .failure: break
-            }
+        try await client.awaitEndOfMembershipChange()
+        if case .failure(_, let text) = try await client.call("/etcdserverpb.Cluster/MemberRemove", removal) {
+            throw ClusterUnderTest.Failed(description: "a learner could not be removed: \(text)")
         }
-        throw ClusterUnderTest.Failed(description: "a learner could not be removed")
+        return "\(added.member.peerUrls)"
     }
 
     @Test func areReadAsByEtcd() async throws {
@@ -137,6 +132,8 @@ import Testing
         let purpose = "founding with another token"
         for case let program? in [Programs.martlet(for: purpose), Programs.etcd35(for: purpose)] {
             try await ClusterUnderTest.with([program, program]) { cluster in
+                // After this read the other member knows that the first one has started.
+                _ = try await cluster.get("a", at: 1)
                 await cluster.stop(0)
                 var options = cluster.members[0].options
                 for (token, isRefused) in [("etcd-cluster", true), ("other", false)] {
@@ -153,6 +150,12 @@ import Testing
             }
         }
     }
+}
+
+extension UnaryClient {
+    /// etcd loses a change of the membership that is proposed between the answer to the one before and the end of that
+    /// one's turn in raft. Its list of alarms goes through the log, so it is answered in a later turn.
+    func awaitEndOfMembershipChange() async throws { _ = try await call("/etcdserverpb.Maintenance/Alarm", []) }
 }
 
 extension Array {

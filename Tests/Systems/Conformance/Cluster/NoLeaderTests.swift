@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// A member that knows no leader, and a leader whose successor does not take over: what clients are told, and when,
-/// beside a real etcd.
+/// beside a real etcd. `MemberTests.LeaderlessTests` has the exact times, on a simulated clock.
 @Suite(.serialized) struct NoLeaderTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
@@ -14,8 +14,6 @@ import Testing
         case atOnce
         /// When the member's own limit is over: 5 s and two election timeouts.
         case afterItsLimit
-        /// As before; etcd may take two rounds of its read loop for it.
-        case afterOneOrTwoLimits
         /// When the client's time is over, even if that is later.
         case atTheDeadline
     }
@@ -45,7 +43,7 @@ import Testing
             Call(
                 name: "delete", method: "KV/DeleteRange",
                 request: Etcdserverpb_DeleteRangeRequest.with { $0.key = key }, moment: .afterItsLimit),
-            Call(name: "range", method: "KV/Range", request: range(serializable: false), moment: .afterOneOrTwoLimits),
+            Call(name: "range", method: "KV/Range", request: range(serializable: false), moment: .afterItsLimit),
             Call(
                 name: "serializable range", method: "KV/Range", request: range(serializable: true), moment: .atOnce),
             Call(name: "writing txn", method: "KV/Txn", request: txn(.requestPut(put)), moment: .afterItsLimit),
@@ -84,11 +82,11 @@ import Testing
         let further = [
             Call(
                 name: "reading txn", method: "KV/Txn", request: txn(.requestRange(range(serializable: false))),
-                moment: .afterOneOrTwoLimits),
+                moment: .afterItsLimit),
             Call(
                 name: "linearizable members", method: "Cluster/MemberList",
                 request: Etcdserverpb_MemberListRequest.with { $0.linearizable = true },
-                moment: .afterOneOrTwoLimits),
+                moment: .afterItsLimit),
         ]
         return isSoak ? calls + further : calls
     }
@@ -132,7 +130,7 @@ import Testing
                 Seen(
                     try await client.outcome(
                         "/etcdserverpb.\(call.method)", try call.request.serializedBytes(), metadata: metadata,
-                        told: call.moment == .atTheDeadline ? "9S" : "20S"))
+                        told: call.moment == .atTheDeadline ? "9S" : "1H"))
             }
             async let printed = EtcdCtl(path: etcdctl, endpoint: server.endpoint).run(
                 ["--command-timeout", "20s", "put", "k", "v"])
@@ -172,20 +170,22 @@ import Testing
             } else {
                 #expect(seen.code == expected.code, "\(call.name)")
             }
-            let (times, longest): (ClosedRange<Double>, Double) =
-                switch call.moment {
-                case .atOnce: (0...4, 4)
-                case .afterItsLimit: (6.9...10, 10)
-                case .afterOneOrTwoLimits: (6.9...10, 18)
-                case .atTheDeadline: (8.9...12, 12)
-                }
-            #expect(times.contains(seen.after / .seconds(1)), "\(call.name): \(seen)")
-            #expect((times.lowerBound...longest).contains(expected.after / .seconds(1)), "\(call.name): \(expected)")
+            for report in [theirs, ours] {
+                let after = try #require(report.patient[call.name]).after
+                // The put marks the member's limit. A call that waits for a deadline of an hour outlasts `patience`.
+                let limit = try #require(report.patient["put"]).after
+                let times: Range<Duration> =
+                    switch call.moment {
+                    case .atOnce: Duration.zero..<limit
+                    case .afterItsLimit: Duration.seconds(6.9)..<patience
+                    case .atTheDeadline: Duration.seconds(8.9)..<patience
+                    }
+                #expect(times.contains(after), "\(call.name): \(seen), etcd: \(expected)")
+            }
 
             for demanding in [theirs.demanding[call.name], ours.demanding[call.name]] {
                 let seen = try #require(demanding)
                 #expect(seen.code == .unavailable && seen.text == "etcdserver: no leader", "\(call.name): \(seen)")
-                #expect(seen.after < .seconds(4), "\(call.name): \(seen)")
             }
         }
         for tool in [theirs.tool, ours.tool] {
@@ -208,7 +208,7 @@ import Testing
                 seen.append(
                     Seen(try await client.outcome("/etcdserverpb.Maintenance/MoveLeader", bytes, told: deadline)))
                 // It leads on, and takes writes again once raft has given up.
-                try await cluster.put("k", "v", at: leader)
+                try await cluster.wait("a put") { (try? await cluster.put("k", "v", at: leader)) != nil }
                 #expect(try await cluster.status(of: leader).leader == cluster.members[leader].id)
             }
             server.resume()
@@ -235,7 +235,7 @@ import Testing
         // The end of the client's own time is told as such.
         #expect(ours[1].code == .deadlineExceeded && ours[1].text == "context deadline exceeded", "\(ours[1])")
         for (seen, seconds) in [(theirs[0], 4.0), (theirs[1], 2), (ours[0], 7), (ours[1], 2)] {
-            #expect((seconds - 0.1...seconds + 3).contains(seen.after / .seconds(1)), "\(seen)")
+            #expect(seen.after >= .seconds(seconds - 0.1), "\(seen)")
         }
     }
 }

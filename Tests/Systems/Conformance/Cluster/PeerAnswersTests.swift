@@ -32,23 +32,10 @@ import Testing
                     $0.isLearner = true
                 })
             removed = added.member.id
-            try await Self.remove(removed, client)
+            try await client.awaitEndOfMembershipChange()
+            let _: Etcdserverpb_MemberRemoveResponse = try await Self.call(
+                client, "MemberRemove", Etcdserverpb_MemberRemoveRequest.with { $0.id = added.member.id })
             await client.close()
-        }
-
-        /// etcd loses a change of the membership that is proposed in the moment between the answer to the one before
-        /// and the end of that one's turn in raft, and lets its client wait: it is asked for again.
-        private static func remove(_ id: UInt64, _ client: UnaryClient) async throws {
-            let request: [UInt8] = try Etcdserverpb_MemberRemoveRequest.with { $0.id = id }.serializedBytes()
-            var answer: Answer
-            var attempts = 0
-            repeat {
-                attempts += 1
-                answer = try await client.call("/etcdserverpb.Cluster/MemberRemove", request, timeout: .seconds(3))
-                if case .message = answer { return }
-                if case .failure(.notFound, _) = answer, attempts > 1 { return }
-            } while attempts < 5
-            throw ClusterUnderTest.Failed(description: "MemberRemove: \(answer)")
         }
 
         private static func call<Response: SwiftProtobuf.Message>(
@@ -204,11 +191,12 @@ import Testing
                 var statuses: Set<Substring> = []
                 for question in Self.questions {
                     let asked = "\(question.method) \(question.path) \(question.headers) \(question.body ?? [])"
-                    var expected = try await theirs.answer(to: question)
-                    // As with the removal; here etcd gives up after five seconds.
-                    for _ in 0..<3 where question.path.contains("/promote/") && expected.hasPrefix("500") {
-                        expected = try await theirs.answer(to: question)
+                    if question.path.contains("/promote/") {
+                        let client = try await UnaryClient.connect(to: reference)
+                        try await client.awaitEndOfMembershipChange()
+                        await client.close()
                     }
+                    let expected = try await theirs.answer(to: question)
                     let answer = try await ours.answer(to: question)
                     statuses.insert(answer.prefix(3))
                     if let since36 = question.since36 {

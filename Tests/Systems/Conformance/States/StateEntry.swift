@@ -81,9 +81,22 @@ struct StateEntry {
         _ = try? await writer.put("other", ByteString(bytes: Data(count: bytes)))
     }
 
+    /// Returns when both other members have applied the change. An election may lose the request, or only its answer.
+    private func changeMembers(toCount count: Int, by change: () async throws -> Void) async throws {
+        let request: Etcdserverpb_MemberListRequest = .with { $0.linearizable = true }
+        try await cluster.wait("\(count) members") {
+            try? await change()
+            for i in 1...2 {
+                let list: Etcdserverpb_MemberListResponse? = try? await cluster.ask(i, "Cluster/MemberList", request)
+                if list?.members.count != count { return false }
+            }
+            return true
+        }
+    }
+
     private func remove() async throws {
-        try await writer.removeMember(cluster.members[0].id)
-        _ = try #require(await sick.waitForEnd(timeout: .seconds(20)))
+        try await changeMembers(toCount: 2) { try await writer.removeMember(cluster.members[0].id) }
+        _ = try #require(await sick.waitForEnd())
     }
 
     private func wipe() async throws {
@@ -93,10 +106,8 @@ struct StateEntry {
 
     private func rejoinAsLearner() async throws {
         try await wipe()
-        try await writer.removeMember(cluster.members[0].id)
-        try await writer.addMember(peerURLs: [options.peerURL], asLearner: true)
-        // It asks either of them for the membership.
-        for i in 1...2 { _ = try await cluster.get("whole", at: i) }
+        try await changeMembers(toCount: 2) { try await writer.removeMember(cluster.members[0].id) }
+        try await changeMembers(toCount: 3) { try await writer.addMember(peerURLs: [options.peerURL], asLearner: true) }
         try cluster.launch(0) { $0.joins = true }
         try await awaitRead(toFailWith: "for learner")
     }
@@ -107,20 +118,27 @@ struct StateEntry {
         try await faulty.isolate(0)
         // etcd 3.5 keeps 5,000 entries for its followers, whatever its flags say.
         let count: Int = isLedByEtcd ? 5_200 : 120
-        try await withThrowingDiscardingTaskGroup { [writer] group in
-            for _ in 0..<40 { group.addTask { for _ in 0..<count / 40 { try await writer.put("other", "") } } }
+        await withDiscardingTaskGroup { [writer] group in
+            for _ in 0..<40 {
+                group.addTask {
+                    var puts: Int = 0
+                    while puts < count / 40, await becomesTrue({ (try? await writer.put("other", "")) != nil }) {
+                        puts += 1
+                    }
+                }
+            }
         }
         await cluster.crash(0)
         try await faulty.network.heal()
         try cluster.launch(0) { _ in }
-        try await cluster.wait("a snapshot", atMost: .seconds(40)) { try sick.log.contains("applied snapshot") }
+        try await cluster.wait("a snapshot") { try sick.log.contains("applied snapshot") }
     }
 
     private func awaitRead(
         toFailWith text: String, requiresLeader: Bool = false, after step: () async throws -> Void = {}
     ) async throws {
         let range: Etcdserverpb_RangeRequest = .with { $0.key = Data("whole".utf8) }
-        try await cluster.wait("a read that fails with `\(text)`", atMost: .seconds(90)) {
+        try await cluster.wait("a read that fails with `\(text)`") {
             try await step()
             return await failure(of: "KV/Range", range, requiresLeader: requiresLeader).contains(text)
         }

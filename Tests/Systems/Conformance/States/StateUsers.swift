@@ -138,7 +138,7 @@ final class StateUsers: Sendable {
         }
         let scrape: [String] =
             network.clientWrapper + [
-                "curl", "-s", "--noproxy", "*", "-m", "2", "127.0.0.1:\(Self.ports.backup)/metrics",
+                "curl", "-s", "--noproxy", "*", "127.0.0.1:\(Self.ports.backup)/metrics",
             ]
         try await wait("the backup") {
             let page: String = try await Subprocess.run(scrape[0], Array(scrape.dropFirst())).text
@@ -184,10 +184,8 @@ final class StateUsers: Sendable {
 
     private func wait(_ what: @autoclosure () -> String, until condition: () async throws -> Bool) async throws {
         let start: ContinuousClock.Instant = .now
-        let end: ContinuousClock.Instant = start + .seconds(45)
-        while try await !condition() {
-            guard .now < end else { throw Failed(description: "waited in vain for \(what())\n\(logs)") }
-            try await Task.sleep(for: .milliseconds(100))
+        guard try await becomesTrue(condition) else {
+            throw Failed(description: "waited in vain for \(what())\n\(logs)")
         }
         let seconds: Int64 = (.now - start).components.seconds
         if seconds >= 3 { longWaits.withLock { $0.append("\(seconds) s for \(what())") } }

@@ -135,10 +135,10 @@ import Testing
                 let _: Etcdserverpb_CompactionResponse = try await cluster.ask(
                     0, "KV/Compact", Etcdserverpb_CompactionRequest.with { $0.revision = revision - 5 })
             }
+            let server = try #require(cluster.members[0].server)
+            #expect(await becomesTrue { server.log.contains("finished peer corruption check") })
             load.stop()
             await writing.value
-            let server = try #require(cluster.members[0].server)
-            #expect(server.log.contains("finished peer corruption check"))
             for i in cluster.running { #expect(try await alarms(cluster, at: i) == []) }
             #expect(load.failures.isEmpty, "\(Set(load.failures))")
             try await cluster.expectEqualHashes()

@@ -152,12 +152,8 @@ import Testing
     }
 
     private func wait(_ what: String, until condition: () async throws -> Bool) async throws {
-        let deadline = ContinuousClock.now + .seconds(15)
-        while try await !condition() {
-            if ContinuousClock.now >= deadline {
-                throw DirectoryWorkshop.Failed(description: "waited in vain for \(what)")
-            }
-            try await Task.sleep(for: .milliseconds(20))
+        guard try await becomesTrue(condition) else {
+            throw DirectoryWorkshop.Failed(description: "waited in vain for \(what)")
         }
     }
 }

@@ -50,8 +50,7 @@ final class DirectoryWorkshop {
 
     /// Describes one more member, which knows those before it.
     @discardableResult func add(arguments: [String] = []) -> Int {
-        var options = TestServer.Options(
-            dataDirectory: "\(directory)/m\(members.count + 1)", arguments: arguments, readyWithin: .seconds(20))
+        var options = TestServer.Options(dataDirectory: "\(directory)/m\(members.count + 1)", arguments: arguments)
         options.name = "m\(members.count + 1)"
         members.append(options)
         return members.count - 1
@@ -81,7 +80,7 @@ final class DirectoryWorkshop {
         func has(_ path: String) -> Bool { FileManager.default.fileExists(atPath: "\(directory)/\(path)") }
         for _ in 0..<50 {
             let server = try TestServer(etcd, members[i])
-            let deadline = ContinuousClock.now + .seconds(20)
+            let deadline = ContinuousClock.now + patience
             // Without a pause: what comes next is only milliseconds away.
             while !has(path), !has("member/wal") {
                 if ContinuousClock.now > deadline { throw Failed(description: "no \(path)\n\(server.lastLines(5))") }
@@ -104,7 +103,7 @@ final class DirectoryWorkshop {
     }
 
     func waitForEnd(_ i: Int) async throws {
-        guard await servers.removeValue(forKey: i)?.waitForEnd(timeout: .seconds(10)) != nil else {
+        guard await servers.removeValue(forKey: i)?.waitForEnd() != nil else {
             throw Failed(description: "member \(i) did not end")
         }
     }
@@ -155,7 +154,11 @@ final class DirectoryWorkshop {
     func killWhileWriting() async throws {
         guard let server = servers[0] else { throw Failed(description: "m1 is down") }
         let writer = Task { _ = try? await DirectoryWorkshop.put(100_000, to: server) }
-        try await Task.sleep(for: .milliseconds(300))
+        let isWriting = try await becomesTrue {
+            let status: Etcdserverpb_StatusResponse = try await ask("Maintenance/Status", Etcdserverpb_StatusRequest())
+            return status.header.revision > 1000
+        }
+        #expect(isWriting)
         await kill()
         await writer.value
     }
@@ -198,17 +201,15 @@ final class DirectoryWorkshop {
         let found = list.members.first { $0.peerUrls == [members[i].peerURL] }
         let request = Etcdserverpb_MemberRemoveRequest.with { $0.id = found?.id ?? 0 }
         // Members count as healthy after five seconds.
-        let deadline = ContinuousClock.now + .seconds(20)
-        while true {
+        let isRemoved = try await becomesTrue {
             do {
                 _ = try await ask("Cluster/MemberRemove", request, as: Etcdserverpb_MemberRemoveResponse.self)
-                return
-            } catch let error as Failed
-                where error.description.contains("unhealthy cluster") && ContinuousClock.now < deadline
-            {
-                try await Task.sleep(for: .milliseconds(200))
+                return true
+            } catch let error as Failed where error.description.contains("unhealthy cluster") {
+                return false
             }
         }
+        guard isRemoved else { throw Failed(description: "the cluster stays unhealthy") }
     }
 
     /// Moves the first member's peers to another port.

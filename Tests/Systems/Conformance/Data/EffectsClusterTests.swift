@@ -34,7 +34,8 @@ import Testing
             }
             // Long enough for a probe in each direction.
             try await Task.sleep(until: start + .seconds(5))
-            let lines = etcdServer.log.split(separator: "\n").dropFirst(said)
+            // etcd takes a probe that is delayed by a second for a drift of the clock.
+            let lines = etcdServer.log.split(separator: "\n").dropFirst(said).filter { !$0.contains("clock drift") }
             #expect(
                 !lines.contains { line in ["martlet", "prob", "malformed", "\"error\""].contains { line.contains($0) }
                 },
@@ -43,8 +44,6 @@ import Testing
     }
 
     private static func metrics(of server: TestServer) async throws -> String {
-        try await Subprocess.run(
-            "/usr/bin/curl", ["-s", "http://\(server.endpoint)/metrics"], timeout: .seconds(10)
-        ).text
+        try await Subprocess.run("/usr/bin/curl", ["-s", "http://\(server.endpoint)/metrics"]).text
     }
 }

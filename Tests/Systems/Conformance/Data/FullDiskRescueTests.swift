@@ -32,7 +32,8 @@ struct FullDiskRescueTests {
 
             let full: TestServer = try await TestServer.start(martlet, options)
             try disk.fill()
-            try await run("yes | head -c 1000000 | martletctl put large")
+            try await run(
+                "yes | head -c 1000000 | martletctl --command-timeout=\(patience.components.seconds)s put large")
             if isLogApart {
                 let refusal: String = try await run("martletctl snapshot save old.db", status: 5)
                 #expect(refusal.contains("lacks the newest changes"), "\(refusal)")

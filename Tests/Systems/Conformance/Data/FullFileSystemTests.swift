@@ -1,6 +1,5 @@
 import Foundation
 import MartletEtcdProto
-import NIOCore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -40,15 +39,16 @@ struct FullFileSystemTests {
             while try await put(number), number < 400 {
                 number += 1
                 // A debug build writes its backend so slowly that the log would run ahead and take the reserve.
-                while try storedPuts() < number - 8, try await isReady() {
-                    try await Task.sleep(for: .milliseconds(20))
+                let mayGoOn = try await becomesTrue {
+                    if try storedPuts() >= number - 8 { return true }
+                    return try await !isReady()
                 }
+                try #require(mayGoOn)
             }
             // Longer than a single failed write is remembered.
             try await Task.sleep(for: .seconds(4))
             #expect(try await !isReady())
-            let backup = try await client.first(
-                "/etcdserverpb.Maintenance/Snapshot", [], token: nil, timeout: .seconds(5))
+            let backup = try await client.first("/etcdserverpb.Maintenance/Snapshot", [], token: nil)
             guard case .message? = backup else {
                 let answer = backup.map { "\($0)" } ?? "no answer"
                 throw ClusterUnderTest.Failed(description: "no backup after \(number) puts: \(answer)\n\(server.log)")
@@ -60,8 +60,7 @@ struct FullFileSystemTests {
             let deleted: Etcdserverpb_DeleteRangeResponse = try await client.expect("KV/DeleteRange", all)
             let compaction = Etcdserverpb_CompactionRequest.with { $0.revision = deleted.header.revision }
             try await client.expect("KV/Compact", compaction, as: Etcdserverpb_CompactionResponse.self)
-            let end = ContinuousClock.now + .seconds(30)
-            while try await !isReady(), ContinuousClock.now < end { try await Task.sleep(for: .milliseconds(100)) }
+            #expect(try await becomesTrue { try await isReady() })
             #expect(try await put(0))
             await client.close()
             await server.stop()
@@ -105,8 +104,7 @@ struct FullFileSystemTests {
         #expect(server.log.contains("the disk is full"))
 
         try disk.free()
-        let end = ContinuousClock.now + .seconds(20)
-        while try await !put(), ContinuousClock.now < end { try await Task.sleep(for: .milliseconds(100)) }
+        #expect(try await becomesTrue { try await put() })
         #expect(try await put())
         let total = try await count()
         await client.close()

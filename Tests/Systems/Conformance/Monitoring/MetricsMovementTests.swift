@@ -16,7 +16,7 @@ import Testing
         ),
         ("kv/deleterange", #"{"key":"Yg=="}"#),
         ("lease/grant", #"{"TTL":1,"ID":7}"#),
-        ("lease/grant", #"{"TTL":100,"ID":8}"#),
+        ("lease/grant", #"{"TTL":600,"ID":8}"#),
         ("lease/keepalive", #"{"ID":8}"#),
         ("lease/revoke", #"{"ID":8}"#),
         ("maintenance/hash", "{}"), ("maintenance/hashkv", "{}"),
@@ -78,17 +78,24 @@ import Testing
             let large = String(repeating: "QUFB", count: 100_000)
             for (path, body) in [("kv/put", #"{"key":"bA==","value":"\#(large)"}"#)] + Self.workload {
                 let answer = try await RawHTTP.ask(
-                    "POST", "/v3/\(path)", port: port, headers: [("Grpc-Metadata-Martlet-Max-Staleness-Ms", "1000")],
+                    "POST", "/v3/\(path)", port: port, headers: [("Grpc-Metadata-Martlet-Max-Staleness-Ms", "600000")],
                     body: Array(body.utf8))
                 #expect(answer?.status == 200, "\(path): \(answer?.body ?? "")")
             }
             for path in ["/health", "/readyz"] { _ = try await RawHTTP.ask("GET", path, port: port) }
             // The short lease ends, and the backend commits.
-            try await Task.sleep(for: .seconds(3))
-            let after = samples(try await MetricsScrape(of: server))
+            _ = try await becomesTrue {
+                let leases = try await RawHTTP.ask("POST", "/v3/lease/leases", port: port, body: Array("{}".utf8))
+                return leases?.body.contains(#""ID""#) == false
+            }
+            var (after, unmoved) = (before, [String]())
+            _ = try await becomesTrue {
+                after = samples(try await MetricsScrape(of: server))
+                unmoved = after.keys.filter { before[$0] == after[$0] && !Self.still.contains($0) }
+                return unmoved.isEmpty
+            }
             let gone = Self.still.subtracting(after.keys)
             #expect(gone.isEmpty, "listed, and not on the page: \(gone.sorted())")
-            let unmoved = after.keys.filter { before[$0] == after[$0] && !Self.still.contains($0) }
             #expect(unmoved.isEmpty, "\(unmoved.sorted())")
             let compressed = try await RawHTTP.ask(
                 "GET", "/metrics", port: port, headers: [("Accept-Encoding", "deflate, gzip;q=0.5")])

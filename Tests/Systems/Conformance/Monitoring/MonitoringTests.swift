@@ -39,10 +39,9 @@ import Testing
             await cluster.crash(2)
             let server = try #require(cluster.members[0].server)
             var missing = wanted
-            let deadline = ContinuousClock.now + .seconds(20)
-            while !missing.isEmpty, ContinuousClock.now < deadline {
+            _ = try await becomesTrue {
                 missing = wanted.subtracting(try await MetricsScrape(of: server).families.keys)
-                try await Task.sleep(for: .milliseconds(200))
+                return missing.isEmpty
             }
             #expect(missing.isEmpty, "\(missing.sorted())")
         }

@@ -12,7 +12,8 @@ import Testing
     ]
 
     /// All pages of a cluster after writes, a change of the leader, and a member that comes back.
-    private func pages(of program: ServerProgram) async throws -> [MetricsScrape] {
+    /// - Parameter awaited: families that appear some time after the start.
+    private func pages(of program: ServerProgram, with awaited: [String] = []) async throws -> [MetricsScrape] {
         var pages: [MetricsScrape] = []
         try await ClusterUnderTest.with([program, program, program]) { cluster in
             for i in cluster.running {
@@ -31,7 +32,11 @@ import Testing
             }
             try await cluster.restart(away)
             try await cluster.put("after", "v", at: away)
-            for i in cluster.running { pages.append(try await MetricsScrape(of: #require(cluster.members[i].server))) }
+            _ = try await becomesTrue {
+                pages = []
+                for server in cluster.members.compactMap(\.server) { pages.append(try await MetricsScrape(of: server)) }
+                return awaited.allSatisfy(families(pages).keys.contains)
+            }
         }
         return pages
     }
@@ -51,7 +56,9 @@ import Testing
             let etcd = Programs.etcd35(for: "metrics of a cluster")
         else { return }
         let theirs = families(try await pages(of: etcd))
-        let ours = families(try await pages(of: martlet))
+        // Those that 3.5 shows only after half a minute, or after a snapshot.
+        let late = ["etcd_network_peer_round_trip_time_seconds", "etcd_network_known_peers"]
+        let ours = families(try await pages(of: martlet, with: late))
         #expect(theirs.count > 20, "etcd shows \(theirs.keys.sorted())")
         for (name, family) in theirs.sorted(by: { $0.key < $1.key }) where !Self.exceptions.contains(name) {
             #expect(ours[name] == family, "\(name)")
@@ -59,10 +66,7 @@ import Testing
         for name in Self.exceptions {
             #expect(theirs[name] != nil && ours[name] == nil, "\(name) is no exception any more")
         }
-        // Those that 3.5 shows only after half a minute, or after a snapshot.
-        for name in ["etcd_network_peer_round_trip_time_seconds", "etcd_network_known_peers"] {
-            #expect(ours[name] != nil, "\(name)")
-        }
+        for name in late { #expect(ours[name] != nil, "\(name)") }
         print("metrics: \(theirs.count) families of etcd about server and peers, \(ours.count) of Martlet")
     }
 }

@@ -26,10 +26,7 @@ import Testing
             let client = try await UnaryClient.connect(to: server)
             _ = try await client.call(.put(.with { $0.key = .init("a".utf8) }))
             _ = try await client.call(.range(.with { $0.key = .init("a".utf8) }))
-            let deadline = ContinuousClock.now + .seconds(10)
-            while count("etcdserverpb.KV/Range", in: collector.received) == 0, ContinuousClock.now < deadline {
-                try await Task.sleep(for: .milliseconds(50))
-            }
+            #expect(await becomesTrue { count("etcdserverpb.KV/Range", in: collector.received) > 0 })
             let spans = collector.received
             #expect(count("shop", in: spans) > 0)
             // Only changes have stages.
@@ -73,10 +70,7 @@ import Testing
                     path: "/etcdserverpb.KV/Range", message: [0x0a, 1, 0x61], metadata: [("traceparent", header)]
                 ).get()
             }
-            let deadline = ContinuousClock.now + .seconds(10)
-            while collector.received.isEmpty, ContinuousClock.now < deadline {
-                try await Task.sleep(for: .milliseconds(50))
-            }
+            #expect(await becomesTrue { !collector.received.isEmpty })
             #expect(count("etcdserverpb.KV/Range", in: collector.received) == 1)
             let trace: [UInt8] = [0x0a, 16, 0x4b, 0xf9, 0x2f, 0x35, 0x77]
             #expect(collector.received.indices.contains { collector.received[$0...].starts(with: trace) })

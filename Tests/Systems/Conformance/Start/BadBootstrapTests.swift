@@ -213,11 +213,9 @@ import Testing
                 TestServer.Options(
                     dataDirectory: "\(directory)/data",
                     arguments: ["--initial-advertise-peer-urls", "http://nobody.invalid:1"]))
-            let deadline = ContinuousClock.now + .seconds(30)
-            while !server.log.contains("failed to resolve URL Host"), ContinuousClock.now < deadline {
-                try await Task.sleep(for: .milliseconds(20))
-            }
-            #expect(server.log.contains("failed to resolve URL Host"), "\(program): \(server.log.suffix(1000))")
+            #expect(
+                await becomesTrue { server.log.contains("failed to resolve URL Host") },
+                "\(program): \(server.log.suffix(1000))")
             await server.crash()
             print("ran: \(purpose), \(program)")
         }

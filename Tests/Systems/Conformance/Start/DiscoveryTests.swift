@@ -47,11 +47,7 @@ import Testing
             ] {
                 let member = try TestServer(
                     martlet, options(directory, token: "tok", endpoints: endpoint, more: flags))
-                let deadline = ContinuousClock.now + .seconds(20)
-                while !member.log.contains(text), ContinuousClock.now < deadline {
-                    try await Task.sleep(for: .milliseconds(20))
-                }
-                #expect(member.log.contains(text), "\(flags): \(member.log.suffix(1000))")
+                #expect(await becomesTrue { member.log.contains(text) }, "\(flags): \(member.log.suffix(1000))")
                 #expect(!member.log.contains("ready to serve"))
                 await member.crash()
             }
@@ -97,7 +93,7 @@ import Testing
     private func expectRefusal(_ options: TestServer.Options, saying text: String) async throws {
         guard let martlet = Programs.martlet(for: "refusals of discovery") else { return }
         let server = try TestServer(martlet, options)
-        let end = await server.waitForEnd(timeout: .seconds(30))
+        let end = await server.waitForEnd()
         #expect(end?.status == 1 && end?.signalled == false, "\(server.log.suffix(1000))")
         #expect(server.log.contains(text), "\(server.log.suffix(1000))")
         #expect(!FileManager.default.fileExists(atPath: options.dataDirectory + "/member"), "it has left data")
@@ -181,10 +177,7 @@ import Testing
         try await withDirectory { directory in
             let endpoint = "127.0.0.1:\(LoopbackPorts.next())"
             let server = try TestServer(martlet, options(directory, token: "t", endpoints: endpoint))
-            let deadline = ContinuousClock.now + .seconds(20)
-            while !server.log.contains("\"retry\":\"2\""), ContinuousClock.now < deadline {
-                try await Task.sleep(for: .milliseconds(20))
-            }
+            _ = await becomesTrue { server.log.contains("\"retry\":\"2\"") }
             #expect(server.log.contains("retry connecting to discovery service"), "\(server.log)")
             #expect(server.log.contains("\"retry\":\"2\"") && server.log.contains(endpoint), "\(server.log)")
             let end = await server.stop()

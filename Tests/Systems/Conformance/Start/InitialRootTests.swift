@@ -17,18 +17,17 @@ import Testing
 
     /// The first call that the member takes, as soon as it listens.
     private func servesAnybody(_ server: TestServer) async throws -> Bool {
-        for _ in 0..<30_000 where server.isRunning {
-            guard let client = try? await AuthClient.connect(to: server) else {
-                try await Task.sleep(for: .milliseconds(1))
-                continue
-            }
-            let answer = try await client.call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data([1]) })
-            await client.connection.close()
-            guard case .failure(_, let text) = answer else { return true }
-            try #require(text.contains("user name is empty"))
-            return false
+        var client: AuthClient?
+        _ = await becomesTrue {
+            client = try? await AuthClient.connect(to: server)
+            return client != nil || !server.isRunning
         }
-        throw ClusterUnderTest.Failed(description: server.log)
+        guard let client else { throw ClusterUnderTest.Failed(description: server.log) }
+        let answer = try await client.call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data([1]) })
+        await client.connection.close()
+        guard case .failure(_, let text) = answer else { return true }
+        try #require(text.contains("user name is empty"))
+        return false
     }
 
     /// The first founder is killed before the others start.
@@ -39,9 +38,7 @@ import Testing
             let list = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
             for i in 0..<3 { options[i].initialCluster = list }
             let first = try TestServer(martlet, options[0])
-            for _ in 0..<3_000 where !FileManager.default.fileExists(atPath: directory + "/0/member/wal") {
-                try await Task.sleep(for: .milliseconds(10))
-            }
+            #expect(await becomesTrue { FileManager.default.fileExists(atPath: directory + "/0/member/wal") })
             await first.crash()
             let members = try options.map { try TestServer(martlet, $0) }
             for member in members { #expect(try await !servesAnybody(member)) }
@@ -89,7 +86,8 @@ import Testing
             await client.connection.close()
             options[2].arguments = flags
             let late = try TestServer(martlet, options[2])
-            #expect(try await servesAnybody(late) && late.log.contains("--initial-root-password-file is ignored"))
+            #expect(try await servesAnybody(late))
+            #expect(await becomesTrue { late.log.contains("--initial-root-password-file is ignored") })
             for member in early + [late] { await member.crash() }
         }
     }
@@ -100,7 +98,7 @@ import Testing
             try FileManager.default.removeItem(atPath: directory + "/password")
             try content?.write(toFile: directory + "/password", atomically: true, encoding: .utf8)
             let server = try TestServer(martlet, .init(dataDirectory: directory + "/data", arguments: flags))
-            #expect(await server.waitForEnd(timeout: .seconds(20))?.status == 1)
+            #expect(await server.waitForEnd()?.status == 1)
             #expect(server.log.contains("--initial-root-password-file: "))
             #expect(!FileManager.default.fileExists(atPath: directory + "/data"))
         }

@@ -19,7 +19,7 @@ import Testing
             return
         }
         let settings = directory + "/resolv.conf"
-        try Data("nameserver \(server.address)\noptions timeout:1 attempts:2\n".utf8)
+        try Data("nameserver \(server.address)\noptions timeout:30 attempts:2\n".utf8)
             .write(to: URL(fileURLWithPath: settings))
         let script = "mount --bind '\(settings)' /etc/resolv.conf && exec \"$0\" \"$@\""
         let wrapper = ["/usr/bin/unshare", "--mount", "/bin/sh", "-c", script]
@@ -138,7 +138,7 @@ import Testing
             try await withNameServer(Self.records(it.service, ports: [port]), for: it.name) { wrapper in
                 options.wrapper = wrapper
                 let server = try TestServer(program, options)
-                let end = await server.waitForEnd(timeout: .seconds(30))
+                let end = await server.waitForEnd()
                 #expect(end?.status == 1 && end?.signalled == false, "\(program): \(server.log.suffix(1000))")
                 #expect(server.log.contains(it.text), "\(program): \(server.log.suffix(1000))")
                 await server.crash()

@@ -18,7 +18,7 @@ import Testing
             if !isWiped { try FileManager.default.moveItem(atPath: directory + ".old", toPath: directory) }
             try cluster.launch(2) { $0.arguments.append("--initial-cluster-state=existing") }
             let server = try #require(cluster.members[2].server)
-            #expect(await server.waitForEnd(timeout: .seconds(20))?.status == 1)
+            #expect(await server.waitForEnd()?.status == 1)
             #expect(server.log.contains("etcdctl member remove \(String(cluster.members[2].id, radix: 16))"))
             try await cluster.put("after", "v", at: 0)
         }
@@ -51,22 +51,21 @@ import Testing
         // As in a container with IPv4 alone.
         try #require(
             try await Subprocess.run(ip, inside + [ip, "-6", "address", "flush", "scope", "link"]).status == 0)
-        let server = try ChildProcess(
-            ip,
-            inside + [
-                martlet.path, "--data-dir=\(directory)/data", "--advertise-client-urls=http://127.0.0.1:2379",
-                "--listen-client-urls=http://0.0.0.0:2379", "--listen-peer-urls=http://0.0.0.0:2380",
-                "--listen-metrics-urls=http://0.0.0.0:2381",
-            ], outputPath: directory + "/log", errorPath: directory + "/log")
-        let curl = ["curl", "-gfsS", "--noproxy", "*", "--retry", "5", "--retry-connrefused"]
+        let flags = [
+            "--listen-client-urls=http://0.0.0.0:2379", "--listen-peer-urls=http://0.0.0.0:2380",
+            "--listen-metrics-urls=http://0.0.0.0:2381",
+        ]
+        let options = TestServer.Options(
+            dataDirectory: directory + "/data", clientPort: 2379, peerPort: 2380, arguments: flags,
+            wrapper: network.wrapper(0))
+        let server = try await TestServer.start(martlet, options)
         for host in ["127.0.0.1", "[::1]"] {
             for place in ["2379/version", "2380/version", "2381/metrics"] {
-                let result = try await Subprocess.run(
-                    ip, inside + curl + ["http://\(host):\(place)"], timeout: .seconds(60))
-                #expect(result.status == 0, "\(host):\(place): \(result.errorText)")
+                let curl = inside + ["curl", "-gfs", "--noproxy", "*", "http://\(host):\(place)"]
+                #expect(try await becomesTrue { try await Subprocess.run(ip, curl).status == 0 }, "\(host):\(place)")
             }
         }
-        server.signal(.kill)
+        await server.crash()
         await network.remove()
     }
 

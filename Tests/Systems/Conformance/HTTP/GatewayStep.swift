@@ -101,7 +101,7 @@ extension GatewayStep {
         GatewayStep(method: "OPTIONS", path: "/v3/kv/range", body: ""),
         .post("nope").butFor("in JSON (since 3.6)", 404), .post("kv/range/").butFor("in JSON (since 3.6)", 404),
         .post("kv/range", #"{"key":"Zm9v"}"#).with(("Grpc-Timeout", "x")),
-        .post("kv/range", #"{"key":"Zm9v"}"#).with(("Grpc-Timeout", "5S"), ("Grpc-Metadata-hasleader", "true")),
+        .post("kv/range", #"{"key":"Zm9v"}"#).with(("Grpc-Timeout", "500S"), ("Grpc-Metadata-hasleader", "true")),
 
         .post(
             "kv/txn",

@@ -146,41 +146,42 @@ import Testing
         try await withServer(martlet) { server in
             let port = server.options.clientPort
             try await put("a1", port)
-            func ask(_ path: String, _ body: String, for time: TimeAmount) async throws -> [ReceivedFrame] {
+            func ask(_ path: String, _ body: String, lines: Int = .max) async throws -> [ReceivedFrame] {
                 let fields = Call.fields(path, [("content-type", "application/json"), ("te", "")])
                 let request = Frame.hello + Frame.headers(1, fields) + Frame.data(1, Array(body.utf8), end: true)
-                return try await FrameSocket.exchange(port: port, [request], within: time).frames.filter {
-                    $0.stream == 1
+                return try await FrameSocket.exchange(port: port, request) { frames in
+                    frames.count { $0.type == 0 } >= lines
                 }
             }
-            let range = try await ask("/v3/kv/range", #"{"key":"YTE="}"#, for: .seconds(10))
+            let range = try await ask("/v3/kv/range", #"{"key":"YTE="}"#)
             #expect(range.first?.fields[":status"] == "200" && range.last?.endsStream == true)
             let body = try JSON.parse(range.filter { $0.type == 0 }.flatMap(\.payload))
             #expect(body["count"]?.string == "1")
-            #expect(try await ask("/version", "", for: .seconds(10)).first?.fields[":status"] == "405")
+            #expect(try await ask("/version", "").first?.fields[":status"] == "405")
 
-            let watch = try await ask("/v3/watch", Self.create, for: .seconds(1)).filter { $0.type == 0 }
+            let watch = try await ask("/v3/watch", Self.create, lines: 2).filter { $0.type == 0 }
             #expect(watch.count == 2 && watch.allSatisfy { $0.payload.last == UInt8(ascii: "\n") && !$0.endsStream })
         }
     }
 
-    /// Every example of the guide, as it is written there but for the port.
+    /// Every example of the guide, as it is written there but for the port and the duration of watches.
     @Test func examplesOfTheGuideRun() async throws {
         guard let martlet = Programs.martlet(for: "the guide's examples") else { return }
         let guide = try String(contentsOfFile: "\(PackageFiles.root)/docs/using/http.md", encoding: .utf8)
         let examples = guide.split(separator: "```", omittingEmptySubsequences: false).enumerated()
             .filter { $0.offset % 2 == 1 }.map(\.element)
         #expect(examples.count > 7)
+        // A watch runs until its first event, however long that takes.
+        let timeout = #"timeout() { shift; hash $1 || return 127; exec < <(exec "$@"); sed /events/q; kill $!; }"#
         try await withServer(martlet) { server in
             for example in examples {
                 let script = String(example).replacing(":2379", with: ":\(server.options.clientPort)")
-                let result = try await Subprocess.run("/bin/bash", ["-euc", script])
+                let result = try await Subprocess.run("/bin/bash", ["-euc", timeout + "\n" + script])
                 if result.status == 127 {
                     print("skipped: an example of the guide (\(result.errorText.split(separator: "\n").last ?? ""))")
                     continue
                 }
-                // A watch ends when its time is over.
-                #expect([0, 124].contains(result.status) && !result.output.isEmpty, "\(script)\n\(result.errorText)")
+                #expect(result.status == 0 && !result.output.isEmpty, "\(script)\n\(result.errorText)")
                 #expect(example.contains("compaction") == result.text.contains(#""error""#), "\(result.text)")
             }
         }
@@ -264,9 +265,16 @@ import Testing
             let holder = try await lock()
             let text = try await holder.wait { $0.hasSuffix("}") }
             let key = try #require(text.firstMatch(of: /"key":"([^"]+)"/)).output.1
+            func queue() async throws -> [Substring] {
+                let all = Array(#"{"key":"AA==","range_end":"AA=="}"#.utf8)
+                let body = try await RawHTTP.ask("POST", "/v3/kv/range", port: port, body: all)?.body ?? ""
+                return body.matches(of: /"key":"([^"]+)"/).map(\.1)
+            }
             let gone = try await lock()
-            try await Task.sleep(for: .milliseconds(200))
+            #expect(try await becomesTrue { try await queue().count == 2 })
             await gone.close()
+            // The holder's lease is the older one, so no expiry has this result.
+            #expect(try await becomesTrue { try await queue() == [key] })
             let next = try await lock()
             try await holder.post("/v3/lock/unlock", #"{"key":"\#(key)"}"#)
             try await next.wait { $0.hasPrefix("HTTP/1.1 200 ") }
@@ -276,6 +284,6 @@ import Testing
     }
 
     private func status(_ path: String, _ body: [UInt8], _ port: Int) async throws -> Int? {
-        try await RawHTTP.ask("POST", path, port: port, body: body, within: .seconds(30))?.status
+        try await RawHTTP.ask("POST", path, port: port, body: body)?.status
     }
 }

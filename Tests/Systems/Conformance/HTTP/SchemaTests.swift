@@ -21,7 +21,7 @@ import Testing
         else { return }
         // Passwords that are hashed at the lowest cost, as many are set.
         try await withServer(martlet, arguments: ["--bcrypt-cost=4"]) { server in
-            var options = Self.amount
+            var options = Self.amount + ["--request-timeout", "\(patience.components.seconds)"]
             if withUsers {
                 let token = try await Self.enableUsers(server.options.clientPort)
                 options += [
@@ -38,7 +38,7 @@ import Testing
                     "\(PackageFiles.root)/Tests/Systems/Clients/schemathesis.toml", "run", "--no-color",
                     "http://\(server.endpoint)/openapi.json",
                 ] + options,
-                environment: environment, timeout: Self.isSoak ? .seconds(3_600) : .seconds(180))
+                environment: environment, timeout: Self.isSoak ? .seconds(3_600) : patience * 5)
             #expect(result.status == 0 && server.isRunning, "\(options) \(result.text)\(result.errorText)")
             // The control: there were requests.
             let count = result.text.firstMatch(of: /(\d+) generated/).flatMap { Int($0.output.1) } ?? 0

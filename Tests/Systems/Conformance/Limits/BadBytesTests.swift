@@ -122,7 +122,7 @@ import Testing
             try await Subprocess.run(
                 curl,
                 [
-                    "--silent", "--http2-prior-knowledge", "--max-time", "5", "--output", "/dev/null", "--write-out",
+                    "--silent", "--http2-prior-knowledge", "--output", "/dev/null", "--write-out",
                     "%{http_code} %header{grpc-status} %header{grpc-message}", "--header", "content-type: \(type)",
                     "--request", "POST", "http://\(server.endpoint)/etcdserverpb.KV/Range",
                 ]

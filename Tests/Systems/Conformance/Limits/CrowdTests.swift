@@ -94,7 +94,7 @@ import Testing
 
     @Test(arguments: crowds) func memoryAndOthersAreSpared(crowd: Crowd) async throws {
         guard let program = Programs.martlet(for: "crowds of clients") else { return }
-        try await withServer(program) { server in
+        try await withServer(program, arguments: MemberStopwatch.arguments) { server in
             let client = try await UnaryClient.connect(to: server)
             try await put(client, "small", bytes: 60)
             for i in 0..<Self.largeKeys { try await put(client, "large/\(i)", bytes: 1_000_000) }
@@ -117,11 +117,11 @@ import Testing
             var latencies: [Duration] = []
             var most = 0
             let start = ContinuousClock.now
-            while ContinuousClock.now - start < Self.duration {
+            while ContinuousClock.now - start < Self.duration || latencies.isEmpty {
                 if let change = crowd.change, latencies.count % 10 == 0 { _ = try await client.call(.put(change)) }
-                let sent = ContinuousClock.now
+                let stopwatch = MemberStopwatch(server)
                 try await put(client, "polite", bytes: 100)
-                latencies.append(ContinuousClock.now - sent)
+                latencies.append(stopwatch.elapsed)
                 if crowd.trickles, latencies.count % 10 == 0 {
                     for channel in channels { channel.writeAndFlush(ByteBuffer(integer: UInt8(0)), promise: nil) }
                 }

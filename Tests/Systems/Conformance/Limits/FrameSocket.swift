@@ -1,6 +1,7 @@
 import HTTP2TestSupport
 import NIOCore
 import NIOPosix
+import TestSupport
 
 /// A connection on which a test sends HTTP/2 as it likes, right or wrong, and sees what comes back frame by frame.
 struct FrameSocket: Sendable {
@@ -24,7 +25,7 @@ struct FrameSocket: Sendable {
             .channelOption(.autoRead, value: reads)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(Collector(channel.eventLoop))
+                    try channel.pipeline.syncOperations.addHandler(Collector())
                 }
             }
             .connect(host: "127.0.0.1", port: port).get()
@@ -38,50 +39,36 @@ struct FrameSocket: Sendable {
     /// Not waited for: a server may have stopped reading.
     func send(_ bytes: [UInt8]) { channel.writeAndFlush(ByteBuffer(bytes: bytes), promise: nil) }
 
-    /// What has come until the server is done with stream 1, or `limit` has passed.
-    func received(within limit: TimeAmount) async throws -> Received {
-        try await channel.eventLoop.flatSubmit { collector.value.wait(limit) }.get()
-    }
-
-    /// One connection: sends the parts, each by itself, and tells what comes back.
-    static func exchange(port: Int, _ parts: [[UInt8]], within limit: TimeAmount) async throws -> Received {
+    /// Sends a request on a connection of its own.
+    /// - Returns: the frames of stream 1, when the server is done with the stream or `isEnough` holds for them.
+    static func exchange(
+        port: Int, _ request: [UInt8], until isEnough: ([ReceivedFrame]) -> Bool
+    ) async throws -> [ReceivedFrame] {
         let socket = try await connect(port: port)
-        for part in parts {
-            socket.send(part)
-            // So that the server reads each by itself, as far as a test can see to that.
-            if parts.count > 1 { try await Task.sleep(for: .milliseconds(2)) }
+        defer { socket.channel.close(promise: nil) }
+        socket.send(request)
+        var frames: [ReceivedFrame] = []
+        _ = try await becomesTrue {
+            let received = try await socket.channel.eventLoop.submit { socket.collector.value.received }.get()
+            frames = received.frames.filter { $0.stream == 1 }
+            return received.isOver || isEnough(frames)
         }
-        let received = try await socket.received(within: limit)
-        socket.channel.close(promise: nil)
-        return received
+        return frames
     }
 
     private final class Collector: ChannelInboundHandler {
         typealias InboundIn = ByteBuffer
         private let decoder = FrameDecoder()
-        private let done: EventLoopPromise<Void>
-        private var received = Received()
-
-        init(_ loop: any EventLoop) { done = loop.makePromise() }
+        private(set) var received = Received()
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             received.frames += decoder.decode(Array(unwrapInboundIn(data).readableBytesView))
-            if received.isOver { done.succeed() }
         }
 
         func channelInactive(context: ChannelHandlerContext) {
             received.isClosed = true
-            done.succeed()
         }
 
         func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
-
-        func wait(_ limit: TimeAmount) -> EventLoopFuture<Received> {
-            let timer = done.futureResult.eventLoop.assumeIsolated().scheduleTask(in: limit) { self.done.succeed() }
-            return done.futureResult.assumeIsolated().map {
-                timer.cancel()
-                return self.received
-            }.nonisolated()
-        }
     }
 }

@@ -72,7 +72,7 @@ struct HeavyLoad: Sendable, CustomTestStringConvertible {
 
     func run(on server: TestServer, megabytes: Int) async throws {
         var client = try await AuthClient.connect(to: server)
-        client.timeout = .seconds(180)
+        client.timeout = TimeAmount(patience)
         try await run(client, megabytes)
         await client.close()
     }

@@ -7,7 +7,7 @@ import Testing
     /// The smallest budget has 64 MiB, of which one client's share is half.
     @Test(arguments: HeavyLoad.all) func isServedBeyondItsShareOfTheBudget(load: HeavyLoad) async throws {
         guard let martlet = Programs.martlet(for: "heavy loads") else { return }
-        try await withServer(martlet, arguments: ["--client-memory-bytes=1"]) {
+        try await withServer(martlet, arguments: ["--client-memory-bytes=1"] + MemberStopwatch.arguments) {
             try await load.run(on: $0, megabytes: 45)
         }
     }

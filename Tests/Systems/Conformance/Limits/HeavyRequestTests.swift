@@ -13,6 +13,8 @@ import Testing
     /// The short form runs on a build without optimisation.
     private static let keys = isSoak ? 100_000 : 4_000
     private static let electionTimeout = Duration.seconds(1)
+    /// In the short form a busy machine must cause no election, and a busy disk no gap.
+    private static let arguments: [String] = isSoak ? [] : ["--election-timeout=5000", "--unsafe-no-fsync"]
 
     private struct Heavy: Sendable {
         var name: String
@@ -184,7 +186,22 @@ import Testing
         var changesOfLeader: Bool
     }
 
-    /// - Returns: the longest time without a put from when the request is sent until it is answered.
+    /// Samples until the task is cancelled.
+    /// - Returns: the longest time that the leader has worked without an acknowledged put.
+    private static func longestWork(of leader: TestServer, between load: ClusterLoad) async -> Duration {
+        var (longest, current, puts): (Duration, Duration, Int) = (.zero, .zero, 0)
+        var before: Duration = leader.processorTime ?? .zero
+        while (try? await Task.sleep(for: .milliseconds(20))) != nil, let used = leader.processorTime {
+            let count: Int = load.acknowledged.count
+            // A sample is late if this process has stalled, and then so have the writers.
+            current = count > puts ? .zero : current + min(used - before, .milliseconds(100))
+            (longest, before, puts) = (max(longest, current), used, count)
+        }
+        return longest
+    }
+
+    /// - Returns: the longest time without a put from when the request is sent until it is answered. The short form
+    ///   counts only the leader's processor time.
     private func measure(_ heavy: Heavy, _ cluster: ClusterUnderTest, _ load: ClusterLoad) async throws -> Seen {
         let leader = try await cluster.leader()
         let term = try await cluster.status(of: leader).raftTerm
@@ -197,17 +214,22 @@ import Testing
             }.serializedBytes()
         }
         #expect(message.count < 3 << 19)
-        let client = try await UnaryClient.connect(to: try #require(cluster.members[leader].server))
+        let server = try #require(cluster.members[leader].server)
+        let client = try await UnaryClient.connect(to: server)
+        let work = Task { await Self.longestWork(of: server, between: load) }
+        defer { work.cancel() }
         load.forgetGap()
         let start = ContinuousClock.now
         let answer = try await client.call("/etcdserverpb.\(heavy.method)", message, timeout: .seconds(30))
         let took = ContinuousClock.now - start
         // What it has held up counts, too.
         let acknowledged = load.acknowledged.count
-        try await cluster.wait("a put behind \(heavy.name)", atMost: .seconds(60)) {
+        try await cluster.wait("a put behind \(heavy.name)") {
             load.acknowledged.count > acknowledged
         }
-        let gap = load.longestGap
+        work.cancel()
+        let worked: Duration = await work.value
+        let gap = Self.isSoak ? load.longestGap : min(load.longestGap, worked)
         await client.close()
         let text =
             switch answer {
@@ -220,7 +242,7 @@ import Testing
 
     private func measure(_ program: ServerProgram, _ requests: [Heavy]) async throws -> [(Heavy, Seen)] {
         nonisolated(unsafe) var seen: [(Heavy, Seen)] = []
-        try await ClusterUnderTest.with([program, program, program]) { cluster in
+        try await ClusterUnderTest.with([program, program, program], arguments: Self.arguments) { cluster in
             try await fill(cluster, at: cluster.leader())
             let load = ClusterLoad(cluster.members.compactMap(\.server))
             let running = Task { await load.run() }

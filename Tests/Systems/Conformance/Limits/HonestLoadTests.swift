@@ -8,7 +8,7 @@ import Testing
 
 /// Clients that read all they get, and together ask for several times the server's memory budget.
 @Suite struct HonestLoadTests {
-    private static let budget = ["--client-memory-bytes=\(32 << 20)"]
+    private static let budget = ["--client-memory-bytes=\(32 << 20)"] + MemberStopwatch.arguments
 
     private func put(_ key: String, bytes: Int, _ client: AuthClient) async throws {
         let request = Etcdserverpb_PutRequest.with {
@@ -40,7 +40,7 @@ import Testing
                 return stream
             }
             let limit = Task {
-                try await Task.sleep(for: .seconds(60))
+                try await Task.sleep(for: patience)
                 continuation.finish()
             }
             var sizes: [Int] = []

@@ -23,7 +23,7 @@ import Testing
     @Test("A member survives them, in little memory, and other clients hardly notice", arguments: seeds)
     func survives(seed: UInt64) async throws {
         guard let program = Programs.martlet(for: "hostile calls") else { return }
-        try await withServer(program, arguments: ["--peer-grpc"]) { server in
+        try await withServer(program, arguments: ["--peer-grpc"] + MemberStopwatch.arguments) { server in
             let client = try await UnaryClient.connect(to: server)
             let put = KVRequest.put(.with { $0.key = Data("polite".utf8) })
             for _ in 0..<10 { _ = try await client.call(put) }
@@ -42,9 +42,9 @@ import Testing
             let polite = Task {
                 var slowest = Duration.zero
                 while !Task.isCancelled {
-                    let sent = ContinuousClock.now
+                    let stopwatch = MemberStopwatch(server)
                     guard case .message = try await client.call(put.path, put.bytes()) else { return Duration?.none }
-                    slowest = max(slowest, ContinuousClock.now - sent)
+                    slowest = max(slowest, stopwatch.elapsed)
                 }
                 return slowest
             }

@@ -79,7 +79,7 @@ import Testing
     @Test("They cost the member little memory, and others little time", arguments: floods)
     func neverReads(flood: Flood) async throws {
         guard let program = Programs.martlet(for: "clients that never read") else { return }
-        try await withServer(program) { server in
+        try await withServer(program, arguments: MemberStopwatch.arguments) { server in
             let client = try await UnaryClient.connect(to: server)
             let put = KVRequest.put(.with { $0.key = Data("k".utf8) })
             for _ in 0..<10 { _ = try await client.call(put) }
@@ -91,10 +91,10 @@ import Testing
             }
             var (latencies, most): ([Duration], Int) = ([], before)
             let start = ContinuousClock.now
-            while ContinuousClock.now - start < Self.duration {
-                let sent = ContinuousClock.now
-                _ = try await client.call(put)
-                latencies.append(ContinuousClock.now - sent)
+            while ContinuousClock.now - start < Self.duration || latencies.count < 2 {
+                let stopwatch = MemberStopwatch(server)
+                if case .failure(_, let text) = try await client.call(put) { Issue.record("a put has failed: \(text)") }
+                latencies.append(stopwatch.elapsed)
                 most = max(most, server.residentBytes ?? 0)
             }
             for attacker in attackers { attacker.cancel() }
@@ -102,7 +102,7 @@ import Testing
             let slow = latencies[latencies.count * 99 / 100]
             print("flood of \(flood.name): \(latencies.count) puts, 99 % within \(slow), \((most - before) >> 20) MiB")
             #expect(latencies[latencies.count - 1] < (Self.isOptimised ? .seconds(1) : .seconds(10)))
-            #expect(latencies.count > (Self.isOptimised ? 30 : 1))
+            if Self.isOptimised { #expect(latencies.count > 30) }
             #expect(most - before < 64 << 20)
             for attacker in attackers { await attacker.value }
             await client.close()

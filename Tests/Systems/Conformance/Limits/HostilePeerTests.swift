@@ -123,7 +123,7 @@ import Testing
     @Test func noMessageEndsTheCluster() async throws {
         guard let martlet = Programs.martlet(for: "forged messages") else { return }
         try await ClusterUnderTest.with([martlet, martlet, martlet]) { cluster in
-            try await cluster.put("before", "v", at: 0)
+            try await expectToGoOn(cluster, "before")
             var count = 0
             for i in cluster.running {
                 let target = try await Target(i, in: cluster)
@@ -142,7 +142,7 @@ import Testing
                 try await cluster.restart(i)
             }
             try await expectToGoOn(cluster, "after the restart")
-            #expect(try await cluster.get("before", at: 1) == "v")
+            try await cluster.wait("the first key") { (try? await cluster.get("before", at: 1)) == "v" }
             try await cluster.expectEqualHashes()
             print("ran: \(count) forged messages")
         }
@@ -152,7 +152,8 @@ import Testing
     @Test func aLeaderKeepsGarbageFromEtcds() async throws {
         guard let martlet = Programs.martlet(for: "forged proposals"), let etcd = Programs.etcd35(for: "its followers")
         else { return }
-        try await ClusterUnderTest.with([martlet, etcd, etcd]) { cluster in
+        // The Martlet must stay the leader.
+        try await ClusterUnderTest.with([martlet, etcd, etcd], arguments: ["--election-timeout=5000"]) { cluster in
             try await cluster.moveLeadership(to: 0)
             let target = try await Target(0, in: cluster)
             for entry in Self.garbage {

@@ -44,12 +44,8 @@ import Testing
         }
 
         func wait(_ what: String, until condition: (Counts) -> Bool) async throws {
-            let deadline = ContinuousClock.now + .seconds(60)
-            while !condition(counts) {
-                guard ContinuousClock.now < deadline else {
-                    throw ClusterUnderTest.Failed(description: "waited in vain for \(what): \(counts)")
-                }
-                try await Task.sleep(for: .milliseconds(5))
+            guard await becomesTrue({ condition(counts) }) else {
+                throw ClusterUnderTest.Failed(description: "waited in vain for \(what): \(counts)")
             }
         }
     }
@@ -57,26 +53,23 @@ import Testing
     /// Runs `body` beside a client that behaves, and expects that this one noticed nothing.
     private func misbehave(_ purpose: String, _ body: (TestServer, UnaryClient) async throws -> Void) async throws {
         guard let martlet = Programs.martlet(for: purpose) else { return }
-        try await withServer(martlet) { server in
+        try await withServer(martlet, arguments: MemberStopwatch.arguments) { server in
             let client = try await UnaryClient.connect(to: server)
             let bystander = try await WatchBystander(server)
             let watching = Task { try await bystander.run() }
-            try await Task.sleep(for: .milliseconds(300))
+            #expect(await becomesTrue { bystander.puts > 0 || bystander.failure != nil })
             let before = try #require(server.residentBytes)
             try await body(server, client)
             await client.close()
-            // A control that has hardly run would notice nothing.
-            let deadline = ContinuousClock.now + .seconds(10)
-            while bystander.puts <= 20, bystander.failure == nil, ContinuousClock.now < deadline {
-                try await Task.sleep(for: .milliseconds(10))
-            }
+            // A control that has hardly run would notice nothing. Two more puts show that no event is overdue.
+            let least = max(20, bystander.puts + 1)
+            #expect(await becomesTrue { bystander.puts > least || bystander.failure != nil })
             let (put, event) = bystander.slowest
             let grown = (server.residentBytes ?? 0) - before
             print("\(purpose): a put took \(put) at most, an event \(event); \(grown >> 20) MiB more")
             #expect(server.isRunning, "\(purpose): \(server.lastLines(20))")
             #expect(bystander.failure == nil)
             #expect(put < Self.limit && event < Self.limit, "\(purpose)")
-            #expect(bystander.puts > 20)
             watching.cancel()
             try await watching.value
         }

@@ -48,7 +48,7 @@ import Testing
                 put.key = Data("k".utf8)
                 put.value = Data(count: bytes)
             })
-        guard case .message = try await client.call(request.path, request.bytes(), timeout: .seconds(5)) else {
+        guard case .message = try await client.call(request.path, request.bytes()) else {
             Issue.record("a put has failed")
             return
         }
@@ -74,7 +74,7 @@ import Testing
             // With TLS their handshakes never end.
             let idle = try await connect(400, to: server.options.clientPort)
             let idlePeers = try await connect(400, to: server.options.peerPort)
-            try await Task.sleep(for: .milliseconds(300))
+            #expect(await becomesTrue { server.log.ranges(of: "too many connections").count >= 2 })
             let before = try #require(server.processorTime)
             try await Task.sleep(for: .seconds(2))
             let after = try #require(server.processorTime)
@@ -91,9 +91,9 @@ import Testing
             // Some handshakes have taken too long meanwhile.
             for channel in idle + idlePeers { try? await channel.close() }
             let late = try await UnaryClient.connect(to: server)
-            let start = ContinuousClock.now
+            let stopwatch = MemberStopwatch(server)
             try await put(late, bytes: 1)
-            #expect(ContinuousClock.now - start < .seconds(2))
+            #expect(stopwatch.elapsed < .seconds(2))
             await late.close()
             await client.close()
         }
@@ -127,12 +127,11 @@ import Testing
             try await put(client, bytes: 1)
             try await limitFiles(of: server, to: "10")
             let waiting = try await connect(3, to: server.options.clientPort)
-            try await Task.sleep(for: .milliseconds(300))
+            #expect(await becomesTrue { server.log.contains("cannot accept connections") })
             let before = try #require(server.processorTime)
             try await Task.sleep(for: .seconds(2))
             let after = try #require(server.processorTime)
             #expect(after - before < .milliseconds(400))
-            #expect(server.log.contains("cannot accept connections"))
             try await put(client, bytes: 1)
 
             try await limitFiles(of: server, to: try limits(of: server)[1])

@@ -13,17 +13,21 @@ final class WatchBystander: Sendable {
         var slowestEvent = Duration.zero
         var puts = 0
         var isWatching = false
-        /// When the put was sent whose event has not come.
-        var sent: ContinuousClock.Instant?
+        /// Runs since the put was sent whose event has not come.
+        var sent: MemberStopwatch?
         var failure: String?
     }
 
     private static let key = Data("bystander".utf8)
 
+    private let server: TestServer
     private let client: UnaryClient
     private let state = Mutex(State())
 
-    init(_ server: TestServer) async throws { client = try await UnaryClient.connect(to: server) }
+    init(_ server: TestServer) async throws {
+        self.server = server
+        client = try await UnaryClient.connect(to: server)
+    }
 
     /// The longest time that a put took, and that an event came later than its put was sent.
     var slowest: (put: Duration, event: Duration) { state.withLock { ($0.slowestPut, $0.slowestEvent) } }
@@ -38,12 +42,12 @@ final class WatchBystander: Sendable {
             try? await Task.sleep(for: .milliseconds(2))
         }
         while !Task.isCancelled {
-            let sent = ContinuousClock.now
+            let sent = MemberStopwatch(server)
             state.withLock { $0.sent = sent }
             let answer = try await client.call(.put(.with { $0.key = Self.key }))
             state.withLock { state in
                 if case .put = answer { state.puts += 1 } else { state.failure = answer.text }
-                state.slowestPut = max(state.slowestPut, .now - sent)
+                state.slowestPut = max(state.slowestPut, sent.elapsed)
             }
             while !Task.isCancelled, state.withLock({ $0.sent != nil && $0.failure == nil }) {
                 try? await Task.sleep(for: .milliseconds(2))
@@ -61,7 +65,7 @@ extension WatchBystander.State {
             guard let response = try? Etcdserverpb_WatchResponse(serializedBytes: bytes), !response.events.isEmpty,
                 let begin = sent
             else { return }
-            slowestEvent = max(slowestEvent, .now - begin)
+            slowestEvent = max(slowestEvent, begin.elapsed)
             sent = nil
         case .ended(let status): if status.code != GRPCStatus.cancelled { failure = "\(status)" }
         }

@@ -83,11 +83,8 @@ func eventually(
     _ context: @autoclosure () -> String = "", _ condition: () async throws -> Bool,
     sourceLocation: SourceLocation = #_sourceLocation
 ) async throws {
-    let end = ContinuousClock.now + patience
-    while try await !condition() {
-        try #require(ContinuousClock.now < end, "\(context())", sourceLocation: sourceLocation)
-        try await Task.sleep(for: .milliseconds(50))
-    }
+    let holds = try await becomesTrue(condition)
+    try #require(holds, "\(context())", sourceLocation: sourceLocation)
 }
 
 func withClient<Result>(

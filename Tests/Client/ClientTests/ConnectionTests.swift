@@ -31,14 +31,17 @@ import Testing
     }
 
     @Test func aChangeThatWasNotSentGoesElsewhere() async throws {
-        try await withCluster(.martlet, size: 3) { members, _ in
+        try await withCluster(.martlet, size: 3, arguments: keepsLeader) { members, direct in
+            if try await direct.eachEndpoint[0].client.status().id == direct.status().leader {
+                try await direct.eachEndpoint[0].client.moveLeader(to: direct.eachEndpoint[1].client.status().id)
+            }
             // One refuses connections, and one accepts them and says nothing.
             try await freeze(members[0])
             try await withClient(.init(endpoints: ["127.0.0.1:1", members[0].endpoint])) { client in
                 let error = await failure { try await client.withTimeout(.seconds(1)).put("a", "1") }
                 #expect(error?.code == .timedOut && error?.isOutcomeUnknown == false)
             }
-            try await withClient(.init(endpoints: ["127.0.0.1:1", members[0].endpoint, members[1].endpoint])) {
+            try await withClient(withoutKeepalive(["127.0.0.1:1", members[0].endpoint, members[1].endpoint])) {
                 client in
                 try await eventually {
                     (try? await client.eachEndpoint[2].client.withTimeout(.seconds(1)).put("b", "")) != nil
@@ -126,7 +129,7 @@ import Testing
         ]
         for (endpoint, tls, works) in cases {
             var configuration = EtcdClient.Configuration(endpoints: [endpoint])
-            (configuration.tls, configuration.timeout) = (tls, works ? .seconds(10) : .seconds(1))
+            (configuration.tls, configuration.timeout) = (tls, works ? patience : .seconds(1))
             try await withClient(configuration) { client in
                 let revision = try? await client.put("a", "1")
                 #expect((revision != nil) == works, "\(endpoint)")
@@ -139,7 +142,7 @@ import Testing
         let other = try await TestServer.start(martlet, options)
         for (endpoint, tls, works) in [(other.endpoint, good, false), (named, good, false), (named, misnamed, true)] {
             var configuration = EtcdClient.Configuration(endpoints: [endpoint])
-            (configuration.tls, configuration.timeout) = (tls, works ? .seconds(10) : .seconds(1))
+            (configuration.tls, configuration.timeout) = (tls, works ? patience : .seconds(1))
             try await withClient(configuration) { client in
                 let revision = try? await client.put("a", "1")
                 #expect((revision != nil) == works, "\(endpoint)")

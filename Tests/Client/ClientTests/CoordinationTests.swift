@@ -26,7 +26,7 @@ import Testing
         try await withCluster(.martlet) { _, client in
             let log = Locked<[String]>([])
             let first = Task {
-                try await client.withLock("name", timeToLive: .seconds(2)) { _ in
+                try await client.withLock("name", timeToLive: .seconds(3)) { _ in
                     log.change { $0.append("first") }
                     try? await awaitCancellation()
                     try await Task { try await Task.sleep(for: .seconds(4)) }.value
@@ -106,7 +106,7 @@ import Testing
     @Test func theExampleRunsAndIsTheTutorialsCode() async throws {
         let program =
             URL(fileURLWithPath: CommandLine.arguments[0]).deletingLastPathComponent().path + "/leader-election"
-        let result = try await Subprocess.run(program, timeout: .seconds(60))
+        let result = try await Subprocess.run(program)
         let lines = result.text.split(separator: "\n")
         #expect(result.status == 0 && result.errors.isEmpty, "\(result.errorText)")
         #expect(

@@ -11,6 +11,7 @@ import Testing
                 Task {
                     try await client.withLease(timeToLive: .seconds(3)) { lease in
                         leases.change { $0.append(lease.id) }
+                        if leases.value.firstIndex(of: lease.id) == 7 { try await awaitCancellation() }
                         try await Task.sleep(until: end)
                     }
                 }
@@ -30,7 +31,7 @@ import Testing
     /// Such a lease is renewed before its body begins.
     @Test func leasesWhoseGrantsComeLateAreRenewedTogether() async throws {
         try await withCluster(.martlet) { members, client in
-            members[0].pause()
+            try await freeze(members[0])
             try await withThrowingDiscardingTaskGroup { group in
                 for _ in 0..<60 { group.addTask { try await client.withLease(timeToLive: .seconds(6)) { _ in } } }
                 try await Task.sleep(for: .seconds(2))

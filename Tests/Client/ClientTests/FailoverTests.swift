@@ -91,7 +91,12 @@ import Testing
         #expect(RevisionChecker.violation(in: history.value) == nil)
 
         // Each revision has one change, and each value is put once.
-        let last = try await client.put("last", "0")
+        var (last, tries): (Int64, Int) = (0, 0)
+        try await eventually {
+            tries += 1
+            last = (try? await client.put("last", "\(tries)")) ?? 0
+            return last > 0
+        }
         try await eventually { events.value.count >= last - 1 }
         watcher.cancel()
         var (revisions, values): ([Int64], [ByteString]) = ([], [])

@@ -12,7 +12,7 @@ import Testing
             let members = members
             try await withClient(impatient(members.map(\.endpoint))) { client in
                 // Each connection has had a call that has ended.
-                for _ in 0..<6 { try await client.put("flag", "old") }
+                for _ in 0..<6 { try await client.putAtLeastOnce("flag", "old") }
                 let mirror = Reading(client.mirror("flag", reportsLostContact: true))
                 var hung: TestServer?
                 try await eventually {
@@ -91,11 +91,12 @@ import Testing
         try await withCluster(.etcd35) { members, _ in
             let relay = try await Relay(to: members[0])
             var configuration = impatient([relay.endpoint])
-            configuration.keepaliveInterval = .milliseconds(100)
+            (configuration.keepaliveInterval, configuration.keepaliveTimeout) = (.milliseconds(100), patience)
             try await withClient(configuration) { client in
-                try await client.put("k", "v")
+                // A put could wait for the disk, and have pings meanwhile.
+                _ = try await client.get("k", consistency: .serializable)
                 try await Task.sleep(for: .seconds(1.5))
-                try await client.put("k", "v")
+                _ = try await client.get("k", consistency: .serializable)
                 #expect(relay.connections == 1)
             }
         }
@@ -106,7 +107,7 @@ import Testing
         try await withCluster(.martlet, size: 3, arguments: takesPings) { members, _ in
             let relay = try await Relay(to: members[0])
             try await withClient(impatient([relay.endpoint])) { client in
-                try await client.put("k", "first")
+                try await client.putAtLeastOnce("k", "first")
                 for member in members[1...] { await member.crash() }
                 try await withCluster(.martlet) { others, direct in
                     try await direct.put("k", "second")
@@ -124,7 +125,7 @@ import Testing
             configuration.keepaliveInterval = nil
             try await withClient(configuration) { client in
                 try await client.put("k", "v")
-                members[0].pause()
+                try await freeze(members[0])
                 let value = ByteString(bytes: Data(count: 1 << 20))
                 await withDiscardingTaskGroup { group in
                     for _ in 0..<30 {
@@ -149,7 +150,11 @@ import Testing
                 let first = try await direct.eachEndpoint[0].client.status().id
                 await members[0].crash()
                 try await eventually { (try? await client.put("k", "v")) != nil }
-                try await eventually { (try? await client.removeMember(first)) != nil }
+                // A removal whose answer an election has lost cannot succeed again.
+                try await eventually {
+                    _ = try? await client.removeMember(first)
+                    return try await client.members().count == 2
+                }
                 try await eventually { client.eachEndpoint.count == 2 }
                 #expect(Set(client.eachEndpoint.map(\.endpoint)) == Set(members[1...].map { "http://\($0.endpoint)" }))
                 #expect(try await client.get("k")?.value == "v")

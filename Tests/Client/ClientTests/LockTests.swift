@@ -134,7 +134,7 @@ import Testing
     /// Its member hangs, so it has to be told in time.
     @Test func aHolderThatKeepsAllThreadsBusyIsCancelled() async throws {
         try await withCluster(.martlet) { members, client in
-            let (seen, end, member) = (Locked(0), ContinuousClock.now + .seconds(15), members[0])
+            let (seen, end, member) = (Locked(0), ContinuousClock.now + patience, members[0])
             let ended = await code {
                 try await client.withLock("name", timeToLive: .seconds(2)) { _ in
                     member.pause()

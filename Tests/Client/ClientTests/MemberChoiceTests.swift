@@ -22,31 +22,35 @@ import Testing
 
     /// A client for each use, with a connection to each member.
     private func withClients(
-        of endpoints: [String], _ body: ([ByteString: EtcdClient]) async throws -> Void
+        of endpoints: [String], timeout: Duration, _ body: ([ByteString: EtcdClient]) async throws -> Void
     ) async throws {
-        var configuration = EtcdClient.Configuration(endpoints: endpoints)
-        // Below the time after which a member gives up a call.
-        configuration.timeout = .seconds(5)
+        var configuration = withoutKeepalive(endpoints)
+        configuration.timeout = timeout
         let clients = try Self.uses.mapValues { _ in try EtcdClient(configuration) }
         let runs = clients.values.map { client in Task { await client.run() } }
         defer { for run in runs { run.cancel() } }
-        for client in clients.values { for (_, each) in client.eachEndpoint { try await each.put("k", "v") } }
+        for client in clients.values {
+            for (_, each) in client.eachEndpoint { try await each.withTimeout(patience).putAtLeastOnce("k", "v") }
+        }
         try await body(clients)
     }
 
     private func leader(of client: EtcdClient) async throws -> Int {
-        for (number, each) in client.eachEndpoint.enumerated() {
-            let status = try await each.client.status()
-            if status.leader == status.id { return number }
+        var number = 0
+        try await eventually {
+            number = (number + 1) % client.eachEndpoint.count
+            let status = try await client.eachEndpoint[number].client.status()
+            return status.leader == status.id
         }
-        throw ClientError(.unavailable, "no leader")
+        return number
     }
 
     @Test(arguments: [Server.martlet, .etcd35], [false, true])
     func callsGoAroundAFrozenMember(server: Server, isLeader: Bool) async throws {
         try await withCluster(server, size: 3) { members, direct in
             let members = members
-            try await withClients(of: members.map(\.endpoint)) { clients in
+            // A follower gives up a call to its frozen leader after 5.6 s. The client must move the call sooner.
+            try await withClients(of: members.map(\.endpoint), timeout: isLeader ? .seconds(5) : patience) { clients in
                 members[(try await leader(of: direct) + (isLeader ? 0 : 1)) % 3].pause()
                 await withDiscardingTaskGroup { group in
                     for (name, client) in clients {
@@ -62,28 +66,30 @@ import Testing
     }
 
     @Test func changesAvoidAMemberAtWhichOneWaits() async throws {
-        try await withCluster(.martlet, size: 3) { members, client in
-            let hung = members[(try await leader(of: client) + 1) % 3]
-            hung.pause()
-            let first = (0..<3).map { _ in Task { try await client.withTimeout(.seconds(60)).put("first", "") } }
-            // Keepalive would end the connection only after 15 s.
-            let end = ContinuousClock.now + .seconds(8)
-            var inARow = 0
-            try await eventually {
-                let put = Task { try await client.put("later", "") }
-                let timer = Task {
-                    try await Task.sleep(for: .milliseconds(300))
-                    put.cancel()
+        try await withCluster(.martlet, size: 3, arguments: keepsLeader) { members, direct in
+            let number = try await leader(of: direct)
+            let (serving, hung) = (direct.eachEndpoint[number].client, members[(number + 1) % 3])
+            try await withClient(withoutKeepalive(members.map(\.endpoint))) { client in
+                for (_, each) in client.eachEndpoint { _ = try await each.get("ready") }
+                try await freeze(hung)
+                let first = (0..<3).map { _ in Task { try await client.put("first", "") } }
+                try await eventually { try await serving.get("first")?.version == 2 }
+                var inARow = 0
+                try await eventually {
+                    let put = Task { try await client.put("later", "") }
+                    let timer = Task {
+                        try await Task.sleep(for: .milliseconds(300))
+                        put.cancel()
+                    }
+                    defer { timer.cancel() }
+                    inARow = (try? await put.value) == nil ? 0 : inARow + 1
+                    return inARow == 9
                 }
-                defer { timer.cancel() }
-                inARow = (try? await put.value) == nil ? 0 : inARow + 1
-                return inARow == 9 || ContinuousClock.now > end
+                #expect(try await client.get("first")?.version == 2)
+                hung.resume()
+                for put in first { _ = try await put.value }
+                #expect(try await client.get("first")?.version == 3)
             }
-            #expect(inARow == 9)
-            #expect(try await client.get("first")?.version == 2)
-            hung.resume()
-            for put in first { _ = try await put.value }
-            #expect(try await client.get("first")?.version == 3)
         }
     }
 
@@ -105,17 +111,17 @@ import Testing
         }
     }
 
-    /// The read moves from a member that answers late to one whose link would take a minute for it.
+    /// The read moves from a member that answers late to one whose link would take longer than `patience` for it.
     @Test func aMemberThatWasLeftMayStillAnswer() async throws {
-        try await withCluster(.martlet, size: 2) { members, direct in
-            try await direct.put("large", ByteString(bytes: Data(count: 600_000)))
+        try await withCluster(.martlet, size: 2, arguments: keepsLeader) { members, direct in
+            try await direct.put("large", ByteString(bytes: Data(count: 1_200_000)))
             let (late, narrow) = (try await Relay(to: members[0]), try await Relay(to: members[1]))
             try await withClient(.init(endpoints: [late.endpoint, narrow.endpoint])) { client in
                 var ids: [UInt64] = []
                 for (_, each) in client.eachEndpoint { ids.append(try await each.status().id) }
                 try await eventually { try await client.status().id == ids[1] }
                 late.state.change { $0.delay = .seconds(3) }
-                narrow.state.change { $0.bytesPerSecond = 10_000 }
+                narrow.state.change { $0.bytesPerSecond = 5_000 }
                 try await client.commit(Transaction().then(.get("large")))
             }
             for member in members { #expect(try await calls("Txn", at: member) == 1) }
@@ -129,8 +135,7 @@ import Testing
             let relay = try await Relay(to: members[0])
             try await withClient(.init(endpoints: [relay.endpoint])) { client in
                 func compact() async throws {
-                    for _ in 0..<3 { try await direct.put("other", "") }
-                    try await direct.compact(before: direct.put("other", ""))
+                    try await direct.advanceAndCompact()
                     _ = try await direct.eachEndpoint[0].client.get("other")
                 }
                 let quiet = Reading(try await client.updates(of: "quiet"))
@@ -141,15 +146,15 @@ import Testing
                 let before = try await metric(answers, of: members[0])
                 try await eventually { try await metric(answers, of: members[0]) >= before + 2 }
                 for member in members[1...] { member.pause() }
-                try await eventually { quiet.all.count == 1 }
+                try await eventually { if case .lostContact = quiet.last { true } else { false } }
                 for member in members[1...] { member.resume() }
-                try await eventually { quiet.all.count == 2 }
+                try await eventually { quiet.last == .regainedContact }
                 try await eventually { (try? await direct.withTimeout(.seconds(1)).put("quiet", "")) != nil }
                 try await eventually { if case .changes = quiet.last { true } else { false } }
 
                 // Now it misses a change.
                 relay.forget(andNext: 1_000)
-                try await direct.put("quiet", "missed")
+                try await direct.putAtLeastOnce("quiet", "missed")
                 try await compact()
                 relay.cut()
                 relay.forget()

@@ -122,7 +122,7 @@ import Testing
 
     /// Two probes in a row would have to time out otherwise.
     @Test func aSilentMemberIsLeftForItsSilence() async throws {
-        try await withCluster(.martlet, size: 3) { members, direct in
+        try await withCluster(.martlet, size: 3, arguments: keepsLeader) { members, direct in
             let members = members
             try await Front.run("grpc-proxy", before: members) { front, client in
                 let used = try await client.status().id
@@ -132,7 +132,7 @@ import Testing
                 for (_, each) in direct.eachEndpoint where try await each.status().id == each.status().leader {
                     try await each.moveLeader(to: #require(ids.first { $0 != used }))
                 }
-                members[try #require(ids.firstIndex(of: used))].pause()
+                try await freeze(members[try #require(ids.firstIndex(of: used))])
                 #expect(try await client.status().id != used)
                 try await eventually { front.log.contains("leaving an endpoint") }
                 #expect(front.log.contains("it does not answer"))

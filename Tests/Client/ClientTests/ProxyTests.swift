@@ -40,6 +40,13 @@ struct Front {
         #expect(process.isRunning, "\((try? String(contentsOfFile: log + "/log", encoding: .utf8)) ?? "")")
     }
 
+    func sockets() throws -> Int {
+        try FileManager.default.contentsOfDirectory(atPath: "/proc/\(pid)/fd").count {
+            (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/\(pid)/fd/\($0)"))?.hasPrefix("socket")
+                == true
+        }
+    }
+
     func page(_ path: String) async throws -> String {
         try await Subprocess.run("/usr/bin/env", ["curl", "-s", endpoint + path]).text
     }
@@ -171,7 +178,7 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
                 try await client.commit(
                     Transaction().when(.exists("a"), .isMissing("ap")).then(.put("b", "1"), .delete("a")))
                 #expect(try await states.next()?.entries.keys.sorted() == ["b"])
-                try await client.withLock("lock", timeToLive: .seconds(2)) { lock in
+                try await client.withLock("lock", timeToLive: patience) { lock in
                     try await client.renew(lock.lease.id)
                     try await direct.put("secret", "", lease: lock.lease.id)
                     let lease: Etcdserverpb_LeaseTimeToLiveResponse = try await client.call(
@@ -222,16 +229,20 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
                 "--endpoints-auto-sync-interval=50ms", "--resolver-prefix=proxies", "--resolver-ttl=60",
                 "--advertise-client-url=here:1",
             ]
-            try await Front.run("grpc-proxy", before: [members[0]], flags) { _, client in
+            try await Front.run("grpc-proxy", before: [members[0]], flags) { front, client in
                 let watcher = collect(try await client.watch("k"))
                 try await eventually { try await direct.get("proxies/here:1") != nil }
                 #expect(try await client.members().map(\.clientURLs) == [["here:1"]])
-                try await Task.sleep(for: .milliseconds(500))
+                try await eventually {
+                    front.log.split(separator: "\n").contains { line in
+                        line.contains("the endpoints have changed") && members.allSatisfy { line.contains($0.endpoint) }
+                    }
+                }
                 members[0].pause()
                 await members[1].crash()
                 try await eventually { (try? await client.withTimeout(.seconds(1)).put("k", "")) != nil }
-                let version = try await client.get("k")?.version
-                try await eventually { Int64(watcher.revisions.value.count) == version }
+                // A put that has timed out may still be applied.
+                try await eventually { try await client.get("k")?.version == Int64(watcher.revisions.value.count) }
                 watcher.task.cancel()
             }
         }
@@ -254,8 +265,7 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
                 }
                 defer { watch.cancel() }
                 try await eventually { seen.value.count == 1 }
-                for _ in 0..<3 { try await direct.put("other", "") }
-                try await direct.compact(before: direct.put("other", ""))
+                try await direct.advanceAndCompact()
                 for member in members[1...] { member.pause() }
                 try await Task.sleep(for: .seconds(6))
                 for member in members[1...] { member.resume() }
@@ -321,11 +331,12 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
     @Test func aWriteWaitsForAMemberThatRestarts() async throws {
         try await withCluster(.martlet) { members, _ in
             let old = members[0]
-            try await Front.run("grpc-proxy", before: members) { _, client in
+            try await Front.run("grpc-proxy", before: members) { front, client in
                 await old.crash()
-                try await Task.sleep(for: .milliseconds(200))
+                // The proxy has noticed it when only its listener and the client's connection remain.
+                try await eventually { try front.sockets() <= 2 }
                 async let revision = client.put("k", "")
-                try await Task.sleep(for: .milliseconds(500))
+                try await eventually { front.log.contains("no endpoint answers") }
                 members[0] = try TestServer(old.program, old.options)
                 let written = try await revision
                 #expect(written == 2)
@@ -337,7 +348,7 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
         try await withCluster(.martlet, size: 3) { members, _ in
             let members = members
             try await Front.run("gateway", before: members) { front, client in
-                try await client.put("large", ByteString(bytes: Data(count: 1 << 20)))
+                try await client.putAtLeastOnce("large", ByteString(bytes: Data(count: 1 << 20)))
                 var ids: Set<UInt64> = []
                 for round in 0..<9 {
                     if round == 3 { await members[0].crash() }
@@ -350,12 +361,7 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
                 #expect(try await front.page("/version").contains("etcdserver"))
                 // Both sockets of a connection are closed when its client has left. There remain the listener, the
                 // first client's connection, and a probe of each member that runs.
-                try await eventually {
-                    try FileManager.default.contentsOfDirectory(atPath: "/proc/\(front.pid)/fd").count {
-                        (try? FileManager.default.destinationOfSymbolicLink(
-                            atPath: "/proc/\(front.pid)/fd/\($0)"))?.hasPrefix("socket") == true
-                    } <= 1 + 2 + 2
-                }
+                try await eventually { try front.sockets() <= 1 + 2 + 2 }
             }
         }
     }

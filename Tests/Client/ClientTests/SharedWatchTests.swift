@@ -7,10 +7,11 @@ import Testing
     @Test func watchesLeaveStreamsForOtherCalls() async throws {
         try await withCluster(.martlet, arguments: ["--max-concurrent-streams=10"]) { members, client in
             let member = members[0]
-            try await client.withLock("name", timeToLive: .seconds(3)) { _ in
+            try await client.withLock("name", timeToLive: patience) { lock in
                 var watches: [Reading<[WatchEvent]>] = []
                 for number in 0..<200 { watches.append(Reading(try await client.watch("k\(number % 2)", from: 1))) }
                 try await eventually { try await watchers(at: member) == 201 }
+                try await client.renew(lock.lease.id)
                 try await client.put("k1", "")
                 try await eventually { watches.count { !$0.all.isEmpty } == 100 }
                 watches = []

@@ -31,11 +31,15 @@ final class Locked<Value: Sendable>: Sendable {
     }
 }
 
+/// Calls have `patience` in place of the default timeout.
 func withClient(_ configuration: EtcdClient.Configuration, _ body: (EtcdClient) async throws -> Void) async throws {
+    var configuration = configuration
+    if configuration.timeout == EtcdClient.Configuration(endpoints: []).timeout { configuration.timeout = patience }
     try await EtcdClient.withClient(configuration, logger: Logger(label: "client") { _ in RecordedLog() }, body)
 }
 
-/// Members that elect quickly, and a client of all of them.
+/// Members that elect quickly, and a client of all of them. A busy machine causes elections among several members, so a
+/// test either passes `keepsLeader` or writes with `putAtLeastOnce`.
 func withCluster(
     _ server: Server, size: Int = 1, arguments: [String] = [],
     _ body: (_ members: inout [TestServer], EtcdClient) async throws -> Void
@@ -54,10 +58,31 @@ func withCluster(
     for number in options.indices { options[number].initialCluster = list }
     var members = try options.map { try TestServer(program, $0) }
     try await withClient(.init(endpoints: members.map(\.endpoint))) { client in
-        for (_, each) in client.eachEndpoint { _ = try await each.withTimeout(.seconds(30)).get("ready") }
+        for (_, each) in client.eachEndpoint { _ = try await each.get("ready") }
         try await body(&members, client)
     }
     for member in members { await member.crash() }
+}
+
+/// For a cluster of Martlets that needs no election after its first one.
+let keepsLeader = ["--election-timeout=5000"]
+
+extension EtcdClient {
+    /// Repeats a put whose outcome an election has left open.
+    @discardableResult func putAtLeastOnce(_ key: ByteString, _ value: ByteString) async throws -> Int64 {
+        var revision: Int64 = 0
+        try await eventually {
+            do { revision = try await put(key, value) } catch let error as ClientError where error.isOutcomeUnknown {}
+            return revision > 0
+        }
+        return revision
+    }
+
+    /// Writes a few revisions of the key `other` and compacts them, also across elections.
+    func advanceAndCompact() async throws {
+        for _ in 0..<3 { try await putAtLeastOnce("other", "") }
+        try await eventually { (try? await compact(before: put("other", ""))) != nil }
+    }
 }
 
 /// Pauses a member, and returns once it has stopped. Its threads run on until one of them has taken the signal.
@@ -81,6 +106,13 @@ func awaitCancellation(sourceLocation: SourceLocation = #_sourceLocation) async 
 func impatient(_ endpoints: [String]) -> EtcdClient.Configuration {
     var configuration = EtcdClient.Configuration(endpoints: endpoints)
     (configuration.keepaliveInterval, configuration.keepaliveTimeout) = (.milliseconds(500), .seconds(1))
+    return configuration
+}
+
+/// Keeps a silent connection for longer than a test waits, so keepalive rescues no call.
+func withoutKeepalive(_ endpoints: [String]) -> EtcdClient.Configuration {
+    var configuration = EtcdClient.Configuration(endpoints: endpoints)
+    configuration.keepaliveInterval = patience * 2
     return configuration
 }
 
@@ -123,9 +155,7 @@ func failure(of body: () async throws -> Void) async -> ClientError? {
 }
 
 func eventually(_ condition: () async throws -> Bool, sourceLocation: SourceLocation = #_sourceLocation) async throws {
-    let end = ContinuousClock.now + patience
-    while try await !condition() {
-        try #require(ContinuousClock.now < end, sourceLocation: sourceLocation)
-        try await Task.sleep(for: .milliseconds(10))
-    }
+    if try await becomesTrue(condition) { return }
+    try Task.checkCancellation()
+    try #require(Bool(false), "waited in vain", sourceLocation: sourceLocation)
 }

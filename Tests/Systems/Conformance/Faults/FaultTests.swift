@@ -6,6 +6,8 @@ import Testing
 /// Clusters with each member in a network namespace of its own, under load, while something goes wrong: writes must go
 /// on, nothing acknowledged may be lost, and what all clients saw must have a linear order.
 ///
+/// Only the long form judges how soon writes go on. `EndedLeaderTests` and `DeafLeaderTests` do so in simulated time.
+///
 /// The long form can be taken in pieces: `MARTLET_FAULTS=slowNetwork,leaderDeaf` and `MARTLET_FAULT_ROUNDS=8`; with
 /// other timers, `MARTLET_ELECTION_TIMEOUT=1000` (ms; heartbeats come at a tenth).
 @Suite(.serialized) struct FaultTests {
@@ -98,13 +100,14 @@ import Testing
                 for fault in faults {
                     load.nextKeys()
                     let context = "\(programs.map(\.name)), round \(round)"
-                    guard let gap = try await suffer(fault, faulty, load, context, limit: limit) else { continue }
+                    guard let gap = try await suffer(fault, faulty, load, context) else { continue }
                     gaps[fault, default: []].append(gap)
-                    if gap <= limit || isComparison { continue }
+                    if gap <= limit || isComparison || !Self.isSoak { continue }
                     let logs = faulty.cluster.members.map { "\($0):\n\($0.server?.lastLines(60) ?? "gone")" }
                     Issue.record("\(fault), \(context): no write for \(gap)\n\(logs.joined(separator: "\n"))")
                 }
             }
+            try await faulty.cluster.wait("enough writes to judge") { load.acknowledged(from: 0, to: load.now) > 100 }
             load.stop()
             await running.value
             try await load.readAll()
@@ -124,18 +127,14 @@ import Testing
 
     /// - Returns: the longest time without a write; nil if this machine or program cannot suffer it.
     private func suffer(
-        _ fault: Fault, _ faulty: FaultyCluster, _ load: HistoryLoad, _ context: String, limit: Duration
+        _ fault: Fault, _ faulty: FaultyCluster, _ load: HistoryLoad, _ context: String
     ) async throws -> Duration? {
         let begin = load.now
         guard let heal = try await faulty.inflict(fault) else { return nil }
-        // Long enough for every timer of the protocol, and to the end of a gap that is still open, or found too long.
+        // Long enough for every timer of the protocol.
         try await Task.sleep(for: Self.electionTimeout * 4)
-        let latest = ContinuousClock.now + limit
-        while load.longestGap(from: load.now - 250_000_000, to: load.now) >= .milliseconds(250),
-            ContinuousClock.now < latest
-        {
-            try await Task.sleep(for: .milliseconds(20))
-        }
+        let settled = load.now
+        try await faulty.cluster.wait("a write during \(fault), \(context)") { load.hasWrite(begunAfter: settled) }
         let end = load.now
         let gap = load.longestGap(from: begin, to: end)
         print("\(fault), \(context): no write for \(gap), \(load.acknowledged(from: begin, to: end)) writes meanwhile")
@@ -153,7 +152,6 @@ import Testing
         case .violation(let violation): Issue.record("\(violation)")
         case .gaveUp(let key, let operations): Issue.record("undecided: key \(key), \(operations) operations")
         }
-        #expect(history.count { $0.changedKey } > 100)
         // The control: had the last member forgotten what it was asked for at the end, that would have been found.
         let doubtful = Set(history.filter { $0.completion == nil && $0.action == .delete }.map(\.key))
         let last = history.indices.last {

@@ -12,6 +12,7 @@ final class HistoryLoad: Sendable {
         var clients = 8
         /// Used at the same time; `nextKeys()` changes to others.
         var keys = 4
+        /// A client extends the timeout each time that all members have failed it without a write in between.
         var callTimeout = TimeAmount.milliseconds(400)
         var pause = Duration.milliseconds(4)
         var pauseAfterFailure = Duration.milliseconds(20)
@@ -25,7 +26,8 @@ final class HistoryLoad: Sendable {
         var history: [KeyOperation] = []
         /// When writes were acknowledged, ascending.
         var acknowledgements: [Int64] = []
-        var firstKey = 0
+        /// Key 0 is reserved for `readAll()`.
+        var firstKey = 1
         var lastValue: UInt64 = 0
         var failures: [String: Int] = [:]
         var isStopped = false
@@ -67,6 +69,10 @@ final class HistoryLoad: Sendable {
         state.withLock { state in state.acknowledgements.count { (first...last).contains($0) } }
     }
 
+    func hasWrite(begunAfter moment: Int64) -> Bool {
+        state.withLock { state in state.history.reversed().prefix { $0.call > moment }.contains { $0.changedKey } }
+    }
+
     /// Runs all clients until `stop`.
     func run() async {
         await withTaskGroup(of: Void.self) { group in
@@ -79,6 +85,7 @@ final class HistoryLoad: Sendable {
         var server = client % servers.count
         var open: UnaryClient?
         var lastSeen: [Int: UInt64] = [:]
+        var failedCalls = 0
         while !state.withLock({ $0.isStopped }) {
             if open == nil {
                 do { open = try await UnaryClient.connect(to: servers[server]) } catch { note("\(type(of: error))") }
@@ -86,9 +93,11 @@ final class HistoryLoad: Sendable {
             var answered = false
             if let connection = open {
                 let number = begin(client, &random, lastSeen)
-                answered = await call(number, on: connection)
+                let timeout = settings.callTimeout * (1 + failedCalls / servers.count)
+                answered = await call(number, on: connection, timeout: timeout)
                 let operation = state.withLock { $0.history[number] }
                 lastSeen[operation.key] = operation.valueAfter
+                if operation.changedKey { failedCalls = 0 } else if !answered { failedCalls += 1 }
             }
             if !answered {
                 if let connection = open { await connection.close() }
@@ -119,11 +128,10 @@ final class HistoryLoad: Sendable {
         }
     }
 
-    private func call(_ number: Int, on connection: UnaryClient) async -> Bool {
+    private func call(_ number: Int, on connection: UnaryClient, timeout: TimeAmount) async -> Bool {
         let operation = state.withLock { $0.history[number] }
         do {
-            let answer = try await connection.call(
-                operation.path, operation.message(), timeout: settings.callTimeout)
+            let answer = try await connection.call(operation.path, operation.message(), timeout: timeout)
             switch answer {
             case .message(let bytes):
                 let completion = try operation.completion(at: now, bytes)
@@ -142,21 +150,33 @@ final class HistoryLoad: Sendable {
 
     /// Reads every key that was ever used, through each of the members, into the history.
     func readAll() async throws {
+        // One key has a certain value, even if each of the others has an unanswered deletion.
+        try await complete(on: [0], at: 0) { .put($0) }
         let keys = Set(history.map(\.key)).sorted()
-        for (index, server) in servers.enumerated() {
-            let connection = try await UnaryClient.connect(to: server)
-            for key in keys {
+        for index in servers.indices { try await complete(on: keys, at: index) { _ in .get } }
+    }
+
+    /// Repeats an operation on each key until the member answers it: an election fails the calls that are under way.
+    private func complete(on keys: [Int], at index: Int, _ action: (_ newValue: UInt64) -> KeyOperation.Action)
+        async throws
+    {
+        let connection = try await UnaryClient.connect(to: servers[index])
+        for key in keys {
+            let isAnswered = await becomesTrue {
                 let number = state.withLock { state in
+                    state.lastValue += 1
                     state.history.append(
-                        KeyOperation(client: settings.clients + index, key: key, action: .get, call: now))
+                        KeyOperation(
+                            client: settings.clients + index, key: key, action: action(state.lastValue), call: now))
                     return state.history.count - 1
                 }
-                guard await call(number, on: connection) else {
-                    throw NoAnswer(description: "no answer from \(server.name) at the end: \(failures)")
-                }
+                return await call(number, on: connection, timeout: TimeAmount(patience))
             }
-            await connection.close()
+            guard isAnswered else {
+                throw NoAnswer(description: "no answer from \(servers[index].name) at the end: \(failures)")
+            }
         }
+        await connection.close()
     }
 }
 

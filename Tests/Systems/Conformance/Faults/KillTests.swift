@@ -33,9 +33,14 @@ import Testing
             // Connected before the clock of the kill starts: a slow connect is not what is tested.
             var clients: [UnaryClient] = []
             for _ in 0..<Self.writers { clients.append(try await UnaryClient.connect(to: server)) }
+            func revision() async throws -> Int64 { try await clients[0].call(EdgeCase.range("none")).revision ?? 0 }
+            // Each writer has at most one write that is applied and not acknowledged.
+            let enough = try await revision() + Int64(Self.writers) + 6
             let load = Task { [ledger, clients] in
                 try await Self.load(clients, ledger, round: round, seed: seed)
             }
+            let hasWritten = try await becomesTrue { try await revision() >= enough }
+            #expect(hasWritten)
             try await Task.sleep(for: .milliseconds(100 + random.next(below: 500)))
             await server.crash()
             ledger.merge(try await load.value)

@@ -50,7 +50,7 @@ final class ServerMachines: MachineHost, Sendable {
     /// Follows the operators' last change, of which they may have got no response.
     func settle(_ cluster: ClusterUnderTest, _ clients: ServerClients) async throws {
         let request = Etcdserverpb_MemberListRequest.with { $0.linearizable = true }
-        try await cluster.wait("the start of all members", atMost: .seconds(60)) {
+        try await cluster.wait("the start of all members") {
             let list: Etcdserverpb_MemberListResponse? = try? await cluster.ask(
                 cluster.leader(), "Cluster/MemberList", request)
             if let list { startNewMembers(of: JoinedCluster(list.header, list.members)) }
@@ -62,7 +62,7 @@ final class ServerMachines: MachineHost, Sendable {
     /// A process may end by itself if its member has been removed, or if it tried to join with an outdated list.
     private func checkEnd(of member: ClusterUnderTest.Member) async throws {
         let server = try #require(member.server)
-        let end = try #require(await server.waitForEnd(timeout: .seconds(1)))
+        let end = try #require(await server.waitForEnd())
         let hasJoined = FileManager.default.fileExists(atPath: member.options.dataDirectory + "/member/wal")
         let isExpected = !end.signalled && (!hasJoined || server.log.contains("permanently removed"))
         try #require(isExpected, "\(member) has ended:\n\(server.lastLines(12))")

@@ -21,6 +21,8 @@ import Testing
     }
     /// How much more memory the sender may take while the receiver does not read: a part of the database.
     private static let senderBytes = 12 << 20
+    /// For the two members that stay: an election would fail the puts and change the sender.
+    static let steadyLeader = ["--election-timeout", "10000"]
 
     @Test func fromMartletToEtcd() async throws {
         guard let martlet = Programs.martlet(for: "snapshots that break"),
@@ -53,7 +55,7 @@ import Testing
         // The third is reached by way of the proxy.
         try await ClusterUnderTest.with([sender, sender, receiver], arguments: ["--snapshot-count", "500"]) { members in
             members[2].peerPort = proxy.port
-            for i in 0..<2 { members[i].arguments += content.arguments }
+            for i in 0..<2 { members[i].arguments += content.arguments + Self.steadyLeader }
             members[2].arguments += ["--listen-peer-urls", "http://127.0.0.1:\(port)"]
             let list = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
             for i in members.indices { members[i].initialCluster = list }
@@ -90,6 +92,7 @@ import Testing
             #expect(attempts[2].start - attempts[1].start >= Self.silence + .milliseconds(1000))
             let more = await growth
             #expect(more < Self.senderBytes, "the sender took \(more >> 20) MiB more")
+            try await cluster.wait("the sender's report") { !server.log.lines(with: "sent database snapshot").isEmpty }
             let log = String(server.log.dropFirst(before))
             #expect(log.lines(with: "sending database snapshot").count >= Self.cuts + 1)
             let failures = log.lines(with: "failed to send database snapshot")
@@ -105,10 +108,11 @@ import Testing
     private static func growth(of server: TestServer, until isDone: @Sendable () -> Bool) async -> Int {
         let before = server.anonymousBytes ?? 0
         var most = 0
-        let deadline = ContinuousClock.now + .seconds(60)
-        while !isDone(), ContinuousClock.now < deadline {
-            most = max(most, (server.anonymousBytes ?? 0) - before)
-            try? await Task.sleep(for: .milliseconds(20))
+        _ = await becomesTrue {
+            let bytes = server.anonymousBytes ?? 0
+            if isDone() { return true }
+            most = max(most, bytes - before)
+            return false
         }
         return most
     }
@@ -123,15 +127,5 @@ import Testing
 extension String {
     fileprivate func lines(with text: String) -> [Substring] {
         split(separator: "\n").filter { $0.contains("\"msg\":\"\(text)") }
-    }
-}
-
-extension TestServer {
-    /// Bytes of memory that are no file's; nil when it is gone.
-    fileprivate var anonymousBytes: Int? {
-        guard let status = try? String(contentsOfFile: "/proc/\(pid)/status", encoding: .utf8),
-            let line = status.split(separator: "\n").first(where: { $0.hasPrefix("RssAnon:") })
-        else { return nil }
-        return line.split(separator: " ").dropFirst().first.flatMap { Int($0) }.map { $0 * 1024 }
     }
 }

@@ -1,5 +1,6 @@
 import Foundation
 import MartletEtcdProto
+import NIOCore
 import SwiftProtobuf
 import TestSupport
 import Testing
@@ -36,8 +37,8 @@ import Testing
         func isNow(_ before: Set<String>, _ directory: String, _ server: TestServer) -> Bool {
             let names = Set((try? FileManager.default.contentsOfDirectory(atPath: directory)) ?? []).subtracting(before)
             return switch self {
-            case .receiving: names.contains { $0.hasPrefix("tmp") || $0.hasSuffix(".snap.db") }
-            case .received: names.contains { $0.hasSuffix(".snap.db") }
+            case .receiving: names.contains { $0.hasPrefix("tmp") || $0.contains(".snap") }
+            case .received: names.contains { $0.contains(".snap") }
             case .applying: names.contains { $0.hasSuffix(".snap") }
             case .adopted: names.contains { $0.hasSuffix(".snap") } && !names.contains { $0.hasSuffix(".snap.db") }
             case .applied: server.log.contains("applied snapshot")
@@ -80,28 +81,56 @@ import Testing
         _ moment: Moment, _ round: Int, leading leader: ServerProgram, _ martlet: ServerProgram
     ) async throws -> Bool {
         var isEarly = false
-        try await ClusterUnderTest.with([leader, leader, martlet], arguments: ["--snapshot-count", "500"]) { cluster in
+        // The proxy holds back the rest of the first snapshot, so that a late kill still falls into the reception.
+        let port = LoopbackPorts.next()
+        let proxy =
+            moment == .receiving
+            ? try await CuttingProxy.start(to: port, cuts: 1, after: 1 << 20, wait: TimeAmount(patience)) : nil
+        try await ClusterUnderTest.with([leader, leader, martlet], arguments: ["--snapshot-count", "500"]) { members in
+            for i in 0..<2 { members[i].arguments += SnapshotCutTests.steadyLeader }
+            guard let proxy else { return }
+            members[2].peerPort = proxy.port
+            members[2].arguments += ["--listen-peer-urls", "http://127.0.0.1:\(port)"]
+            let list = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
+            for i in members.indices { members[i].initialCluster = list }
+        } _: { cluster in
             if try await cluster.leader() == 2 { try await cluster.moveLeadership(to: 0) }
             await cluster.crash(2)
-            // etcd keeps the last 5,000 entries for slow followers.
-            try await cluster.fill(5600, bytes: 800, at: try await cluster.leader())
+            try await outrunAbsentMember(cluster)
             let server = try await startAndKill(cluster.members[2], at: moment)
             #expect(server.log.contains("receiving database snapshot"), "\(moment), round \(round): none was needed")
             isEarly = !server.log.contains("applied snapshot")
             try await cluster.restart(2)
             try await cluster.put("round", "\(round)", at: 2)
             try await cluster.expectEqualHashes("killed \(moment), round \(round)")
+            _ = try await becomesTrue { try leftovers(cluster.members[2]).isEmpty }
             let left = try leftovers(cluster.members[2])
             #expect(left.isEmpty, "killed \(moment), round \(round): \(left) stay behind")
         }
+        await proxy?.stop()
         return isEarly
+    }
+
+    /// Writes until the leader has dropped the entries that a member which has just gone down needs next.
+    private func outrunAbsentMember(_ cluster: ClusterUnderTest) async throws {
+        let leader = try await cluster.leader()
+        let server = try #require(cluster.members[leader].server)
+        // etcd keeps the last 5,000 entries for slow followers.
+        let index = try await cluster.status(of: leader).raftIndex + 5001
+        try await cluster.fill(5000, bytes: 800, at: leader)
+        try await cluster.wait("a snapshot beyond index \(index)") {
+            try await cluster.fill(100, bytes: 800, at: leader)
+            let saved = server.log.matches(of: /"snapshot-index":"?(\d+)/)
+            return saved.contains { (UInt64($0.output.1) ?? 0) > index }
+        }
     }
 
     private func startAndKill(_ member: ClusterUnderTest.Member, at moment: Moment) async throws -> TestServer {
         let directory = "\(member.options.dataDirectory)/member/snap"
         let before = Set(try FileManager.default.contentsOfDirectory(atPath: directory))
         let server = try TestServer(member.program, member.options)
-        let deadline = ContinuousClock.now + .seconds(20)
+        // The pauses of `becomesTrue` grow longer than these moments last.
+        let deadline = ContinuousClock.now + patience
         while !moment.isNow(before, directory, server), ContinuousClock.now < deadline {
             try await Task.sleep(for: .microseconds(300))
         }

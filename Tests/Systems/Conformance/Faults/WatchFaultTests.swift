@@ -1,4 +1,6 @@
 import Foundation
+import MartletEtcdProto
+import SwiftProtobuf
 import TestSupport
 import Testing
 
@@ -20,7 +22,16 @@ import Testing
             let running = Task { await load.run() }
             try await Task.sleep(for: .milliseconds(500))
             repeat {
-                try await cluster.moveLeadership(to: (try await cluster.leader() + 1) % 3)
+                // An election can fail the transfer, or undo it at once.
+                try await cluster.wait("a transfer of the leadership") {
+                    let leader = try await cluster.leader()
+                    let request = Etcdserverpb_MoveLeaderRequest.with {
+                        $0.targetID = cluster.members[(leader + 1) % 3].id
+                    }
+                    let response: Etcdserverpb_MoveLeaderResponse? = try? await cluster.ask(
+                        leader, "Maintenance/MoveLeader", request)
+                    return response != nil
+                }
                 try await Task.sleep(for: .milliseconds(500))
                 let killed = try await cluster.leader()
                 await cluster.crash(killed)
@@ -33,7 +44,7 @@ import Testing
                 try await Task.sleep(for: .milliseconds(500))
             } while load.counts.events < wanted || load.counts.compactions == 0
             _ = try await cluster.leader()
-            let violation = try await load.finish(within: .seconds(20))
+            let violation = try await load.finish()
             await running.value
             let counts = load.counts
             print("watches while leaders change: \(counts)")

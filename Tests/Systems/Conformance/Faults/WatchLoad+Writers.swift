@@ -22,7 +22,8 @@ extension WatchLoad {
         while !state.withLock({ $0.hasEndedWriting }) {
             if open == nil { open = try? await UnaryClient.connect(to: servers[server]) }
             let isAnswered =
-                if let open { await random.chance(1, in: 300) ? compact(open) : write(draw(&random), open) } else {
+                if let open { await random.chance(1, in: 300) ? compact(open) : write(draw(&random), open) != nil } else
+                {
                     false
                 }
             if !isAnswered {
@@ -33,6 +34,7 @@ extension WatchLoad {
             try? await Task.sleep(for: isAnswered ? settings.writerPause : .milliseconds(20))
         }
         await open?.close()
+        state.withLock { $0.endedWriters += 1 }
     }
 
     private func draw(_ random: inout SeededGenerator) -> Write {
@@ -62,18 +64,21 @@ extension WatchLoad {
 
     static func delete(_ key: String) -> Etcdserverpb_RequestOp { .with { $0.requestDeleteRange.key = Data(key.utf8) } }
 
-    private func write(_ write: Write, _ connection: UnaryClient) async -> Bool {
+    /// - Returns: the revision of the response; nil without one.
+    private func write(_ write: Write, _ connection: UnaryClient, timeout: TimeAmount = .milliseconds(600)) async
+        -> Int64?
+    {
         let request = Etcdserverpb_TxnRequest.with { $0.success = write.operations }
         guard let bytes = try? request.serializedBytes() as [UInt8],
             case .message(let answer)? = try? await connection.call(
-                "/etcdserverpb.KV/Txn", bytes, timeout: .milliseconds(600)),
+                "/etcdserverpb.KV/Txn", bytes, timeout: timeout),
             let response = try? Etcdserverpb_TxnResponse(serializedBytes: answer)
         else {
             state.withLock { state in
                 state.checker.mayHaveWritten(write.changes)
                 state.counts.doubtful += 1
             }
-            return false
+            return nil
         }
         // A deletion of what is not there is no change.
         let changes = zip(write.changes, response.responses).filter { change, answer in
@@ -83,7 +88,7 @@ extension WatchLoad {
             state.checker.write(changes.map(\.0), at: response.header.revision)
             state.revision = max(state.revision, response.header.revision)
         }
-        return true
+        return response.header.revision
     }
 
     private func compact(_ connection: UnaryClient) async -> Bool {
@@ -103,21 +108,25 @@ extension WatchLoad {
         return true
     }
 
-    /// Puts all keys, and deletes them.
+    /// Puts all keys, and deletes them; again if an election or a delayed write comes between.
     /// - Returns: the revisions of both.
     func writeLast() async throws -> (put: Int64, deleted: Int64) {
         let connection = try await UnaryClient.connect(to: servers[0])
         var revisions: [Int64] = []
-        for value in ["last", nil] {
-            let operations = Self.keys.map { key in value.map { Self.put(key, $0) } ?? Self.delete(key) }
-            let request = Etcdserverpb_TxnRequest.with { $0.success = operations }
-            let answer = try await connection.call("/etcdserverpb.KV/Txn", request.serializedBytes())
-            guard case .message(let bytes) = answer else { throw HistoryLoad.NoAnswer(description: "\(answer)") }
-            let revision = try Etcdserverpb_TxnResponse(serializedBytes: bytes).header.revision
-            state.withLock { $0.checker.write(Self.keys.map { ObservedChange($0, value) }, at: revision) }
-            revisions.append(revision)
+        var attempt = 0
+        let isWritten = await becomesTrue {
+            revisions = []
+            attempt += 1
+            for value in ["last \(attempt)", nil] {
+                let operations = Self.keys.map { key in value.map { Self.put(key, $0) } ?? Self.delete(key) }
+                let all = Write(operations: operations, changes: Self.keys.map { ObservedChange($0, value) })
+                guard let revision = await write(all, connection, timeout: TimeAmount(patience)) else { return false }
+                revisions.append(revision)
+            }
+            return revisions[1] == revisions[0] + 1
         }
         await connection.close()
+        guard isWritten else { throw HistoryLoad.NoAnswer(description: "no answer to the last writes") }
         return (revisions[0], revisions[1])
     }
 }

@@ -50,6 +50,7 @@ final class WatchLoad: Sendable {
         var revision: Int64 = 1
         var compacted: Int64 = 1
         var hasEndedWriting = false
+        var endedWriters = 0
         var isOver = false
 
         mutating func watch(_ subject: ObservedSubject, from start: Int64?, client: Int) {
@@ -90,7 +91,7 @@ final class WatchLoad: Sendable {
 
     var counts: Counts { state.withLock { $0.counts } }
 
-    /// Runs all clients until `finish(within:)` has returned.
+    /// Runs all clients until `finish()` has returned.
     func run() async {
         await withTaskGroup(of: Void.self) { group in
             for writer in 0..<settings.writers { group.addTask { await self.write(writer) } }
@@ -100,19 +101,18 @@ final class WatchLoad: Sendable {
 
     /// Changes every key a last time, and waits until all watches have heard of it.
     /// - Returns: what is wrong, or nil.
-    func finish(within limit: Duration) async throws -> WatchChecker.Violation? {
+    func finish() async throws -> WatchChecker.Violation? {
         state.withLock { $0.hasEndedWriting = true }
         defer { state.withLock { $0.isOver = true } }
         let (put, deleted) = try await writeLast()
-        let deadline = ContinuousClock.now + limit
-        while ContinuousClock.now < deadline {
-            let isDone = state.withLock { state in
-                state.traces.allSatisfy {
-                    $0.isOver || ($0.lastEvent?.revision ?? 0) >= ($0.subject.omitsDeletions ? put : deleted)
-                }
+        // The checker names a watch that stays behind.
+        _ = await becomesTrue {
+            state.withLock { state in
+                state.endedWriters == settings.writers
+                    && state.traces.allSatisfy {
+                        $0.isOver || ($0.lastEvent?.revision ?? 0) >= ($0.subject.omitsDeletions ? put : deleted)
+                    }
             }
-            if isDone { break }
-            try await Task.sleep(for: .milliseconds(20))
         }
         return state.withLock { $0.checker.violation(of: $0.traces, through: deleted) }
     }

@@ -43,7 +43,7 @@ final class WorkloadClients: @unchecked Sendable {
             try await faults()
             let before = try await counts()
             for name in progress {
-                try await cluster.wait("\(name) after the faults", atMost: .seconds(60)) {
+                try await cluster.wait("\(name) after the faults") {
                     try await counts()[name, default: 0] > before[name, default: 0]
                 }
             }
@@ -97,7 +97,7 @@ final class WorkloadClients: @unchecked Sendable {
     }
 
     private func waitUntilIdle(_ what: String) async throws {
-        try await cluster.wait(what, atMost: .seconds(60)) {
+        try await cluster.wait(what) {
             try await host.perform { [self] in workloads.allSatisfy(\.isIdle) }
         }
     }

@@ -25,7 +25,8 @@ final class LeaseObserver: Sendable {
         var answers = 0
     }
 
-    private static let patience = TimeAmount.milliseconds(300)
+    /// After this time a call is repeated at the next member.
+    private static let callTimeout = TimeAmount.milliseconds(300)
 
     private let servers: [TestServer]
     private let state = Mutex(State())
@@ -39,26 +40,34 @@ final class LeaseObserver: Sendable {
 
     static func key(_ lease: Int64) -> Data { Data("lease/\(lease)".utf8) }
 
-    /// Grants a lease and binds a key to it.
-    func grant(_ id: Int64, seconds: Int64, _ client: UnaryClient) async throws {
+    /// Grants a lease and binds a key to it; again if an election or the end of the lease comes between.
+    /// - Returns: the number of puts that failed, and may have been applied.
+    func grant(_ id: Int64, seconds: Int64, _ client: UnaryClient) async throws -> Int64 {
         let asked = ContinuousClock.now
-        let granted = try await client.call(
-            .leaseGrant(
-                .with {
-                    $0.id = id
-                    $0.ttl = seconds
-                }))
-        guard case .leaseGrant(let response) = granted, response.ttl == seconds else {
-            throw ClusterUnderTest.Failed(description: "grant: \(granted.text)")
+        var failures: [String] = []
+        let isBound = try await becomesTrue {
+            let granted = try await client.call(
+                .leaseGrant(
+                    .with {
+                        $0.id = id
+                        $0.ttl = seconds
+                    }))
+            if case .leaseGrant(let response) = granted, response.ttl != seconds {
+                throw ClusterUnderTest.Failed(description: "grant: \(granted.text)")
+            }
+            let put = try await client.call(
+                .put(
+                    .with {
+                        $0.key = Self.key(id)
+                        $0.lease = id
+                    }))
+            if case .put = put { return true }
+            failures.append("grant: \(granted.text), put: \(put.text)")
+            return false
         }
-        let put = try await client.call(
-            .put(
-                .with {
-                    $0.key = Self.key(id)
-                    $0.lease = id
-                }))
-        guard case .put = put else { throw ClusterUnderTest.Failed(description: "put: \(put.text)") }
+        guard isBound else { throw ClusterUnderTest.Failed(description: "\(failures.suffix(1))") }
         state.withLock { $0.records[id] = Record(seconds: seconds, promised: asked + .seconds(seconds)) }
+        return Int64(failures.count)
     }
 
     /// Renews leases through one member after the other, whichever answers, until it is cancelled.
@@ -72,16 +81,20 @@ final class LeaseObserver: Sendable {
 
     /// - Returns: whether there was an answer in time.
     @discardableResult
-    func renew(_ lease: Int64, _ client: UnaryClient, patience: TimeAmount = patience) async throws -> Bool {
+    func renew(_ lease: Int64, _ client: UnaryClient, timeout: TimeAmount = callTimeout) async throws -> Bool {
         let asked = ContinuousClock.now
         let answer = await client.exchange(
             "/etcdserverpb.Lease/LeaseKeepAlive",
-            try Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = lease }.serializedBytes(), timeout: patience)
+            try Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = lease }.serializedBytes(), timeout: timeout)
         guard let answer else { return false }
         let seconds = try Etcdserverpb_LeaseKeepAliveResponse(serializedBytes: answer).ttl
         state.withLock { state in
-            guard seconds > 0, var record = state.records[lease] else { return }
-            record.promised = max(record.promised, asked + .seconds(seconds))
+            guard var record = state.records[lease] else { return }
+            if seconds > 0 {
+                record.promised = max(record.promised, asked + .seconds(seconds))
+            } else if record.gone == nil {
+                record.gone = .now
+            }
             state.records[lease] = record
         }
         return true
@@ -96,7 +109,7 @@ final class LeaseObserver: Sendable {
                 let answer = try await client.call(
                     "/etcdserverpb.KV/Range",
                     Etcdserverpb_RangeRequest.with { $0.key = Self.key(lease) }.serializedBytes(),
-                    timeout: Self.patience)
+                    timeout: Self.callTimeout)
                 guard case .message(let bytes) = answer else { return false }
                 let isThere = try Etcdserverpb_RangeResponse(serializedBytes: bytes).count > 0
                 self.state.withLock { state in
@@ -115,7 +128,7 @@ final class LeaseObserver: Sendable {
     private func askForTime(_ lease: Int64, _ client: UnaryClient) async throws -> Bool {
         let answer = try await client.call(
             "/etcdserverpb.Lease/LeaseTimeToLive",
-            Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease }.serializedBytes(), timeout: Self.patience)
+            Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease }.serializedBytes(), timeout: Self.callTimeout)
         guard case .message(let bytes) = answer else { return false }
         let response = try Etcdserverpb_LeaseTimeToLiveResponse(serializedBytes: bytes)
         state.withLock { state in

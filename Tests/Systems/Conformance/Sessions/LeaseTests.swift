@@ -6,6 +6,9 @@ import Testing
 
 /// Leases in clusters of Martlet and etcd: whoever leads keeps their time, whoever is asked renews them.
 @Suite(.serialized) struct LeaseTests {
+    /// A stall of a second causes no election. A longer timeout would prolong the leases of each new leader.
+    private static let arguments = ["--election-timeout", "2000"]
+
     private func grant(_ seconds: Int64, at i: Int, _ cluster: ClusterUnderTest) async throws -> Int64 {
         let granted: Etcdserverpb_LeaseGrantResponse = try await cluster.ask(
             i, "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = seconds })
@@ -62,21 +65,28 @@ import Testing
         guard let martlet = Programs.martlet(for: "leases"), let etcd = Programs.etcd35(for: "leases"),
             let ctl = Programs.etcdctl("3.5", for: "leases")
         else { return }
-        try await ClusterUnderTest.with([martlet, etcd, etcd]) { cluster in
+        try await ClusterUnderTest.with([martlet, etcd, etcd], arguments: Self.arguments) { cluster in
             try await cluster.moveLeadership(to: 0)
-            let id = try await grant(3, at: 1, cluster)
+            let kept = try await grant(1000, at: 1, cluster)
+            let keptHex = Self.hexadecimal(kept)
+            for key in ["d", "c"] { try await put(key, lease: kept, at: 2, cluster) }
+            let revision = try await cluster.status(of: 2).header.revision + 2
+            let id = try await grant(5, at: 1, cluster)
             let hex = Self.hexadecimal(id)
             for key in ["b", "a"] { try await put(key, lease: id, at: 2, cluster) }
-            for second in 0..<5 {
-                let said = try await lease(ctl, ["keep-alive", "--once", hex], at: 1 + second % 2, cluster)
-                #expect(said == "lease \(hex) keepalived with TTL(3)")
-                try await Task.sleep(for: .seconds(1))
+            for i in 1...2 {
+                try await cluster.wait("a lease that has aged") { try await timeToLive(kept, at: i, cluster).ttl < 998 }
+                let asked = ContinuousClock.now
+                let said = try await lease(ctl, ["keep-alive", "--once", keptHex], at: i, cluster)
+                #expect(said == "lease \(keptHex) keepalived with TTL(1000)")
+                let left = try await timeToLive(kept, at: i, cluster)
+                // The time counts from the renewal, and is rounded down.
+                let age = Duration.seconds(999 - left.ttl)
+                #expect(age <= asked.duration(to: .now))
+                #expect(left.grantedTtl == 1000 && left.ttl <= 1000)
+                #expect(Set(left.keys) == [Data("c".utf8), Data("d".utf8)])
             }
-            let left = try await timeToLive(id, at: 1, cluster)
-            #expect(left.grantedTtl == 3 && (0...3).contains(left.ttl))
-            #expect(Set(left.keys) == [Data("a".utf8), Data("b".utf8)])
-            #expect(try await lease(ctl, ["timetolive", hex], at: 2, cluster).contains("granted with TTL(3s)"))
-            let revision = try await cluster.status(of: 0).header.revision
+            #expect(try await lease(ctl, ["timetolive", keptHex], at: 2, cluster).contains("granted with TTL(1000s)"))
             try await expectGone("a", cluster)
             for i in cluster.running {
                 #expect(try await cluster.get("b", at: i) == nil)
@@ -95,7 +105,7 @@ import Testing
             let etcd = Programs.etcd35(for: "leases of moving leaders"),
             let ctl = Programs.etcdctl("3.5", for: "leases of moving leaders")
         else { return }
-        try await ClusterUnderTest.with([martlet, etcd, martlet]) { cluster in
+        try await ClusterUnderTest.with([martlet, etcd, martlet], arguments: Self.arguments) { cluster in
             try await cluster.moveLeadership(to: 0)
             let renewed = try await grant(5, at: 1, cluster)
             let left = try await grant(5, at: 1, cluster)
@@ -114,9 +124,9 @@ import Testing
                 _ = try await self.lease(ctl, ["keep-alive", "--once", hex], at: 1, cluster)
                 return try await cluster.get("left", at: 1) == nil
             }
-            try await expectGone("left", cluster)
             #expect(try await cluster.get("renewed", at: 2) != nil)
             try await cluster.moveLeadership(to: 1)
+            try await expectGone("left", cluster)
             try await expectGone("renewed", cluster)
         }
     }

@@ -30,7 +30,7 @@ import Testing
         /// Calls, and writes down an error in its words.
         func call<Request: Message, Response: Message>(
             _ path: String, _ request: Request, _ type: Response.Type, _ what: String,
-            timeout: TimeAmount = .seconds(10)
+            timeout: TimeAmount = TimeAmount(patience)
         ) async throws -> Response? {
             switch try await client.call(path, request.serializedBytes(), timeout: timeout) {
             case .message(let bytes): return try Response(serializedBytes: bytes)
@@ -45,7 +45,7 @@ import Testing
                 "/etcdserverpb.Lease/LeaseGrant",
                 Etcdserverpb_LeaseGrantRequest.with {
                     $0.id = id
-                    $0.ttl = 60
+                    $0.ttl = 1000
                 }, Etcdserverpb_LeaseGrantResponse.self, "grant")
         }
         func lockRequest(_ lease: Int64) -> V3lockpb_LockRequest {
@@ -54,7 +54,7 @@ import Testing
                 $0.lease = lease
             }
         }
-        func lock(_ lease: Int64, _ what: String, timeout: TimeAmount = .seconds(10)) async throws -> String? {
+        func lock(_ lease: Int64, _ what: String, timeout: TimeAmount = TimeAmount(patience)) async throws -> String? {
             try await call(
                 "/v3lockpb.Lock/Lock", lockRequest(lease), V3lockpb_LockResponse.self, what, timeout: timeout
             ).map { String(decoding: $0.key, as: UTF8.self) }
@@ -64,35 +64,45 @@ import Testing
                 "/v3lockpb.Lock/Unlock", V3lockpb_UnlockRequest.with { $0.key = Data(key.utf8) },
                 V3lockpb_UnlockResponse.self, "unlock")
         }
+        func queue() async throws -> [String] {
+            let keys = try await call(
+                "/etcdserverpb.KV/Range",
+                Etcdserverpb_RangeRequest.with {
+                    $0.key = Data("l/".utf8)
+                    $0.rangeEnd = Data("l0".utf8)
+                }, Etcdserverpb_RangeResponse.self, "keys")
+            return keys?.kvs.map { String(decoding: $0.key, as: UTF8.self) } ?? []
+        }
 
-        for lease: Int64 in [7, 8, 9, -255] { try await grant(lease) }
+        for lease: Int64 in [7, 8, 9, 10, -255] { try await grant(lease) }
         let ofNegative = try await lock(-255, "negative lease") ?? "-"
         lines.append("negative lease: \(ofNegative)")
         try await unlock(ofNegative)
         lines.append("first lock: \(try await lock(7, "first lock") ?? "-")")
         lines.append("again: \(try await lock(7, "again") ?? "-")")
         _ = try await lock(77, "unknown lease")
-        _ = try await lock(9, "gives up", timeout: .milliseconds(300))
+        _ = try await lock(10, "gives up", timeout: .milliseconds(300))
 
-        async let waiting = client.call("/v3lockpb.Lock/Lock", lockRequest(8).serializedBytes(), timeout: .seconds(10))
-        try await Task.sleep(for: .milliseconds(500))
-        let keys = try await call(
-            "/etcdserverpb.KV/Range",
-            Etcdserverpb_RangeRequest.with {
-                $0.key = Data("l/".utf8)
-                $0.rangeEnd = Data("l0".utf8)
-            }, Etcdserverpb_RangeResponse.self, "keys")
+        async let waiting = client.call("/v3lockpb.Lock/Lock", lockRequest(8).serializedBytes())
+        var keys: [String] = []
+        _ = try await becomesTrue {
+            // etcd leaves the key behind if the call's time ends during its put.
+            if program.name != "martlet" { try await unlock("l/a") }
+            keys = try await queue()
+            return keys == ["l/7", "l/8"]
+        }
         // The call that gave up has left nothing.
-        lines.append("waiting: \(keys?.kvs.map { String(decoding: $0.key, as: UTF8.self) } ?? [])")
-        lines.append("second lock: \(keys?.count == 2 ? "waits" : "does not wait")")
+        lines.append("waiting: \(keys)")
+        lines.append("second lock: \(keys.count == 2 ? "waits" : "does not wait")")
         try await unlock("l/7")
         if case .message(let bytes) = try await waiting {
             lines.append(
                 "has it: \(String(decoding: try V3lockpb_LockResponse(serializedBytes: bytes).key, as: UTF8.self))")
         }
 
-        async let doomed = client.call("/v3lockpb.Lock/Lock", lockRequest(9).serializedBytes(), timeout: .seconds(10))
-        try await Task.sleep(for: .milliseconds(500))
+        async let doomed = client.call("/v3lockpb.Lock/Lock", lockRequest(9).serializedBytes())
+        let isQueued = try await becomesTrue { try await queue().contains("l/9") }
+        #expect(isQueued)
         _ = try await call(
             "/etcdserverpb.Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.with { $0.id = 9 },
             Etcdserverpb_LeaseRevokeResponse.self, "revoke")

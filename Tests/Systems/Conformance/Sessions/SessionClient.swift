@@ -31,11 +31,11 @@ enum SessionAnswer: Sendable {
         self = other
     }
 
-    /// Replaces the remaining seconds of a lease by those of another server's answer if they differ by 2 at most.
-    mutating func alignTimeToLive(with other: SessionAnswer) {
+    /// Replaces the remaining seconds of a lease by those of another server's answer if they are within `tolerance`.
+    mutating func alignTimeToLive(with other: SessionAnswer, tolerance: Duration) {
         guard case .service(var own as Etcdserverpb_LeaseTimeToLiveResponse) = self,
             case .service(let reference as Etcdserverpb_LeaseTimeToLiveResponse) = other,
-            own.ttl >= 0, reference.ttl >= 0, abs(own.ttl - reference.ttl) <= 2
+            own.ttl >= 0, reference.ttl >= 0, Duration.seconds(abs(own.ttl - reference.ttl)) <= tolerance
         else { return }
         own.ttl = reference.ttl
         self = .service(own)
@@ -70,6 +70,7 @@ actor SessionClient {
     /// Watches the whole key space.
     private var history: WatchRecorder?
     private var waiting: Task<SessionAnswer, any Error>?
+    private var hasWaitingEnded = false
     private var revision: Int64 = 1
 
     init(_ server: TestServer) async throws {
@@ -194,13 +195,19 @@ actor SessionClient {
 
     /// Starts a call and returns when the server has put its key into the queue of the lock or election.
     private func begin(_ call: SessionCall, _ key: String) async throws {
-        waiting = Task { try await self.ask(call) }
-        // In a shortened session the call may fail immediately.
-        let deadline = ContinuousClock.now + .seconds(1)
-        while ContinuousClock.now < deadline {
-            guard case .range(let found) = try await client.call(EdgeCase.range(key)), found.count == 0 else { return }
-            try await Task.sleep(for: .milliseconds(1))
+        hasWaitingEnded = false
+        waiting = Task {
+            defer { self.hasWaitingEnded = true }
+            return try await self.ask(call)
         }
+        let hasBegun = try await becomesTrue { @Sendable [client] in
+            guard case .range(let found) = try await client.call(EdgeCase.range(key)), found.count == 0 else {
+                return true
+            }
+            // In a shortened session the call may fail immediately.
+            return await self.hasWaitingEnded
+        }
+        guard hasBegun else { throw WatchRecorder.TimedOut(what: "the key \(key)") }
     }
 
     // MARK: - Watches

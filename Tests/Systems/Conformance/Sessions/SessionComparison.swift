@@ -49,11 +49,11 @@ struct SessionComparison: Sendable {
     var version: OddRequestGenerator.EtcdVersion? = .v35
     /// Replaces steps for the subject only, to test the comparison itself. Steps are numbered from 1.
     var alteration: (@Sendable (_ number: Int, SessionStep) -> SessionStep)?
+    /// Shortens the wait for events that the reference has delivered and the subject has not.
+    var expectsDifference = false
 
     /// Durability is not tested here.
     private static let arguments = ["--unsafe-no-fsync"]
-    /// How long to wait for events that the reference has delivered and the subject has not.
-    private static let patience = Duration.seconds(2)
 
     /// Runs a session at new servers up to its end or the first difference.
     func run(_ next: Steps) async throws -> Difference? {
@@ -117,6 +117,8 @@ struct SessionComparison: Sendable {
         let subject: SessionClient
         var expectation = SessionExpectation()
         var revision: Int64 = 1
+        /// Bounds the time between the two servers' executions of one step.
+        var longestStep = Duration.zero
 
         mutating func run(_ next: Steps) async throws -> Difference? {
             let (reference, subject) = (reference, subject)
@@ -127,9 +129,11 @@ struct SessionComparison: Sendable {
                 steps.append(step)
                 let altered = comparison.alteration?(steps.count, step) ?? step
                 let current = revision
+                let start = ContinuousClock.now
                 async let first = reference.perform(step, at: current)
                 async let second = subject.perform(altered, at: current)
                 let (observed, answered) = await (first, second)
+                longestStep = max(longestStep, start.duration(to: .now))
                 let expected = await expect(observed, of: step)
                 if let (wanted, got) = await compare(answered, with: expected) {
                     return Difference(steps: steps, revisions: revisions, expected: wanted, got: got)
@@ -167,10 +171,10 @@ struct SessionComparison: Sendable {
             let wanted = await expected.text(reference.leases)
             var answered = answered
             for (index, answer) in expected.answers.enumerated() where index < answered.answers.count {
-                answered.answers[index].alignTimeToLive(with: answer)
+                answered.answers[index].alignTimeToLive(with: answer, tolerance: .seconds(2) + longestStep * 2)
                 if comparison.version == .v37 { answered.answers[index].alignFirstFault(with: answer) }
             }
-            let deadline = ContinuousClock.now + SessionComparison.patience
+            let deadline = ContinuousClock.now + (comparison.expectsDifference ? .seconds(2) : patience)
             while true {
                 let got = await answered.text(subject.leases)
                 let hasFailed =

@@ -45,7 +45,8 @@ import Testing
                 group.addTask {
                     let comparison = SessionComparison(
                         reference: etcd, subject: etcd, version: nil,
-                        alteration: { number, step in number == alteration.number ? alteration.step : step })
+                        alteration: { number, step in number == alteration.number ? alteration.step : step },
+                        expectsDifference: true)
                     let difference = try await comparison.run(SessionComparison.fixed(Alteration.session))
                     #expect(difference?.steps.count == alteration.difference, "\(alteration.name)")
                 }
@@ -58,17 +59,20 @@ import Testing
         let start = ContinuousClock.now
         var generator = SessionGenerator(seed: seed)
         var count = 0
+        var duration = Duration.zero
         var last: SessionStep?
         let difference = try await comparison.run { observation in
             if let observation, let last { generator.learn(last, observation) }
             count += 1
+            duration = ContinuousClock.now - start
             last = count <= length ? generator.next() : nil
             return last
         }
-        let duration = ContinuousClock.now - start
         print("session with seed \(seed): \(count - 1) steps in \(duration)")
         guard let difference else { return }
-        let shortest = try await comparison.shorten(difference, within: max(.seconds(60), duration * 10))
+        var search = comparison
+        search.expectsDifference = true
+        let shortest = try await search.shorten(difference, within: max(.seconds(60), duration * 10))
         Issue.record(
             """
             seed \(seed), step \(difference.steps.count)

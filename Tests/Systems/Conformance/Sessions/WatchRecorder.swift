@@ -4,6 +4,7 @@ import MartletEtcdProto
 import MartletHTTP2
 import SwiftProtobuf
 import Synchronization
+import TestSupport
 
 /// The responses on a watch stream in one step of a session, in the form in which two servers are compared.
 ///
@@ -58,8 +59,6 @@ final class WatchRecorder: Sendable {
 
     fileprivate static let fence: Int64 = 1 << 40
     static let fenceKey = Data("~fence".utf8)
-    /// Timeout for each response.
-    private static let patience = Duration.seconds(10)
     /// Longer values are replaced by their length and checksum.
     fileprivate static let longestValue = 1_000
 
@@ -101,11 +100,7 @@ final class WatchRecorder: Sendable {
     }
 
     func wait(_ what: String, until condition: (State) -> Bool) async throws {
-        let deadline = ContinuousClock.now + Self.patience
-        while !log.state.withLock({ condition($0) }) {
-            guard ContinuousClock.now < deadline else { throw TimedOut(what: what) }
-            try await Task.sleep(for: .microseconds(200))
-        }
+        guard await becomesTrue({ log.state.withLock { condition($0) } }) else { throw TimedOut(what: what) }
     }
 
     var newestWatch: Int64? { log.state.withLock { $0.newest } }

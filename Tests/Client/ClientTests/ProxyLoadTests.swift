@@ -62,12 +62,19 @@ import Testing
                     let connection = try await GRPCClientConnection.connect(
                         host: "127.0.0.1", port: front.port, group: .singletonMultiThreadedEventLoopGroup
                     ).get()
-                    for _ in 0..<count {
+                    let before = try await calls("started")
+                    for number in 1...count {
                         let call = connection.open(path: "/v3electionpb.Election/Observe") { event in
                             events.change { if case .ended = event { $0.append("end") } else { $0.append("leader") } }
                         }
                         call.send([0x0A, 1, UInt8(ascii: "e")])
                         call.halfClose()
+                        // In portions, so that no backlog at the proxy or the member outlasts the proxy's time limits.
+                        guard number % 1_000 == 0 || number == count else { continue }
+                        try await eventually {
+                            try await calls("started") >= before + number || events.value.contains("end")
+                        }
+                        try #require(!events.value.contains("end"), "\(front.log)")
                     }
                     return connection
                 }
@@ -79,7 +86,6 @@ import Testing
                 let events = Locked<[String]>([])
                 let staying = try await observe(1, events)
                 let leaving = try await observe(11_000, Locked([]))
-                try await eventually { try await calls("started") == 11_001 }
                 try await leaving.close().get()
                 try await eventually { try await calls("handled") >= 11_000 }
                 try await direct.put("e/1", "")

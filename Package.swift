@@ -33,6 +33,7 @@ let arguments: Target.Dependency = .product(name: "ArgumentParser", package: "sw
 let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
 let algorithms: Target.Dependency = .product(name: "AsyncAlgorithms", package: "swift-async-algorithms")
 let grpc: Target.Dependency = .product(name: "GRPCCore", package: "grpc-swift-2")
+let nioHTTP2: Target.Dependency = .product(name: "NIOHTTP2", package: "swift-nio-http2")
 let transport: Target.Dependency = .product(name: "GRPCNIOTransportHTTP2Posix", package: "grpc-swift-nio-transport")
 let metrics: Target.Dependency = .product(name: "CoreMetrics", package: "swift-metrics")
 let configuration: Target.Dependency = .product(name: "Configuration", package: "swift-configuration")
@@ -189,8 +190,8 @@ var targets: [Target] = [
     layer(
         "MartletClient", at: "Sources/Client/MartletClient",
         [
-            "Base", "MartletEtcdProto", protobuf, grpc, transport, nioCore, nioPosix, nioSSL, algorithms, logging,
-            lifecycle, tracing, metrics, .byName(name: "MartletTLS", condition: .when(platforms: [.linux])),
+            "Base", "MartletEtcdProto", protobuf, grpc, transport, nioCore, nioPosix, nioHTTP2, nioSSL, algorithms,
+            logging, lifecycle, tracing, metrics, .byName(name: "MartletTLS", condition: .when(platforms: [.linux])),
             .byName(name: "MartletPlatformLinux", condition: .when(platforms: [.linux])),
         ]),
     layer(
@@ -495,6 +496,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
         .package(url: "https://github.com/apple/swift-crypto", "3.0.0"..<"5.0.0"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
+        .package(url: "https://github.com/apple/swift-nio-http2", from: "1.42.0"),
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),

@@ -95,7 +95,7 @@ enum LayerRules {
         "MartletClient": [
             "Base", "EtcdProto", "SwiftProtobuf", "GRPCCore", "GRPCNIOTransportHTTP2Posix", "AsyncAlgorithms",
             "NIOCore", "NIOSSL", "Logging", "ServiceLifecycle", "Synchronization", "FoundationEssentials", "Foundation",
-            "NIOPosix", "Tracing", "CoreMetrics", "TLS", "PlatformLinux",
+            "NIOPosix", "NIOHTTP2", "Tracing", "CoreMetrics", "TLS", "PlatformLinux",
         ],
         "MartletClientConfiguration": ["MartletClient", "Configuration"],
         "MartletTesting": ["MartletClient", "MartletServer", "Logging", "FoundationEssentials"],

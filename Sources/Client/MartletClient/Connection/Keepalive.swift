@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import NIOHTTP2
 internal import NIOSSL
 
 /// Ends a connection that has gone silent, or has never spoken. It stands between TLS and HTTP/2.
@@ -32,6 +33,7 @@ final class Keepalive: ChannelDuplexHandler {
     private var timer: Scheduled<Void>?
     private var waitingAnswerBytes: Int = 0
     private var needsFlush: Bool = false
+    private var hasConnected: Bool = false
 
     /// - Parameter report: gets no event before the server's first frame.
     init(_ configuration: EtcdClient.Configuration, report: @escaping (Event) -> Void) {
@@ -47,6 +49,16 @@ final class Keepalive: ChannelDuplexHandler {
         timer?.cancel()
         needsFlush = false
         if filter.hasReceivedFrame { report(.closed) }
+        // grpc-swift's handler and its idle timer retain each other until `channelInactive`. NIO sends that event only
+        // after a connect has succeeded, so each refused connection would leak.
+        if !hasConnected {
+            try? context.pipeline.syncOperations.context(handlerType: NIOHTTP2Handler.self).fireChannelInactive()
+        }
+    }
+
+    func channelActive(context: ChannelHandlerContext) {
+        hasConnected = true
+        context.fireChannelActive()
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

@@ -35,13 +35,31 @@ import Testing
         }
     }
 
-    @Test func aClientThatHasEndedKeepsNoEventLoop() async throws {
+    @Test func aLeaseThatIsLostWithItsMemberNamesThatMember() async throws {
+        try await withCluster(.martlet) { members, _ in
+            let member = members[0]
+            var configuration = EtcdClient.Configuration(endpoints: [member.endpoint])
+            configuration.timeout = patience
+            try await withClient(configuration) { client in
+                let error = await #expect(throws: ClientError.self) {
+                    try await client.withLease(timeToLive: .seconds(6)) { _ in
+                        await member.crash()
+                        try await Task.sleep(for: patience)
+                    }
+                }
+                #expect(error?.code == .lost && error?.message.contains(member.endpoint) == true)
+            }
+        }
+    }
+
+    @Test(arguments: [false, true]) func aClientThatHasEndedKeepsNoEventLoop(isRefused: Bool) async throws {
         try await withCluster(.martlet) { members, _ in
             weak var loop: (any EventLoop)?
             func use() async throws {
                 let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
                 loop = group.next()
-                var configuration = EtcdClient.Configuration(endpoints: [members[0].endpoint])
+                let refusing = isRefused ? ["127.0.0.1:\(LoopbackPorts.next())"] : []
+                var configuration = EtcdClient.Configuration(endpoints: refusing + [members[0].endpoint])
                 (configuration.eventLoops, configuration.timeout) = (group, patience)
                 try await withClient(configuration) { client in
                     try await client.withLease(timeToLive: patience) { _ in }

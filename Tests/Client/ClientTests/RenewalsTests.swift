@@ -157,6 +157,17 @@ import Testing
         #expect(try await firstRenewal(of: other) == nil)
     }
 
+    @Test func leasesGoTogetherAgainAfterARefusal() throws {
+        for number in 1...3 { hold(number) }
+        renewals.fail(try nextBatch(after: .seconds(2)), with: Self.refusal)
+        let batches = advance(by: .milliseconds(20))
+        #expect(batches.count == 3)
+        for batch in batches {
+            for id in renewals.openLeases(of: batch) { renewals.record(id, exists: true, asOf: clock.now, in: batch) }
+        }
+        #expect(numbers(in: try nextBatch(after: .seconds(2))) == [1, 2, 3])
+    }
+
     @Test func aFirstRenewalThatTimesOutNamesItsLastError() async throws {
         let held: Held = hold(1, age: .seconds(3))
         renewals.fail(try nextBatch(after: .milliseconds(80)), with: Self.outage)

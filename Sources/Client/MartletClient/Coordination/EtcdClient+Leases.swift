@@ -1,4 +1,5 @@
 internal import CoreMetrics
+internal import GRPCCore
 internal import Logging
 package import MartletEtcdProto
 internal import SwiftProtobuf
@@ -139,7 +140,12 @@ extension EtcdClient {
                 try await connections.attempting(
                     .repeatable, within: batch.limit, at: pinned, firstLimit: batch.tenures.map(\.patience).max(),
                     isUrgent: true
-                ) { try await renew(batch, in: $0) }
+                ) { attempt in
+                    do { try await renew(batch, in: attempt) } catch let status as RPCError {
+                        connections.renewals.note(Verdict(status, from: attempt.endpoint.name).error, in: batch)
+                        throw status
+                    }
+                }
             }
         } catch {
             connections.logger.debug("cannot renew leases", metadata: ["error": "\(error)"])

@@ -43,7 +43,7 @@ package final class Renewals: Sendable {
     private struct Entry {
         let holder: Holder
         var phase: Phase = .idle
-        /// A refusal ends its stream, so a lease that may have caused one gets its own.
+        /// A refusal ends its stream, so a lease that may have caused one gets its own for the next try.
         var isAlone: Bool = false
 
         var due: ContinuousClock.Instant? { if case .waiting(let due) = phase { due } else { nil } }
@@ -117,6 +117,11 @@ package final class Renewals: Sendable {
         }
     }
 
+    /// Takes the error of one try. The batch goes on, possibly for longer than its holders do.
+    func note(_ error: ClientError, in batch: Batch) {
+        for holder in state.withLock({ $0.holders(in: batch) }) { holder.tenure.hasFailed(error, isRefusal: false) }
+    }
+
     /// Ends a batch, and plans the next try for its open leases.
     package func fail(_ batch: Batch, with error: ClientError) {
         // The refusal of a batch does not say which lease it is for.
@@ -143,7 +148,7 @@ package final class Renewals: Sendable {
         state.withLock { state in
             guard state[tenure] != nil else { return }
             state[tenure]?.phase = .waiting(until: due)
-            if isAlone { state[tenure]?.isAlone = true }
+            state[tenure]?.isAlone = isAlone
             setTimer(due, &state)
         }
     }

@@ -24,7 +24,7 @@ struct LeaseCommands: ParsableCommand {
                 throw CommandFailure(.arguments, "bad TTL: it is a number of seconds")
             }
             let lease: Etcdserverpb_LeaseGrantResponse = try await session.call(
-                "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = seconds }, as: .repeatable)
+                "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = seconds }, as: .idempotent)
             try session.printer.show(
                 lease.header,
                 json: GoJSON.object(

@@ -69,15 +69,18 @@ import Testing
         }
     }
 
-    @Test func aWatchOutlastsAFewChangesOfRoles() throws {
-        var table: WatchTable = WatchTable(canLogIn: false)
+    /// A client that cannot log in gives up, since a token that it was given stays old.
+    @Test(arguments: [false, true]) func aWatchOutlastsChangesOfRoles(canLogIn: Bool) throws {
+        var table: WatchTable = WatchTable(canLogIn: canLogIn)
         let id: WatchTable.WatchID = table.add(.init())
-        for stream in 1...6 {
+        for stream in 1...(canLogIn ? 50 : 6) {
             #expect(!table.hasNews(for: id))
             table.opened(stream, at: .init())
             let reason: String = "etcdserver: revision of auth store is old"
             try table.received(.with { ($0.created, $0.canceled, $0.cancelReason) = (true, true, reason) }, on: stream)
         }
+        #expect(table.hasNews(for: id) == !canLogIn)
+        guard !canLogIn else { return }
         #expect(#expect(throws: ClientError.self) { try table.take(id)?.get() }?.isOldAuthRevision == true)
     }
 

@@ -294,7 +294,8 @@ package struct WatchTable {
         // A user whom a certificate names needs no log-in to get the current auth revision.
         let mayPass: Bool = canLogIn && isStale || verdict.error.isOldAuthRevision
         guard mayPass, watch.staleTokens < Self.maxStaleTokens else { return end(id, verdict.error) }
-        watches[id]?.staleTokens += 1
+        // A new stream's token has just passed a read, so only a further change of users or roles can make it old.
+        if !(canLogIn && verdict.error.isOldAuthRevision) { watches[id]?.staleTokens += 1 }
         if current == stream { current = nil }
         let waiting = [id] + (streams[stream]?.queue ?? [])
         streams[stream]?.queue = []

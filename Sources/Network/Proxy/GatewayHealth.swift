@@ -80,6 +80,8 @@ package struct GatewayHealth {
         members[index] = Member(sent: member.sent, ended: now, hasNewClient: member.hasNewClient)
         var actions: [Action] = []
         for other in members.indices where other != index {
+            // Members that have refused together have waited for a leader, and one of them is the first to serve again.
+            if member.fault != nil, members[other].fault?.isTimeout == false { members[other].failed = nil }
             actions += judge(other, byProbeSent: member.sent, isQuick: now - member.sent <= Self.quickTime)
         }
         return actions

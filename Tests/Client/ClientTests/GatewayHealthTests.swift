@@ -80,6 +80,15 @@ private struct Scene {
         #expect(scene.health.unfit == [0] && scene.avoided == [0] && Set(scene.closed) == [0])
     }
 
+    /// - Parameter isCutOff: the former leader, member 0, goes on refusing.
+    @Test(arguments: [false, true]) func theFirstToServeAfterAnElectionBlamesNoFollower(isCutOff: Bool) {
+        var scene = Scene { member, sent in
+            sent < 300 || member == 0 && isCutOff ? .refuses : .serves(after: 10 + 20 * member)
+        }
+        scene.run(until: 1100)
+        #expect(scene.reported == (isCutOff ? [0] : []) && scene.avoided == Set(scene.reported))
+    }
+
     @Test func aNewConnectionRevealsAMemberThatHangsBetweenProbes() {
         var scene: Scene = Scene { member, sent in member == 0 && sent > 0 ? .hangs : .serves(after: 10) }
         scene.run(until: 100)

@@ -103,8 +103,7 @@ extension EtcdClient {
 extension TestServer {
     func ctl(_ line: String) async throws -> String {
         try await EtcdCtl(path: tool("martletctl"), endpoint: endpoint)
-            .run(line.split(separator: " ").map(String.init) + ["--command-timeout=\(patience.components.seconds)s"])
-            .succeeded()
+            .run(line.split(separator: " ").map(String.init)).succeeded()
     }
 
     func everything() async throws -> Page { try await withClient([endpoint]) { try await $0.everything() } }

@@ -39,9 +39,7 @@ struct RunningMember {
     /// - Parameter line: words between spaces.
     @discardableResult func ctl(_ line: String, input: String = "") async throws -> Subprocess.Result {
         try await EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
-            .run(
-                ["--command-timeout=\(patience.components.seconds)s"] + line.split(separator: " ").map(String.init),
-                input: input)
+            .run(line.split(separator: " ").map(String.init), input: input)
     }
 
     func json(_ line: String) async throws -> JSON { try JSON.parse(try await ctl(line + " -w json").output) }

@@ -8,14 +8,13 @@ package let patience: Duration = .seconds(180)
 package func becomesTrue(
     within limit: Duration = patience, _ condition: () async throws -> Bool
 ) async rethrows -> Bool {
-    let end = ContinuousClock.now + limit
-    var pause = Duration.microseconds(250)
+    let start = ContinuousClock.now
     while true {
         // The clock is read first, so that the condition gets a last look after a stall of this process.
-        let isLate = ContinuousClock.now >= end
+        let isLate = ContinuousClock.now >= start + limit
         if try await condition() { return true }
         if isLate || Task.isCancelled { return false }
-        try? await Task.sleep(for: pause)
-        pause = min(pause * 2, .milliseconds(10))
+        // The pause grows with the wait, so that a long wait leaves the processor to the servers.
+        try? await Task.sleep(for: min(.microseconds(250) + (ContinuousClock.now - start) / 8, .milliseconds(50)))
     }
 }

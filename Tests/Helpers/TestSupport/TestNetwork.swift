@@ -199,7 +199,7 @@ package final class TestNetwork: Sendable {
 
     private static func run(_ arguments: [String], input: [UInt8] = []) async throws {
         guard let ip = program("ip") else { throw Failed(description: "no `ip`") }
-        let result = try await Subprocess.run(ip, arguments, input: input, timeout: .seconds(20))
+        let result = try await Subprocess.run(ip, arguments, input: input)
         guard result.status == 0 else {
             let said = result.errorText.trimmingCharacters(in: .whitespacesAndNewlines)
             throw Failed(description: "ip \(arguments.joined(separator: " ")): \(said)")

@@ -100,6 +100,7 @@ package final class TestServer: Sendable {
     /// Suspends its execution: a member that is reachable but does not respond.
     package func pause() { child.signal(.stop) }
     package func resume() { child.signal(.resume) }
+    package var isPaused: Bool { child.isSuspended }
 
     /// Starts the server without waiting for anything.
     package init(_ program: ServerProgram, _ options: Options) throws {
@@ -203,9 +204,13 @@ package struct EtcdCtl: Sendable {
         self.security = security
     }
 
+    /// The tool waits for ``patience``, unless the arguments have a `--command-timeout`.
     package func run(_ arguments: [String], input: String = "") async throws -> Subprocess.Result {
-        try await Subprocess.run(
-            path, ["--endpoints", endpoint] + (security?.clientArguments ?? []) + arguments, input: Array(input.utf8),
-            environment: ["ETCDCTL_API": "3"])
+        var flags = ["--endpoints", endpoint] + (security?.clientArguments ?? [])
+        if !arguments.contains(where: { $0.hasPrefix("--command-timeout") }) {
+            flags += ["dial", "command"].map { "--\($0)-timeout=\(patience.components.seconds)s" }
+        }
+        return try await Subprocess.run(
+            path, flags + arguments, input: Array(input.utf8), environment: ["ETCDCTL_API": "3"])
     }
 }

@@ -58,7 +58,8 @@ import Testing
             let wrong = try await follower(cluster)
             try await alter(wrong, in: cluster)
             try await cluster.restart(wrong)
-            let load = ClusterLoad(cluster.running.filter { $0 != wrong }.compactMap { cluster.members[$0].server })
+            let load = ClusterLoad(
+                cluster.running.filter { $0 != wrong }.compactMap { cluster.members[$0].server }, timeout: patience)
             let writing = Task { await load.run() }
             let server = try #require(cluster.members[wrong].server)
             try await cluster.wait("quarantine") { server.log.contains("it serves no clients from now on") }
@@ -124,7 +125,7 @@ import Testing
             [martlet, other, other], arguments: ["--experimental-corrupt-check-time=200ms"]
         ) { cluster in
             try await cluster.moveLeadership(to: 0)
-            let load = ClusterLoad(cluster.members.compactMap(\.server), writers: 2)
+            let load = ClusterLoad(cluster.members.compactMap(\.server), writers: 2, timeout: patience)
             let writing = Task { await load.run() }
             var revision: Int64 = 5
             for _ in 0..<10 {

@@ -21,11 +21,10 @@ extension WatchLoad {
         var open: UnaryClient?
         while !state.withLock({ $0.hasEndedWriting }) {
             if open == nil { open = try? await UnaryClient.connect(to: servers[server]) }
-            let isAnswered =
-                if let open { await random.chance(1, in: 300) ? compact(open) : write(draw(&random), open) != nil } else
-                {
-                    false
-                }
+            var isAnswered = false
+            if let open {
+                isAnswered = await random.chance(1, in: 300) ? compact(open) : write(draw(&random), open) != nil
+            }
             if !isAnswered {
                 await open?.close()
                 open = nil

@@ -184,7 +184,8 @@ final class StateUsers: Sendable {
 
     private func wait(_ what: @autoclosure () -> String, until condition: () async throws -> Bool) async throws {
         let start: ContinuousClock.Instant = .now
-        guard try await becomesTrue(condition) else {
+        // A member gives up a held call after 60 s, which would move a client that fails to leave by itself.
+        guard try await becomesTrue(within: .seconds(45), condition) else {
             throw Failed(description: "waited in vain for \(what())\n\(logs)")
         }
         let seconds: Int64 = (.now - start).components.seconds

@@ -19,8 +19,11 @@ final class ClusterLoad: Sendable {
 
     private let state = Mutex(State())
     private let writers: Int
+    private let timeout: TimeAmount
 
-    init(_ servers: [TestServer], writers: Int = 4) {
+    /// - Parameter timeout: the time after which a writer counts a put as failed, and tries the next member.
+    init(_ servers: [TestServer], writers: Int = 4, timeout: Duration = .seconds(1)) {
+        self.timeout = TimeAmount(timeout)
         self.writers = writers
         state.withLock { $0.servers = servers }
     }
@@ -70,7 +73,7 @@ final class ClusterLoad: Sendable {
                     $0.value = Data(key.utf8)
                 }
                 let answer = try await open.call(
-                    "/etcdserverpb.KV/Put", try request.serializedBytes(), timeout: .seconds(1))
+                    "/etcdserverpb.KV/Put", try request.serializedBytes(), timeout: timeout)
                 if case .failure(_, let text) = answer {
                     await open.close()
                     client = nil

@@ -182,7 +182,7 @@ final class ClusterUnderTest {
             try await self.ask(other, "Cluster/MemberRemove", Etcdserverpb_MemberRemoveRequest.with { $0.id = id })
         }
         if let server = members[i].server {
-            let end = await server.waitForEnd(timeout: .seconds(10))
+            let end = await server.waitForEnd()
             #expect(end?.status == 0 && end?.signalled == false, "\(members[i].program) did not end after its removal")
         }
         members.remove(at: i)
@@ -199,7 +199,7 @@ final class ClusterUnderTest {
     // MARK: Calls
 
     func ask<Response: Message>(
-        _ i: Int, _ method: String, _ request: some Message, timeout: TimeAmount = .seconds(8)
+        _ i: Int, _ method: String, _ request: some Message, timeout: TimeAmount = TimeAmount(patience)
     ) async throws -> Response {
         guard let server = members[i].server else { throw Failed(description: "\(members[i].options.name) is down") }
         let client = try await UnaryClient.connect(to: server)
@@ -225,8 +225,11 @@ final class ClusterUnderTest {
     func leader() async throws -> Int {
         var found: Int?
         try await wait("a leader") {
-            for i in self.running {
-                guard let status = try? await self.status(of: i) else { continue }
+            for i in self.running where self.members[i].server?.isPaused == false {
+                // A member that hangs must not use up the whole wait. One that is only slow is asked again.
+                let status: Etcdserverpb_StatusResponse? = try? await self.ask(
+                    i, "Maintenance/Status", Etcdserverpb_StatusRequest(), timeout: .seconds(8))
+                guard let status else { continue }
                 if status.leader != 0, status.leader == self.members[i].id { found = i }
             }
             return found != nil
@@ -234,7 +237,7 @@ final class ClusterUnderTest {
         return try #require(found)
     }
 
-    func put(_ key: String, _ value: String, at i: Int, timeout: TimeAmount = .seconds(8)) async throws {
+    func put(_ key: String, _ value: String, at i: Int, timeout: TimeAmount = TimeAmount(patience)) async throws {
         let _: Etcdserverpb_PutResponse = try await ask(
             i, "KV/Put",
             Etcdserverpb_PutRequest.with {
@@ -243,7 +246,7 @@ final class ClusterUnderTest {
             }, timeout: timeout)
     }
 
-    func get(_ key: String, at i: Int, timeout: TimeAmount = .seconds(8)) async throws -> String? {
+    func get(_ key: String, at i: Int, timeout: TimeAmount = TimeAmount(patience)) async throws -> String? {
         let response: Etcdserverpb_RangeResponse = try await ask(
             i, "KV/Range", Etcdserverpb_RangeRequest.with { $0.key = Data(key.utf8) }, timeout: timeout)
         return response.kvs.first.map { String(decoding: $0.value, as: UTF8.self) }
@@ -294,28 +297,27 @@ final class ClusterUnderTest {
 
     // MARK: Waiting
 
-    func wait(
-        _ what: String, atMost limit: Duration = .seconds(20), until condition: () async throws -> Bool
-    ) async throws {
-        let deadline = ContinuousClock.now + limit
-        while try await !condition() {
-            if ContinuousClock.now >= deadline { throw Failed(description: "waited in vain for \(what)") }
-            try await Task.sleep(for: .milliseconds(20))
+    /// - Parameter limit: for the drill, which judges how soon a member reacts.
+    func wait(_ what: String, atMost limit: Duration = patience, until condition: () async throws -> Bool) async throws
+    {
+        guard try await becomesTrue(within: limit, condition) else {
+            try Task.checkCancellation()
+            throw Failed(description: "waited in vain for \(what)")
         }
     }
 
     /// Tries again while the cluster says that it is not healthy enough, or that a learner has not caught up.
     private func untilAccepted<T>(_ body: () async throws -> T) async throws -> T {
-        let deadline = ContinuousClock.now + .seconds(30)
-        while true {
-            do { return try await body() } catch let error as Failed {
-                let passes = ["unhealthy cluster", "in sync with leader", "not enough started", "timed out", "leader"]
-                guard passes.contains(where: error.description.contains), ContinuousClock.now < deadline else {
-                    throw error
-                }
-                try await Task.sleep(for: .milliseconds(200))
+        let passes = ["unhealthy cluster", "in sync with leader", "not enough started", "timed out", "leader"]
+        var result: Result<T, Failed>?
+        _ = try await becomesTrue {
+            do { result = .success(try await body()) } catch let error as Failed {
+                result = .failure(error)
+                return !passes.contains(where: error.description.contains)
             }
+            return true
         }
+        return try #require(result).get()
     }
 }
 

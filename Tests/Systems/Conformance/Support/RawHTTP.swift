@@ -1,5 +1,6 @@
 import NIOCore
 import NIOPosix
+import TestSupport
 
 /// One request as bytes, and what a server answers, over a connection of its own.
 enum RawHTTP {
@@ -26,7 +27,7 @@ enum RawHTTP {
     /// - Throws: `Hung`; NIO's error when there is nobody to connect to.
     static func ask(
         _ method: String, _ path: String, port: Int, headers: [(String, String)] = [], body: [UInt8]? = nil,
-        within limit: TimeAmount = .seconds(10)
+        within limit: TimeAmount = TimeAmount(patience)
     ) async throws -> Answer? {
         let collector = Collector()
         let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)

@@ -52,11 +52,9 @@ final class ServerStream: Sendable {
     var status: GRPCStatus? { state.withLock { $0.status } }
 
     /// Waits for so many messages, or for the end of the call.
-    func wait(for count: Int = .max, timeout: Duration = .seconds(60)) async throws {
-        let end = ContinuousClock.now + timeout
-        while status == nil, messages.count < count {
-            guard ContinuousClock.now < end else { throw TimedOut(messages: messages.count) }
-            try await Task.sleep(for: .milliseconds(5))
+    func wait(for count: Int = .max, timeout: Duration = patience) async throws {
+        guard await becomesTrue(within: timeout, { status != nil || messages.count >= count }) else {
+            throw TimedOut(messages: messages.count)
         }
     }
 

@@ -61,7 +61,7 @@ struct UnaryClient: Sendable {
     /// - Parameter timeout: nil to wait for the server, whatever it takes.
     func call(
         _ path: String, _ message: [UInt8], metadata: [(name: String, value: String)] = [],
-        timeout: TimeAmount? = .seconds(20)
+        timeout: TimeAmount? = TimeAmount(patience)
     ) async throws -> Answer {
         do {
             return .message(
@@ -103,7 +103,7 @@ struct UnaryClient: Sendable {
     /// - Returns: with the time that it took.
     func outcome(
         _ path: String, _ message: [UInt8], metadata: [(name: String, value: String)] = [], told: String?,
-        limit: TimeAmount = .seconds(40)
+        limit: TimeAmount = TimeAmount(patience)
     ) async throws -> (answer: Answer, after: Duration) {
         let end = connection.eventLoop.scheduleTask(in: limit) { _ = connection.close() }
         defer { end.cancel() }

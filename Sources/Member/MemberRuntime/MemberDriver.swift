@@ -199,13 +199,13 @@ final class MemberDriver {
         fetchThread.stop()
     }
 
-    /// Writes everything that is not yet in the log and the backend file, and closes them.
+    /// Writes everything that is not yet in the log and the backend file, and closes them. After a failure it only
+    /// closes them, so that another member of this process can open the directory.
     func finish() {
         let last = hasFailed ? (log: nil, commit: nil) : core.lastWork()
         if let work = last.log { logThread.post(work, at: .deferred) }
         let isLogComplete = Atomic(false)
-        logThread.stop(quiesce: { _ in }) { [hasFailed, logger] log in
-            if hasFailed { return }
+        logThread.stop(quiesce: { _ in }) { [logger] log in
             do throws(MemberError) {
                 try log.close()
                 isLogComplete.store(!log.isWaiting, ordering: .sequentiallyConsistent)
@@ -213,13 +213,12 @@ final class MemberDriver {
                 logger.error("failed to close the log", metadata: ["error": "\(error)"])
             }
         }
-        if hasFailed { return }
-        do {
-            if isLogComplete.load(ordering: .sequentiallyConsistent), let batch = lateCommit ?? last.commit {
-                try core.writeLastCommits(from: batch, to: backendFile.file)
+        if !hasFailed, isLogComplete.load(ordering: .sequentiallyConsistent), let batch = lateCommit ?? last.commit {
+            do { try core.writeLastCommits(from: batch, to: backendFile.file) } catch {
+                logger.error("failed to commit the backend", metadata: ["error": "\(error)"])
             }
-            try backendFile.file.close()
-        } catch {
+        }
+        do { try backendFile.file.close() } catch {
             logger.error("failed to close the backend", metadata: ["error": "\(error)"])
         }
     }

@@ -313,15 +313,15 @@ public final class WriteAheadLog {
         segments.removeFirst(released.count)
     }
 
-    /// Syncs, releases all locks and removes the prepared segment. Further calls fail with `.failed`.
+    /// Syncs, releases all locks and removes the prepared segment. Further calls fail with `.failed`. A log that has
+    /// failed is not synced, but releases its locks, too.
     public func close() throws(WALError) {
         pipeline.close()
         appender = nil
+        // Closing fails only for a file that is closed already.
+        defer { for segment in segments { try? segment.file.close() } }
         guard isUsable else { return }
-        try attempt { () throws(DiskError) in
-            try syncTail()
-            for segment in segments { try segment.file.close() }
-        }
+        try attempt(syncTail)
         isUsable = false
     }
 

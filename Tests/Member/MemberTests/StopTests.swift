@@ -7,6 +7,8 @@ import MartletMVCC
 import MartletMemberCore
 import MartletMemberRuntime
 import MartletPlatformLinux
+import Platform
+import PlatformSim
 import Synchronization
 import TestSupport
 import Testing
@@ -22,25 +24,50 @@ import Testing
         }
     }
 
+    private func start(
+        in directory: String, on disk: any Disk,
+        onFailure: @escaping @Sendable (MemberError) -> Void = { Issue.record("\($0)") }
+    ) async throws -> MemberLoop {
+        var configuration = MemberConfiguration()
+        configuration.name = "m1"
+        configuration.dataDirectory = directory
+        configuration.backendMapCapacity = 64 << 20
+        configuration.peerURLs = ["http://127.0.0.1:1"]
+        configuration.initialCluster = [FoundingMember(name: "m1", peerURL: "http://127.0.0.1:1")]
+        configuration.backendBatchInterval = .microseconds(50)
+        let platform = MemberPlatform(
+            disk: disk, clock: LinuxClock(), threads: LinuxThreads(), entropy: LinuxEntropy(),
+            passwords: LinuxPasswords())
+        let ready = AsyncStream.makeStream(of: Void.self)
+        let member = try MemberLoop.start(
+            configuration, on: platform, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
+            onReady: { ready.continuation.finish() }, onFailure: onFailure)
+        for await _ in ready.stream {}
+        return member
+    }
+
+    @Test("frees its directory after a failure, whoever still refers to it", arguments: [".wal", "snap/db"])
+    func directoryIsFree(failing path: String) async throws {
+        let disk = SimDisk()
+        let hasFailed = Atomic(false)
+        let member = try await start(in: "data", on: disk) { _ in hasFailed.store(true, ordering: .relaxed) }
+        disk.inject(Fault(.sync, path: path, .fail(.io)))
+        var put: [UInt8] = []
+        Wire.appendBytesField(1, "key".utf8, to: &put)
+        #expect(member.submit([ClientRequest(callID: 1, body: .put(put))], sink: Sink()))
+        let isNoticed = await becomesTrue { hasFailed.load(ordering: .relaxed) }
+        member.stop()
+        #expect(isNoticed)
+        try await start(in: "data", on: disk).stop()
+        withExtendedLifetime(member) {}
+    }
+
     /// Commits are due so often that one is almost always under way, or falls due, while the threads end.
     @Test("leaves a backend file that holds all it has applied") func backendIsWhole() async throws {
         for round in 0..<25 {
             let directory = try PackageFiles.temporaryDirectory("stop")
             defer { try? FileManager.default.removeItem(atPath: directory) }
-            var configuration = MemberConfiguration()
-            configuration.name = "m1"
-            configuration.dataDirectory = directory
-            configuration.peerURLs = ["http://127.0.0.1:1"]
-            configuration.initialCluster = [FoundingMember(name: "m1", peerURL: "http://127.0.0.1:1")]
-            configuration.backendBatchInterval = .microseconds(50)
-            let platform = MemberPlatform(
-                disk: LinuxDisk(), clock: LinuxClock(), threads: LinuxThreads(), entropy: LinuxEntropy(),
-                passwords: LinuxPasswords())
-            let ready = AsyncStream.makeStream(of: Void.self)
-            let member = try MemberLoop.start(
-                configuration, on: platform, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
-                onReady: { ready.continuation.finish() }, onFailure: { Issue.record("\($0)") })
-            for await _ in ready.stream {}
+            let member = try await start(in: directory, on: LinuxDisk())
             let sink = Sink()
             let count = 200
             for i in 0..<count {

@@ -227,6 +227,10 @@ public final class ClientServer: Sendable {
         await gateways
         await logins.passwords.shutdown()
     }
+
+    /// Fails the calls that the member has left unanswered; call it when the member has stopped. A pending call and its
+    /// service retain each other, and with them the member.
+    package func failPendingCalls() async { await services.failPendingCalls() }
 }
 
 extension ClientServer.Configuration {

@@ -102,6 +102,15 @@ final class ServiceSet: Sendable {
         }
     }
 
+    func failPendingCalls() async {
+        for box in boxes {
+            try? await box.eventLoop.submit {
+                box.value.grpc?.failPendingCalls()
+                box.value.gateway?.failPendingCalls()
+            }.get()
+        }
+    }
+
     /// The results of the loops that still run and have a gateway.
     @discardableResult
     private func onEachGateway<R: Sendable>(_ body: @escaping @Sendable (Gateway) -> R) async -> [R] {

@@ -229,6 +229,7 @@ package struct MemberServer: Sendable {
         if hasRun { report(.stopping) }
         await parts.server?.shutdown(drain: end == .cancelled ? allowance.drain : .zero)
         await parts.member?.stop()
+        await parts.server?.failPendingCalls()
         await parts.tracer?.close()
         do {
             // Their work ends on the event loops.

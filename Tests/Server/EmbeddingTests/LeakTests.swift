@@ -28,6 +28,35 @@ import Testing
         try lines("status").filter { $0.hasPrefix("SigCgt") || $0.hasPrefix("SigIgn") } + lines("limits")
     }
 
+    @Test func aCallThatIsOpenAtTheEndKeepsNoMember() async throws {
+        try await withDirectory { directory in
+            var configuration = EmbeddedMember.Configuration(dataDirectory: directory)
+            (configuration.electionTimeout, configuration.shutdownTimeout) = (.seconds(50), .zero)
+            weak var survivor: RecordedLog?
+            var open: HTTPSocket?
+            do {
+                let log = RecordedLog()
+                survivor = log
+                try await running([configuration], log: log) { ready in
+                    // The second voter never starts, so the put finds no quorum.
+                    let absent = "http://127.0.0.1:\(LoopbackPorts.next())"
+                    try await ready[0].post("/v3/cluster/member/add", #"{"peerURLs":["\#(absent)"]}"#)
+                    open = try await HTTPSocket(port: ready[0].port)
+                    try await open?.post("/v3/kv/put", #"{"key":"YQ=="}"#)
+                    let isPending = try await becomesTrue {
+                        let socket = try await HTTPSocket(port: ready[0].port)
+                        try await socket.send("GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+                        return try await socket.waitForEnd().contains("\netcd_server_proposals_pending 1\n")
+                    }
+                    #expect(isPending)
+                }
+            }
+            let response = try await open?.waitForEnd()
+            #expect(response?.contains("server stopped") == true)
+            #expect(await becomesTrue { survivor == nil })
+        }
+    }
+
     @Test func fiftyStartsAndStopsOfThreeMembers() async throws {
         try await withDirectory { directory in
             let configurations = try cluster(of: ["a", "b", "c"], in: directory)

@@ -511,6 +511,8 @@ extension CallService {
         }
     }
 
+    func failPendingCalls() { for callID in pendingCalls.callIDs { fail(callID, with: .stopped) } }
+
     func isCancelled(_ call: Call, _ now: NIODeadline) -> Bool {
         if cancellations.isEmpty { return false }
         let key = CallKey(connection: call.connection.id, stream: call.stream)

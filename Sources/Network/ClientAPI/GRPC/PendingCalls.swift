@@ -26,6 +26,11 @@ package struct PendingCalls<Element> {
         return UInt64(slots[index].generation) << 32 | UInt64(index)
     }
 
+    /// The IDs of all pending calls. O(slots).
+    var callIDs: [UInt64] {
+        slots.indices.filter { slots[$0].element != nil }.map { UInt64(slots[$0].generation) << 32 | UInt64($0) }
+    }
+
     subscript(callID: UInt64) -> Element? {
         let index: Int = Int(callID & 0xFFFF_FFFF)
         return index < slots.count && slots[index].generation == UInt32(callID >> 32) ? slots[index].element : nil

@@ -111,6 +111,8 @@ final class Gateway: CallConnection {
         service.drain()
     }
 
+    func failPendingCalls() { service.failPendingCalls() }
+
     // MARK: Requests
 
     /// Takes a request whose path ``GatewayRoute/isInside(_:)``: a POST with JSON, or for a stream of events a GET with

@@ -31,9 +31,8 @@ import Testing
                     proxy.isRunning, "\((try? String(contentsOfFile: directory + "/log", encoding: .utf8)) ?? "")")
                 return try await client.run(["put", "k", "v"]).status == 0
             }
-            let limits = ["dial", "command"].map { "--\($0)-timeout=\(patience.components.seconds)s" }
-            #expect(try await client.run(limits + ["get", "k"]).text == "k\nv\n")
-            #expect(try await client.run(limits + ["lock", "l", "echo", "held"]).text == "held\n")
+            #expect(try await client.run(["get", "k"]).text == "k\nv\n")
+            #expect(try await client.run(["lock", "l", "echo", "held"]).text == "held\n")
             let connection = try await UnaryClient.connect(port: port, security: security)
             let create = Etcdserverpb_WatchRequest.with { $0.createRequest.key = Data("k".utf8) }
             let created = await connection.exchange(

@@ -104,10 +104,10 @@ final class ServiceSet: Sendable {
 
     func failPendingCalls() async {
         for box in boxes {
-            try? await box.eventLoop.submit {
-                box.value.grpc?.failPendingCalls()
-                box.value.gateway?.failPendingCalls()
+            let tasks: [Task<Void, Never>]? = try? await box.eventLoop.submit {
+                (box.value.grpc?.failPendingCalls() ?? []) + (box.value.gateway?.failPendingCalls() ?? [])
             }.get()
+            for task in tasks ?? [] { await task.value }
         }
     }
 

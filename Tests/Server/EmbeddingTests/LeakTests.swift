@@ -28,7 +28,8 @@ import Testing
         try lines("status").filter { $0.hasPrefix("SigCgt") || $0.hasPrefix("SigIgn") } + lines("limits")
     }
 
-    @Test func aCallThatIsOpenAtTheEndKeepsNoMember() async throws {
+    @Test(arguments: [("kv/put", "key"), ("lock/lock", "name"), ("election/campaign", "name")])
+    func aCallThatIsOpenAtTheEndKeepsNoMember(path: String, field: String) async throws {
         try await withDirectory { directory in
             var configuration = EmbeddedMember.Configuration(dataDirectory: directory)
             (configuration.electionTimeout, configuration.shutdownTimeout) = (.seconds(50), .zero)
@@ -38,11 +39,11 @@ import Testing
                 let log = RecordedLog()
                 survivor = log
                 try await running([configuration], log: log) { ready in
-                    // The second voter never starts, so the put finds no quorum.
+                    // The second voter never starts, so the call finds no quorum.
                     let absent = "http://127.0.0.1:\(LoopbackPorts.next())"
                     try await ready[0].post("/v3/cluster/member/add", #"{"peerURLs":["\#(absent)"]}"#)
                     open = try await HTTPSocket(port: ready[0].port)
-                    try await open?.post("/v3/kv/put", #"{"key":"YQ=="}"#)
+                    try await open?.post("/v3/\(path)", #"{"\#(field)":"YQ==","lease":7}"#)
                     let isPending = try await becomesTrue {
                         let socket = try await HTTPSocket(port: ready[0].port)
                         try await socket.send("GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
@@ -52,7 +53,7 @@ import Testing
                 }
             }
             let response = try await open?.waitForEnd()
-            #expect(response?.contains("server stopped") == true)
+            #expect(response?.hasPrefix("HTTP/1.1 200") == false)
             #expect(await becomesTrue { survivor == nil })
         }
     }

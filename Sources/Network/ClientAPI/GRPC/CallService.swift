@@ -511,7 +511,12 @@ extension CallService {
         }
     }
 
-    func failPendingCalls() { for callID in pendingCalls.callIDs { fail(callID, with: .stopped) } }
+    /// - Returns: the tasks of composed calls. They wait for nothing more, but need the event loop to end.
+    func failPendingCalls() -> [Task<Void, Never>] {
+        for task in composed.values { task.cancel() }
+        for callID in pendingCalls.callIDs { fail(callID, with: .stopped) }
+        return Array(composed.values)
+    }
 
     func isCancelled(_ call: Call, _ now: NIODeadline) -> Bool {
         if cancellations.isEmpty { return false }

@@ -111,7 +111,7 @@ final class Gateway: CallConnection {
         service.drain()
     }
 
-    func failPendingCalls() { service.failPendingCalls() }
+    func failPendingCalls() -> [Task<Void, Never>] { service.failPendingCalls() }
 
     // MARK: Requests
 

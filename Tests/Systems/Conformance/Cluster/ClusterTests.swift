@@ -28,19 +28,24 @@ import Testing
             let load = ClusterLoad(cluster.members.compactMap(\.server))
             let writing = Task { await load.run() }
             let first = try await cluster.leader()
+            load.forgetGap()
             await cluster.crash(first)
             load.use(cluster.members.compactMap(\.server))
             let before = load.acknowledged.count
             try await cluster.wait("writes after the leader's death") { load.acknowledged.count > before + 20 }
+            // Election timeouts are drawn from one to two times the set one, and a client notices after its own second.
+            if Self.isSoak { #expect(load.longestGap < .seconds(4)) }
             try await cluster.restart(first)
 
             let second = try await cluster.leader()
             let leaving = try #require(cluster.members[second].server)
+            load.forgetGap()
             await cluster.stop(second)
             load.use(cluster.members.compactMap(\.server))
             #expect(leaving.log.contains("leadership transfer finished"), "\(leaving.lastLines(12))")
             let atStop = load.acknowledged.count
             try await cluster.wait("writes after the leader's stop") { load.acknowledged.count > atStop + 50 }
+            if Self.isSoak { #expect(load.longestGap < .seconds(2), "the leader has handed over") }
             try await cluster.restart(second)
             load.stop()
             await writing.value

@@ -176,16 +176,18 @@ import Testing
                 let limit = try #require(report.patient["put"]).after
                 let times: Range<Duration> =
                     switch call.moment {
-                    case .atOnce: Duration.zero..<limit
+                    case .atOnce: Duration.zero..<limit * 0.6
                     case .afterItsLimit: Duration.seconds(6.9)..<patience
                     case .atTheDeadline: Duration.seconds(8.9)..<patience
                     }
                 #expect(times.contains(after), "\(call.name): \(seen), etcd: \(expected)")
+                let refusal = try #require(report.demanding[call.name])
+                #expect(
+                    refusal.code == .unavailable && refusal.text == "etcdserver: no leader"
+                        && refusal.after < limit * 0.6, "\(call.name): \(refusal)")
             }
-
-            for demanding in [theirs.demanding[call.name], ours.demanding[call.name]] {
-                let seen = try #require(demanding)
-                #expect(seen.code == .unavailable && seen.text == "etcdserver: no leader", "\(call.name): \(seen)")
+            if Self.isSoak {
+                #expect(seen.after < .seconds(call.moment == .atTheDeadline ? 12 : 10), "\(call.name): \(seen)")
             }
         }
         for tool in [theirs.tool, ours.tool] {
@@ -236,6 +238,7 @@ import Testing
         #expect(ours[1].code == .deadlineExceeded && ours[1].text == "context deadline exceeded", "\(ours[1])")
         for (seen, seconds) in [(theirs[0], 4.0), (theirs[1], 2), (ours[0], 7), (ours[1], 2)] {
             #expect(seen.after >= .seconds(seconds - 0.1), "\(seen)")
+            if Self.isSoak { #expect(seen.after <= .seconds(seconds + 3), "\(seen)") }
         }
     }
 }

@@ -12,7 +12,7 @@ final class HistoryLoad: Sendable {
         var clients = 8
         /// Used at the same time; `nextKeys()` changes to others.
         var keys = 4
-        /// A client extends the timeout each time that all members have failed it without a write in between.
+        /// In the short form a client extends the timeout each time that all members in a row have failed it.
         var callTimeout = TimeAmount.milliseconds(400)
         var pause = Duration.milliseconds(4)
         var pauseAfterFailure = Duration.milliseconds(20)
@@ -93,7 +93,7 @@ final class HistoryLoad: Sendable {
             var answered = false
             if let connection = open {
                 let number = begin(client, &random, lastSeen)
-                let timeout = settings.callTimeout * (1 + failedCalls / servers.count)
+                let timeout = settings.callTimeout * (FaultTests.isSoak ? 1 : 1 + failedCalls / servers.count)
                 answered = await call(number, on: connection, timeout: timeout)
                 let operation = state.withLock { $0.history[number] }
                 lastSeen[operation.key] = operation.valueAfter

@@ -67,11 +67,13 @@ import Testing
         for (round, moment) in Self.moments.enumerated() {
             let isEarly = try await kill(moment, round, leading: leader, martlet)
             beforeTheEnd += isEarly ? 1 : 0
+            #expect(isEarly || moment != .receiving, "the proxy has not held the snapshot back")
         }
         print(
             "snapshots from \(leader): killed \(Self.moments.count) times, \(beforeTheEnd) of them before the snapshot "
                 + "was in use")
-        #expect(beforeTheEnd > 0, "every kill came too late")
+        let held = Self.moments.count { $0 == .receiving }
+        if Self.isSoak { #expect(beforeTheEnd > held, "every kill after the reception came too late") }
     }
 
     /// Each time in a cluster of its own: for 30 s after a snapshot has arrived the leader, be it etcd or Martlet,

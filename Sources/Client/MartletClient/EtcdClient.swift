@@ -78,8 +78,9 @@ public struct EtcdClient: Service {
         let hedge: Hedge = Hedge()
         defer { hedge.end() }
         return try await connections.telemetry.observing(method) {
-            try await connections.attempting(kind, within: timeout, at: pinned) {
-                try await $0.unary(method, request, hedge: hedge)
+            try await connections.attempting(kind, within: timeout, at: pinned) { attempt in
+                if attempt.needsTerm { try await connections.learnTerm(before: attempt) }
+                return try await attempt.unary(method, request, hedge: hedge)
             }
         }
     }

@@ -65,6 +65,18 @@ import Testing
         }
     }
 
+    /// etcd's follower passes the grant to its frozen leader, and gives it up only after 5.6 s.
+    @Test func aNewClientRepeatsAGrantThatAnElectionHasLost() async throws {
+        try await withCluster(.etcd35, size: 3) { members, direct in
+            let frozen = members[try await leader(of: direct)]
+            try await withClient(.init(endpoints: members.filter { $0 !== frozen }.map(\.endpoint))) { client in
+                try await freeze(frozen)
+                let lease = try await client.withTimeout(.seconds(5)).grantLease(timeToLive: patience)
+                #expect(try await client.status(of: lease.id) != nil)
+            }
+        }
+    }
+
     @Test func changesAvoidAMemberAtWhichOneWaits() async throws {
         try await withCluster(.martlet, size: 3, arguments: keepsLeader) { members, direct in
             let number = try await leader(of: direct)

@@ -166,17 +166,6 @@ private struct Scene {
         #expect(others.allSatisfy { $0.moves.value.isEmpty })
     }
 
-    /// The first probe waits for the election, so the new leader's term is the first that the client learns.
-    @Test(arguments: [false, true]) func aNewClientRepeatsAGrantAfterAnOutage(staysSlow: Bool) {
-        for member in scene.members { member.state.change { $0.delay = .seconds(1) } }
-        let grant = scene.begin(.idempotent)
-        scene.clock.advance(by: .milliseconds(1900))
-        #expect(grant.moves.value == [], "a grant that was only delayed has the time to return")
-        for member in scene.members where !staysSlow { member.state.change { $0.delay = .milliseconds(1) } }
-        scene.clock.advance(by: .seconds(5))
-        #expect(grant.moves.value == (staysSlow ? [] : [0]))
-    }
-
     @Test func electionsCountAgainAfterARestore() {
         scene.monitor.observe(term: 9)
         let first: FakeCall = scene.begin(.idempotent)

@@ -67,6 +67,9 @@ final class Attempt: Sendable {
         (monitor, isUrgent) = (other.monitor, other.isUrgent)
     }
 
+    /// Whether the monitor is to repeat this call after an election, and has no term to notice one by.
+    var needsTerm: Bool { oversight?.kind == .idempotent && !monitor.knowsTerm }
+
     /// Final: an attempt that was still connecting is abandoned.
     func end() -> Stage {
         state.compareExchange(expected: .connecting, desired: .abandoned, ordering: .sequentiallyConsistent).original

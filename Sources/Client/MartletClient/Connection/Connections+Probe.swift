@@ -42,6 +42,13 @@ extension Connections {
         }
     }
 
+    /// Shows the monitor the present term, by a call that the attempt's member answers without its leader. A probe
+    /// would wait for an election that is due, and bring the term after it.
+    func learnTerm(before attempt: Attempt) async throws {
+        let _: Etcdserverpb_MemberListResponse? = try await answer(
+            to: "Cluster/MemberList", Etcdserverpb_MemberListRequest(), Attempt(following: attempt))
+    }
+
     /// - Returns: nil for a refusal that any member would give.
     private func answer<Response: Message>(to method: String, _ request: some Message, _ attempt: Attempt) async throws
         -> Response?

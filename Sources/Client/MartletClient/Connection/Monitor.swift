@@ -27,8 +27,6 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         var since: Instant?
         /// The cluster's term when the call began, or the first one that the client has learnt since; 0 until then.
         var term: UInt64
-        /// The member failed to serve before the client knew a term, so no term can show an election at that time.
-        var mayHaveMissedElection: Bool = false
         /// Ends the attempt. Never called for a `change`.
         let leave: @Sendable (Move) -> Void
     }
@@ -132,6 +130,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     /// Takes the term of any response. Probes alone would make an old election look as recent as the probe.
     package func observe(term: UInt64) { state.withLock { if term > $0.term { Self.learn(term, &$0) } } }
 
+    var knowsTerm: Bool { state.withLock { $0.term != 0 } }
+
     /// An endpoint has become suspect.
     package func wake() { change { _ in } }
 
@@ -226,15 +226,11 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         }
         if let trouble, isSilent, serving != nil { review.silent.append((endpoint, trouble)) }
 
-        var (term, servesQuickly): (UInt64, Bool) = (0, false)
-        if let last = own.last, case .serves(let found) = last.answer {
-            (term, servesQuickly) = (found, last.ended - last.sent < patience)
-        }
+        var term: UInt64 = 0
+        if case .serves(let found)? = own.last?.answer { term = found }
         for (id, call) in overdue where call.kind != .change {
-            if call.term == 0, trouble != nil { state.calls[id]?.mayHaveMissedElection = true }
-            let hasNewLeader: Bool = call.term != 0 && call.term < term || call.mayHaveMissedElection && servesQuickly
             // A proposal that went to the former leader is lost, and etcd waits seven seconds for it.
-            let isLost: Bool = call.kind == .idempotent && trouble == nil && hasNewLeader
+            let isLost: Bool = call.kind == .idempotent && trouble == nil && call.term != 0 && call.term < term
             guard let successor = serving ?? (call.kind == .local ? running : isLost ? endpoint : nil) else { continue }
             state.calls[id] = nil
             review.moves.append((call, successor))

@@ -30,7 +30,7 @@ package final class World {
         /// How long a write and sync of the log takes, and a commit of the backend.
         var logLatency = World.usualLogLatency
         var backendLatency = World.usualBackendLatency
-        /// Whether both are multiplied by `SeededGenerator.longTailedFactor()`.
+        /// Whether both are multiplied by `SeededGenerator.longTailedFactor(for:)`.
         var hasLongTail: Bool = false
         /// The threads whose disk finishes nothing.
         var stalled: Set<DiskThread> = []
@@ -201,7 +201,7 @@ package final class World {
         _ i: Int, _ thread: DiskThread, _ latency: ClosedRange<Duration>, _ finish: @escaping () -> Void
     ) {
         let process = machines[i].process
-        let factor: Int = machines[i].hasLongTail ? random.longTailedFactor() : 1
+        let factor: Int = machines[i].hasLongTail ? random.longTailedFactor(for: latency) : 1
         scheduler.schedule(after: draw(latency) * factor) { [unowned self] in
             guard machines[i].process == process else { return }
             if machines[i].stalled.contains(thread) || machines[i].isPaused {

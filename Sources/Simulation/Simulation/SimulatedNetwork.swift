@@ -18,7 +18,7 @@ public struct SimulatedNetwork: Sendable {
     public struct Link: Sendable {
         /// The least and the greatest time that a message takes.
         public var latency: ClosedRange<Duration> = .microseconds(100)...(.microseconds(600))
-        /// Whether that time is multiplied by `SeededGenerator.longTailedFactor()`.
+        /// Whether that time is multiplied by `SeededGenerator.longTailedFactor(for:)`.
         public var hasLongTail: Bool = false
         /// How many of a thousand messages are lost, arrive twice, or arrive behind later ones.
         public var lost = 0
@@ -74,7 +74,7 @@ public struct SimulatedNetwork: Sendable {
         return (0..<copies).map { _ in
             let (least, greatest) = (link.latency.lowerBound.inNanoseconds, link.latency.upperBound.inNanoseconds)
             var latency = least + Int64(random.next(below: Int(greatest - least) + 1))
-            if link.hasLongTail { latency *= Int64(random.longTailedFactor()) }
+            if link.hasLongTail { latency *= Int64(random.longTailedFactor(for: link.latency)) }
             var arrival = now.nanoseconds + UInt64(latency)
             if happens(link.reordered) {
                 arrival += UInt64(random.next(below: 20_000_000))

@@ -49,6 +49,14 @@ import Testing
         try checker.took(0, by: 3, until: 400, at: 200)
     }
 
+    @Test func answerAfterTheLeaseGivesNoLock() throws {
+        var checker = LockChecker()
+        try checker.took(0, by: 1, until: 300, at: 110)
+        try checker.took(0, by: 2, until: 120, at: 120)
+        #expect(checker.holds(0, 1, at: 120) && !checker.holds(0, 2, at: 120))
+        #expect(rule { try checker.took(0, by: 2, until: 121, at: 120) } == "a lock has one holder")
+    }
+
     @Test func permissions() throws {
         var checker = PermissionChecker()
         let unknown = checker.expectation

@@ -15,13 +15,15 @@ package struct LockChecker: Sendable {
     ///   - until: when its lease ends at the earliest.
     ///   - now: on the same clock.
     package mutating func took(_ lock: Int, by client: Int, until: Int64, at now: Int64) throws(Violation) {
+        // An answer that arrives after the lease may have ended gives the client no claim to the lock.
+        guard until > now else { return }
         if let holder = holders[lock], holder.client != client, holder.until > now {
             throw Violation(
                 "a lock has one holder",
                 "client \(client) has lock \(lock) at \(now), which client \(holder.client) holds until \(holder.until)"
             )
         }
-        holders[lock] = until > now ? Holder(client: client, until: until) : nil
+        holders[lock] = Holder(client: client, until: until)
     }
 
     /// A client has learned that its lease is renewed.

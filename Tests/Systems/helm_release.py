@@ -200,10 +200,12 @@ def object_store(node: Node) -> Iterator[None]:
     node.path(folder).mkdir()
     node.path(f"{folder}/s3.json").write_text(json.dumps({"identities": [user]}))
     # Its sockets are always in /tmp, which a node has read-only. The program may lie there, so it is opened first.
+    # On the master's default gRPC port SeaweedFS can take a whole core while idle (its issue 9045).
     store = node.start(
         f"cd {folder}; exec unshare --mount sh -ec 'mount -t tmpfs tmpfs /tmp; exec /proc/self/fd/3 server -dir=. "
         f"-ip={address} -ip.bind={address} -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=64 "
-        f"-volume.max=99 -s3 -s3.config=s3.json -s3.port.iceberg=0' 3<{ROOT}/.build/peers/seaweedfs/bin/weed"
+        "-master.port.grpc=19334 -volume.max=99 -s3 -s3.config=s3.json -s3.port.iceberg=0' "
+        f"3<{ROOT}/.build/peers/seaweedfs/bin/weed"
     )
     try:
         yield

@@ -31,7 +31,8 @@ package struct BackupLine: Sendable {
     package var lastRevision: Int64 { max(chain.last?.revision ?? 0, snapshots.last?.revision ?? 0) }
     /// In an order in which they may be removed: an interruption leaves no snapshot whose changes are missing.
     package var files: [BackupName] {
-        snapshots + superseded + offshoots.joined() + chain.filter { $0.kind != .snapshot } + stepFiles
+        let changes = chain.filter { $0.kind != .snapshot }
+        return snapshots + superseded + Array(offshoots.joined()) + changes + stepFiles
     }
 
     /// By history, and then by their last revisions. Other paths are ignored.

@@ -24,6 +24,13 @@ import Testing
             try workload.transaction(tx, &model, steps: 30)
             return try tx.commit()
         }
+
+        mutating func commitEmptyVersion() throws -> CommitStatistics {
+            let tx = try database.beginWrite()
+            for name in sorted(model.buckets.keys) { try tx.deleteBucket(name) }
+            model = Model()
+            return try tx.commit()
+        }
     }
 
     @Test(arguments: [1, 2, 3, 4] as [UInt64])
@@ -108,8 +115,10 @@ import Testing
         }
         during.database.withLock { $0 = database }
         var cuts = 0
-        for _ in 0..<40 {
-            if try writer.commit().bytesCut > 0 { cuts += 1 }
+        for number in 0..<50 {
+            // Random changes need not shorten the file, so the last commits empty it.
+            let statistics = try number < 40 ? writer.commit() : writer.commitEmptyVersion()
+            if statistics.bytesCut > 0 { cuts += 1 }
             versions[database.statistics.transactionID] = writer.model
         }
         during.database.withLock { $0 = nil }

@@ -28,14 +28,24 @@ struct LeaseIDMap: Sendable {
     func normalize(_ text: String) -> String { replace(in: text) { (ids[$0], Self.placeholder($0)) } }
 
     /// Replaces IDs in decimal, as fields have them, and in hexadecimal, as the keys of locks do.
+    /// Events make texts of many megabytes, so the text is read once for all IDs.
     private func replace(in text: String, _ pair: (_ index: Int) -> (old: Int64, new: Int64)) -> String {
-        var text = text
-        for index in ids.indices {
-            let (old, new) = pair(index)
-            for radix in [10, 16] {
-                text = text.replacing(String(old, radix: radix), with: String(new, radix: radix))
-            }
+        if ids.isEmpty { return text }
+        var replacements: [String: String] = [:]
+        for (old, new) in ids.indices.map(pair) {
+            for radix in [10, 16] { replacements[String(old, radix: radix)] = String(new, radix: radix) }
         }
-        return text
+        var result = ""
+        var rest = text.utf8[...]
+        while let start = rest.firstIndex(where: Self.isDigit) {
+            let digits = rest[start...].prefix(while: Self.isDigit)
+            let number = String(Substring(digits))
+            result += Substring(rest[..<start])
+            result += replacements[number] ?? number
+            rest = rest[digits.endIndex...]
+        }
+        return result + Substring(rest)
     }
+
+    private static func isDigit(_ byte: UInt8) -> Bool { isxdigit(Int32(byte)) != 0 }
 }

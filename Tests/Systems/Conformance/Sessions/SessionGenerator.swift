@@ -11,8 +11,6 @@ struct SessionGenerator {
 
     private static let streams = 3
     private static let watchesPerStream = 10
-    /// The most leases with IDs chosen by the server: each makes the comparison slower.
-    private static let generatedIDs = 20
 
     private var random: SeededGenerator
     private var requests: RequestGenerator
@@ -236,7 +234,6 @@ struct SessionGenerator {
             // The server raises this to its minimum of 2 s, so the lease is revoked before it expires.
             planned = [Self.plan(.kv(.leaseRevoke(.with { $0.id = 50 })))]
             return Self.grant(50, seconds: [0, 1, -1, .min].randomElement(using: &random) ?? 0)
-        case _ where id == 0 && generatedCount >= Self.generatedIDs: return Self.grant(1, seconds: 2_000)
         default: return Self.grant(id, seconds: id == 0 ? 50_000 : 1_000 * (id + 1))
         }
     }
@@ -302,7 +299,7 @@ struct SessionGenerator {
         case 0: steps = [.service(.lock("lock", lease: 77)), .service(.unlock(""))]
         case 1: steps = [.service(.proclaim(key, value: "new")), .service(.leader("election"))]
         case 2: steps = [.service(.resign(key)), .service(.leader("election"))]
-        case _ where generatedCount < Self.generatedIDs:
+        default:
             locks += 1
             let lease = LeaseIDMap.placeholder(generatedCount)
             // The lease has a TTL of 60 s, so it is revoked immediately.
@@ -310,7 +307,6 @@ struct SessionGenerator {
                 .service(.lock("own lock \(locks)", lease: 0)), .service(.timeToLive(lease, keys: true)),
                 .kv(.leaseRevoke(.with { $0.id = lease })),
             ]
-        default: steps = [.service(.leader("election"))]
         }
         return steps.map(Self.plan)
     }

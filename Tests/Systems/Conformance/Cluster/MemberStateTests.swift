@@ -77,7 +77,7 @@ import Testing
         try #require(listens)
         let walk = try await MethodWalk(at: options, token: nil)
         try await expect(walk, "founding") { _ in .held }
-        #expect(await server.stop() != nil)
+        #expect(await server.stop()?.status == ChildProcess.Signal.terminate.rawValue)
         try await expect(walk, "stopping") { _ in .refused(["server stopped"]) }
         await walk.close()
     }

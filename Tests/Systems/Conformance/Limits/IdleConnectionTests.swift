@@ -29,7 +29,7 @@ import Testing
             await server.crash()
             throw error
         }
-        #expect(await server.stop()?.signalled == true)
+        #expect(await server.stop()?.status == ChildProcess.Signal.terminate.rawValue)
     }
 
     private func connect(_ count: Int, to port: Int) async throws -> [any Channel] {

@@ -77,6 +77,23 @@ import Testing
         }
     }
 
+    @Test(arguments: [true, false]) func aLostGrantIsRepeatedBehindProxies(isNewClient: Bool) async throws {
+        try await withCluster(.etcd35, size: 3) { members, direct in
+            let frozen = members[try await leader(of: direct)]
+            let followers = members.filter { $0 !== frozen }
+            try await Front.run("grpc-proxy", before: [followers[0]]) { first, _ in
+                try await Front.run("grpc-proxy", before: [followers[1]]) { second, _ in
+                    try await withClient(.init(endpoints: [first.endpoint, second.endpoint])) { client in
+                        if !isNewClient { try await client.put("a", "1") }
+                        try await freeze(frozen)
+                        let lease = try await client.withTimeout(.seconds(5)).grantLease(timeToLive: patience)
+                        #expect(try await client.status(of: lease.id) != nil)
+                    }
+                }
+            }
+        }
+    }
+
     @Test func changesAvoidAMemberAtWhichOneWaits() async throws {
         try await withCluster(.martlet, size: 3, arguments: keepsLeader) { members, direct in
             let number = try await leader(of: direct)

@@ -33,7 +33,8 @@ extension Connections {
                 to: "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true },
                 Attempt(following: first))
             endpoint.hasServed()
-            return .serves(term: (list?.header ?? range?.header)?.raftTerm ?? 0)
+            // A gRPC proxy lists the members itself, without a term.
+            return .serves(term: max(list?.header.raftTerm ?? 0, range?.header.raftTerm ?? 0))
         } catch {
             guard let status = RPCError(ofCall: error) else { return .fails }
             let verdict: Verdict = Verdict(status, from: endpoint.name)
@@ -47,6 +48,10 @@ extension Connections {
     func learnTerm(before attempt: Attempt) async throws {
         let _: Etcdserverpb_MemberListResponse? = try await answer(
             to: "Cluster/MemberList", Etcdserverpb_MemberListRequest(), Attempt(following: attempt))
+        if monitor.knowsTerm { return }
+        // A gRPC proxy's list has no term. The status is the second choice, because it may need the role root.
+        let _: Etcdserverpb_StatusResponse? = try await answer(
+            to: "Maintenance/Status", Etcdserverpb_StatusRequest(), Attempt(following: attempt))
     }
 
     /// - Returns: nil for a refusal that any member would give.

@@ -78,11 +78,12 @@ package final class TestNetwork: Sendable {
     private static func address(_ number: Int) -> String { "10.77.0.\(number)" }
     private static func link(_ number: Int) -> String { "02:00:00:00:00:" + Hex.text([UInt8(number)]) }
 
-    /// Moves the calling thread, and all sockets that it opens from now on, to the clients' namespace. This cannot be
-    /// undone, so use it on threads that end with the test.
-    package func enter() throws {
-        let descriptor = open("/var/run/netns/\(namespace(Self.hub))", O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw Failed(description: "no namespace \(namespace(Self.hub))") }
+    /// Moves the calling thread, and all sockets that it opens from now on, to the namespace of a member, or else to
+    /// the clients'. This cannot be undone, so use it on threads that end with the test.
+    package func enter(member: Int? = nil) throws {
+        let target: String = namespace(member.map { $0 + 1 } ?? Self.hub)
+        let descriptor = open("/var/run/netns/\(target)", O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw Failed(description: "no namespace \(target)") }
         defer { close(descriptor) }
         let networkNamespaces: Int32 = 0x4000_0000
         guard let setns = dlsym(nil, "setns") else { throw Failed(description: "no setns in the C library") }

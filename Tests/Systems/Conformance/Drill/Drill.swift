@@ -142,8 +142,12 @@ struct Drill {
         clients.add("compactions", pause: .seconds(1)) { Compactions($0) }
         var figures = ""
         try await clients.work {
-            let probes = try cluster.members.map {
-                DrillProbe(try #require($0.server), load: row.isHeavy ? .heavy : .normal)
+            // A probe calls from its member's host, where it also asks for `/readyz`. Otherwise only the calls would
+            // cross a slow link, and the verdict would blame the member for the difference.
+            var probes: [DrillProbe] = []
+            for (i, member) in cluster.members.enumerated() {
+                let loop = try await NetworkLoops.loop(in: faulty.network, beside: i)
+                probes.append(DrillProbe(try #require(member.server), load: row.isHeavy ? .heavy : .normal, on: loop))
             }
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for probe in probes { group.addTask { try await probe.run() } }

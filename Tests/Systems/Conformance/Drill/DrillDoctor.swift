@@ -10,8 +10,10 @@ struct DrillDoctor: Sendable {
     }
 
     private let command: [String]
-    /// Nil for a fault that is no outage.
+    /// Nil for a fault that need not be an outage.
     private let cause: String?
+    /// Whether an error of the sick member can be true: the fault is an outage, or the row lets its calls fail.
+    private let mayBlameSick: Bool
 
     init(_ drill: Drill) {
         // A starved member takes half a second for each round trip of a handshake.
@@ -26,6 +28,7 @@ struct DrillDoctor: Sendable {
                 .restored:
                 nil
             }
+        mayBlameSick = cause != nil || drill.row.outcome != .served
     }
 
     func findings() async throws -> [Finding] {
@@ -40,7 +43,7 @@ struct DrillDoctor: Sendable {
             try await Task.sleep(for: pause)
             let (found, sick) = (try await findings(), "m\(Drill.victim + 1)")
             guard cause == nil || found.contains(where: { $0.check == cause && $0.subject == sick }),
-                !found.contains(where: { $0.severity == "error" && (cause == nil || $0.subject != sick) })
+                !found.contains(where: { $0.severity == "error" && (!mayBlameSick || $0.subject != sick) })
             else { throw ClusterUnderTest.Failed(description: "the doctor finds \(found), not \(cause ?? "nothing")") }
         }
     }

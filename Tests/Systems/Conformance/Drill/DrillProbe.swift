@@ -44,11 +44,13 @@ final class DrillProbe: Sendable {
     private let server: TestServer
     private let load: Load
     private let hasFewPuts: Bool
+    private let loop: (any EventLoop)?
     private let value: Data
     private let state = Mutex(Record())
 
-    init(_ server: TestServer, load: Load, hasFewPuts: Bool = false) {
-        (self.server, self.load, self.hasFewPuts) = (server, load, hasFewPuts)
+    /// - Parameter loop: from where the calls come; nil for the clients' host.
+    init(_ server: TestServer, load: Load, hasFewPuts: Bool = false, on loop: (any EventLoop)? = nil) {
+        (self.server, self.load, self.hasFewPuts, self.loop) = (server, load, hasFewPuts, loop)
         value = Data(repeating: 1, count: load == .heavy ? Self.heavyBytes : load == .light ? 2_000 : 500)
     }
 
@@ -72,7 +74,7 @@ final class DrillProbe: Sendable {
 
     /// Until it is cancelled, and its calls have ended.
     func run() async throws {
-        var clients = [try await UnaryClient.connect(to: server)]
+        var clients = [try await UnaryClient.connect(to: server.options, on: loop)]
         if load != .light { try watch(with: clients[0]) }
         let key = Data("probe/\(server.options.name)".utf8)
         let put: [UInt8] = try Etcdserverpb_PutRequest.with { ($0.key, $0.value) = (Data("large/".utf8) + key, value) }
@@ -85,7 +87,7 @@ final class DrillProbe: Sendable {
                 guard (try? await Task.sleep(until: start + .milliseconds(100) * round)) != nil else { break }
                 // The member may have been restarted. The old connection stays open for its pending calls.
                 if load == .light, round % 10 == 0, state.withLock({ $0.calls.last?.outcome == .refused }),
-                    let next = try? await UnaryClient.connect(to: server)
+                    let next = try? await UnaryClient.connect(to: server.options, on: loop)
                 {
                     clients.append(next)
                 }

@@ -197,7 +197,7 @@ import Testing
         let hash = isClosed ? nil : try await client.hash(at: 0)
         await client.connection.close()
         let end = await server.stop()
-        #expect(end != nil)
+        #expect(end?.status == ChildProcess.Signal.terminate.rawValue)
         guard let etcd = test.program(purpose) else {
             print("ran: \(test.testDescription), martlet only (no program of that version to go back to)")
             return

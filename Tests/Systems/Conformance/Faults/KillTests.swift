@@ -48,7 +48,7 @@ import Testing
         let server = try await TestServer.start(program, options)
         guard try await verify(&ledger, on: server, "seed \(seed), after the last kill") else { return }
         let end = await server.stop()
-        #expect(end != nil, "did not end on SIGTERM")
+        #expect(end?.status == ChildProcess.Signal.terminate.rawValue, "did not end on SIGTERM")
         let again = try await TestServer.start(program, options)
         _ = try await verify(&ledger, on: again, "seed \(seed), after SIGTERM")
         await again.stop()

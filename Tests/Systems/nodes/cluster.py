@@ -141,6 +141,8 @@ class Cluster:
             wait_for("the default service account", lambda: self.get("serviceaccount default"))
         else:
             kubeadm.join(node, self.nodes[0], is_control_plane)
+        # `kubeadm join` can return before the kubelet registers, and `kubectl wait` fails on a missing object.
+        wait_for(f"the registration of {node.name}", lambda: self.get(f"node {node.name}"))
         node.run(f"kubectl wait --for=condition=Ready --timeout=280s node/{node.name}")
         wait_for(f"kube-proxy's rules on {node.name}", lambda: "10.96.0.1/32" in node.run("iptables-save -t nat"))
         print(f"{node.name} is ready", flush=True)

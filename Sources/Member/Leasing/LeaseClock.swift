@@ -74,10 +74,7 @@ struct LeaseClock: Sendable {
     mutating func note(_ checkpoint: LeaseCheckpoint, at now: Instant) {
         guard let slot = slotOfLease[checkpoint.id] else { return }
         // A reset is a renewal, which a former leader may have acknowledged.
-        if checkpoint.remaining <= 0, slots[slot].checkpoint > 0, !revocations.contains(slot) {
-            slots[slot].end = max(slots[slot].end, now + .seconds(slots[slot].timeToLive))
-            ends.set(slot, slots[slot].end)
-        }
+        if checkpoint.remaining <= 0, slots[slot].checkpoint > 0, !revocations.contains(slot) { restart(slot, at: now) }
         slots[slot].checkpoint = max(checkpoint.remaining, 0)
         scheduleCheckpoint(slot, at: now)
     }
@@ -91,6 +88,17 @@ struct LeaseClock: Sendable {
         } else {
             checkpoints.remove(slot)
         }
+    }
+
+    mutating func extend(_ id: LeaseID, at now: Instant) {
+        guard let slot = slotOfLease[id], now < slots[slot].end else { return }
+        restart(slot, at: now)
+    }
+
+    /// Gives the lease its full time to live, unless more is left.
+    private mutating func restart(_ slot: Int, at now: Instant) {
+        slots[slot].end = max(slots[slot].end, now + .seconds(slots[slot].timeToLive))
+        ends.set(slot, slots[slot].end)
     }
 
     mutating func renew(_ id: LeaseID, at now: Instant) -> Lessor.Renewal {

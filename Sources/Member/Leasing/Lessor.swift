@@ -72,6 +72,9 @@ public struct Lessor: Sendable {
         case renewed(Int64)
     }
 
+    /// Restarts the time to live for a renewal that cannot be answered yet. An expired lease stays expired.
+    public mutating func extend(_ id: LeaseID, at now: Instant) { primary?.extend(id, at: now) }
+
     /// Restarts the time to live of a lease.
     public mutating func renew(_ id: LeaseID, at now: Instant) -> Renewal {
         primary?.renew(id, at: now) ?? .notPrimary

@@ -93,6 +93,7 @@ package final class Member {
             rounds.begin(context)
             // 4. Raft: messages, log work, committed entries.
             runRaft(&output)
+            leases.followLeadership(context)
             if let work = rounds.takeWrite(context) { output.log.append(work) }
             context.startup.applied(
                 context.appliedIndex, context.applier.cluster, mayCommit: !space.isDiskFull(at: context.now))

@@ -24,6 +24,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case forgetRenewals
     /// A former leader goes on revoking the leases that expire by its own clock.
     case revokeAsFormerLeader
+    /// Extends a lease only when a read index has confirmed its renewal, and lets it expire meanwhile.
+    case extendAfterReadIndex
     /// Removes compacted history that an unfinished read needs.
     case compactPastReader
     /// Starts with the former database after a crash between the record of a leader's snapshot and its installation.

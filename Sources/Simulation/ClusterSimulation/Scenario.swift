@@ -8,7 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses, delays, runaway
+    case sicknesses, delays, runaway, renewals
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -18,6 +18,7 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .lists: "Appends to lists: what was acknowledged stays, once, and reads only see the lists grow."
         case .watches: "Watches that change their member: they receive every event once and in order."
         case .locks: "Locks held by leases: each has one holder, and becomes free when that is gone."
+        case .renewals: "Leases are renewed at the leader shortly before they end: each lasts while that member leads."
         case .permissions: "A permission is granted and revoked: members accept and refuse changes accordingly."
         case .strangers: "Clients without credentials call every member: they get no key and change nothing."
         case .leaderMoves: "The leadership is moved; the number of clients has no meaning."
@@ -211,6 +212,7 @@ package struct Scenario: Codable, Sendable {
             case .lists: return AppendLists(group(), clients: clients)
             case .watches: return Watches(group(), clients: clients)
             case .locks: return Locks(group(), clients: clients)
+            case .renewals: return LateRenewals(group(), world, clients: clients)
             case .permissions: return Permissions(group(), clients: clients)
             case .strangers: return Strangers(group(.milliseconds(40)), world, clients: clients)
             case .leaderMoves: return LeaderMoves(group(.seconds(2)))

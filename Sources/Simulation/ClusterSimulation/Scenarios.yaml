@@ -93,6 +93,12 @@
   faults: {isolate: 5, pause: 5, kill: 6, clockDrift: 3, clockJump: 5, slowNetwork: 7}
   faultLength: [0.5, 9]
 
+- name: renewals
+  about: Leases are renewed at the last moment, while the leader waits for its followers.
+  workloads: {renewals: 12, registers: 2}
+  faults: {slowNetwork: 4, deaf: 3, mute: 3, pause: 3, slowDisk: 5, clockDrift: 5, kill: 15}
+  faultLength: [0.3, 2]
+
 - name: permissions
   about: An administrator grants and revokes a permission, while members are behind.
   workloads: {permissions: 6, registers: 3}

@@ -105,6 +105,44 @@ import Testing
         }
     }
 
+    @Test(arguments: [false, true], [false, true])
+    func aRenewalCountsFromItsArrival(isForwarded: Bool, hasCheckpoints: Bool) throws {
+        let cluster = try started { ($0.checkpointsLeases, $0.leaseCheckpointInterval) = (hasCheckpoints, .seconds(1)) }
+        let leader = try #require(cluster.leader)
+        let term = cluster[leader].core.term
+        for (id, key): (Int64, String) in [(1, "renewed"), (2, "left")] {
+            try put(key, lease: try grant(id, 3, at: leader, cluster), at: leader, cluster)
+        }
+        try pass(.milliseconds(2_400), cluster)
+        cluster.paused = Set(0..<3).subtracting([leader])
+        let renewal = LeaseRequest(.keepAlive, of: LeaseID(1), isForwarded: isForwarded)
+        cluster[leader].post([ClientRequest(callID: 9, body: .lease(renewal))])
+        try pass(.milliseconds(1_200), cluster)
+        #expect(cluster[leader].responses[9] == nil, "only a quorum confirms it")
+        cluster.paused = []
+        try pass(.seconds(1), cluster)
+        #expect(try cluster[leader].responses[9].map { try LeaseResponse($0.get(), to: renewal) } == .alive(3))
+        #expect(try keys(at: leader, cluster) == ["renewed"])
+        #expect(cluster[leader].core.term == term)
+    }
+
+    /// No renewal is answered until a quorum has stored the new leader's first entry.
+    @Test func noTimeRunsBeforeANewLeaderServes() throws {
+        let cluster = try started()
+        let former = try #require(cluster.leader)
+        let next = (former + 1) % 3
+        try put("k", lease: try grant(1, 2, at: former, cluster), at: former, cluster)
+        cluster[former].post([ClientRequest(callID: 9, body: .moveLeader(to: cluster.id(next)))])
+        try #require(try cluster.run { $0[next].core.isLeader })
+        let term = cluster[next].core.term
+        cluster.stalled = [0, 1, 2]
+        try pass(.seconds(4), cluster)
+        cluster.stalled = []
+        try pass(.seconds(1), cluster)
+        #expect(try renew(1, at: next, cluster) == 2)
+        #expect(cluster[next].core.term == term)
+    }
+
     @Test func whoeverIsAskedRenews() throws {
         let cluster = try started()
         let id = try grant(77, 2, at: 0, cluster)

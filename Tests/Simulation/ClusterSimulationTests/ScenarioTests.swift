@@ -35,6 +35,7 @@ import Testing
         "delays": ["puts under a delay"],
         "runaway": ["runaway refused", "early compactions"],
         "leases": ["locks taken", "leases renewed"],
+        "renewals": ["renewals answered late"],
         "permissions": ["permitted puts", "refused puts"],
         "replacements": [
             "members added", "learners promoted", "members removed", "additions repeated", "crashInMembershipChange",
@@ -80,6 +81,14 @@ import Testing
         let scenario = try #require(Scenario.standard.first { $0.name == "strangers" })
         let violation = (1...5).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
         #expect("\(try #require(violation))".contains("a member answers only from what it knows"))
+    }
+
+    @Test(.enabled(if: SeededBug.areAvailable, "debug builds only")) func aLateExtensionOfALeaseIsFound() throws {
+        var options = SimulationRun.Options()
+        options.bug = .member(.extendAfterReadIndex)
+        let scenario = try #require(Scenario.standard.first { $0.name == "renewals" })
+        let violation = (1...5).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
+        #expect("\(try #require(violation))".contains("a renewal counts from its arrival"))
     }
 
     /// A candidate that times out during its own sync needs more runs, for which `martlet-sim bugs` has the time.

@@ -22,12 +22,18 @@ struct Leases {
 
     // MARK: Leadership
 
-    /// Starts the clock of the leases with leadership, and stops it.
     mutating func leadershipChanged(_ context: MemberContext) {
         // A former leader that hangs neither answers nor fails. New numbers make its late reports harmless.
         for waiter in forwarded.removeAll() { forward(waiter, context) }
-        guard context.node.isLeader != lessor.isPrimary else { return }
-        if context.node.isLeader {
+        followLeadership(context)
+    }
+
+    /// Starts and stops the clock of the leases. As in etcd, it starts only when the leader has applied an entry of its
+    /// own term: no renewal is answered before that, and the entries of former leaders may hold renewals.
+    mutating func followLeadership(_ context: MemberContext) {
+        let keepsTime = context.node.isLeader && context.hasAppliedOwnTerm
+        guard keepsTime != lessor.isPrimary else { return }
+        if keepsTime {
             let isForgetful = context.configuration.has(.forgetRenewals)
             lessor.promote(
                 context.applier.store.leaseRecords, at: isForgetful ? context.now + .seconds(-2) : context.now)
@@ -36,13 +42,12 @@ struct Leases {
             lessor.demote()
             for waiter in renewalsOfExpired.removeAll() { forward(waiter, context) }
         }
-        assert(lessor.isPrimary == context.node.isLeader, "the leases' time does not follow leadership")
         assert(lessor.isConsistent, "a lease would expire at a wrong time")
     }
 
     /// The store has been replaced: the leader starts over with its leases.
     mutating func storeReplaced(_ context: MemberContext) {
-        if context.node.isLeader { lessor.promote(context.applier.store.leaseRecords, at: context.now) }
+        if lessor.isPrimary { lessor.promote(context.applier.store.leaseRecords, at: context.now) }
         assert(lessor.isConsistent, "a lease of the new store would expire at a wrong time")
     }
 
@@ -71,8 +76,6 @@ struct Leases {
     /// Raft takes them in this iteration or not at all: a follower would forward them to a leader under which the lease
     /// may have been renewed. What is dropped here is due again later.
     mutating func proposeDue(_ context: MemberContext) {
-        // The entries of former leaders may hold renewals.
-        if context.node.isLeader, !context.hasAppliedOwnTerm { return }
         let due = lessor.takeDue(at: context.now)
         if due.isEmpty { return }
         assert(
@@ -118,9 +121,16 @@ struct Leases {
         forward(waiter, context)
     }
 
+    /// Extends the lease of a renewal that has reached the leader. Only the answer waits for a read index: expiry does
+    /// not wait for one. A deposed leader does no harm by this, because it can revoke nothing anyway.
+    mutating func arrived(_ request: LeaseRequest, _ context: MemberContext) {
+        guard request.kind == .keepAlive, !context.configuration.has(.extendAfterReadIndex) else { return }
+        lessor.extend(request.lease, at: context.now)
+    }
+
     /// Answers a request after the read index that confirms leadership has been applied.
     mutating func answer(_ waiter: LeaseWaiter, _ context: MemberContext) {
-        guard context.node.isLeader else { return forward(waiter, context) }
+        guard context.node.isLeader, lessor.isPrimary else { return forward(waiter, context) }
         switch waiter.request.kind {
         case .keepAlive: renew(waiter, context)
         case .timeToLive: answerTimeToLive(waiter, context)
@@ -193,7 +203,7 @@ struct Leases {
     /// - Returns: requests that this member answers itself, because it leads now.
     mutating func retry(_ context: MemberContext) -> [LeaseWaiter] {
         assert(
-            lessor.isPrimary == context.node.isLeader || context.failure != nil
+            lessor.isPrimary == (context.node.isLeader && context.hasAppliedOwnTerm) || context.failure != nil
                 || context.configuration.has(.revokeAsFormerLeader),
             "the leases' time does not follow leadership")
         for waiter in renewalsOfExpired.removeExpired(at: context.now) + forwarded.removeExpired(at: context.now) {

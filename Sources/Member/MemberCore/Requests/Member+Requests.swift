@@ -107,7 +107,10 @@ extension Member {
             try propose(.leaseRevoke, InternalRequestEncoder.leaseRevoke(id), request, address, deadline)
         case .lease(let lease):
             // The leader answers when it has confirmed that it leads, and has applied what was committed before.
-            if context.node.isLeader { return awaitReadIndex(request, address, deadline) }
+            if context.node.isLeader {
+                leases.arrived(lease, context)
+                return awaitReadIndex(request, address, deadline)
+            }
             try leases.accept(
                 LeaseWaiter(request: lease, address: address, deadline: deadline, identity: request.identity),
                 context)

@@ -1,0 +1,72 @@
+internal import Base
+internal import Checkers
+internal import MartletApply
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import Platform
+internal import SwiftProtobuf
+
+/// Clients renew leases at the leader shortly before they expire, and do not wait for the answers. No lease may end
+/// within its time to live of a renewal that has reached a leader, for as long as that member leads.
+package final class LateRenewals: Workload {
+    /// A member and the term in which it leads.
+    private typealias Leader = (member: Int, term: Term)
+
+    /// Seconds.
+    private static let timeToLive: Int64 = 2
+    /// Less than the time to live, also by a clock that runs 5 % fast.
+    private static let interval: Duration = .milliseconds(1_850)
+    /// By this time a request has reached an iteration of a member that runs.
+    private static let delivery: Duration = .milliseconds(2)
+
+    package let group: ClientGroup
+    private let world: World
+    private let clients: Int
+    /// Above the IDs that other workloads choose.
+    private var lastLease: Int64 = 1 << 40
+
+    package init(_ group: ClientGroup, _ world: World, clients: Int) {
+        self.group = group
+        self.world = world
+        self.clients = clients
+    }
+
+    package func start() { for _ in 0..<clients { again() } }
+
+    private func again() { group.later { [unowned self] in grant() } }
+
+    private func grant() {
+        guard let member = world.leader else { return again() }
+        let leader: Leader = (member, world.cluster[member].core.term)
+        lastLease += 1
+        let (lease, sent) = (LeaseID(lastLease), world.now)
+        let request = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (lease.rawValue, Self.timeToLive) }
+        group.call(.leaseGrant(Requests.encoded(request)), at: member, timeout: .seconds(1)) { [unowned self] result in
+            guard case .success = result else { return again() }
+            group.wait(Self.interval - (world.now - sent)) { [unowned self] in try renew(lease, at: leader) }
+        }
+    }
+
+    private func renew(_ lease: LeaseID, at leader: Leader) throws {
+        guard !group.isStopped, takesRequests(leader) else { return again() }
+        guard world.cluster[leader.member].core.applier.store.lease(lease) != nil else {
+            throw Violation(
+                "a renewal counts from its arrival at the leader",
+                "member \(leader.member) has revoked lease \(lease) in term \(leader.term)")
+        }
+        let sent = world.now
+        group.call(.lease(LeaseRequest(.keepAlive, of: lease)), at: leader.member) { [unowned self] _ in
+            if world.now - sent + Self.interval > .seconds(Self.timeToLive) { group.count("renewals answered late") }
+        }
+        group.wait(Self.delivery) { [unowned self] in
+            guard takesRequests(leader) else { return again() }
+            group.wait(Self.interval - Self.delivery) { [unowned self] in try renew(lease, at: leader) }
+        }
+    }
+
+    private func takesRequests(_ leader: Leader) -> Bool {
+        guard let core = world.cluster.members[leader.member]?.core else { return false }
+        return core.isLeader && core.term == leader.term && !world.machines[leader.member].isPaused
+    }
+}

@@ -63,6 +63,8 @@ public struct MemberState: Sendable, Equatable {
         let kind: RequestKind = RequestKind(request)
         // Other members compare hashes before they serve, and forward requests to a leader that is about to stop.
         if request.isFromPeer {
+            // A leader lets leases expire in every state, so it must renew them in every state.
+            if case .lease(let lease) = request.body, lease.kind == .keepAlive { return .serve }
             return contains(.quarantined) ? Condition.quarantined.admission(of: kind, requiresLeader: false) : .serve
         }
         // As in etcd, a learner's refusal goes before that for a missing leader.
@@ -71,7 +73,9 @@ public struct MemberState: Sendable, Equatable {
         }
         for condition in Condition.allCases where contains(condition) {
             var admission: Admission = condition.admission(of: kind, requiresLeader: request.requiresLeader)
-            if admission == .refuse(.diskStalled) { admission = Self.withStalledDisk(request.body) }
+            if case .refuse(let reason) = admission, condition == .quarantined || condition == .diskStalled {
+                admission = Self.sendAway(request.body, for: reason)
+            }
             if condition == .logStalled, Self.listsAlarms(request.body) { admission = .refuse(.logStalled) }
             if admission != .serve { return admission }
         }
@@ -83,11 +87,12 @@ public struct MemberState: Sendable, Equatable {
         if case .alarm(let bytes) = body { (try? AlarmCommand(bytes))?.action == .get } else { false }
     }
 
-    private static func withStalledDisk(_ body: ClientRequest.Body) -> Admission {
+    /// Refuses a request so that etcd's Go client repeats it at another member. Only reads can be told the reason.
+    private static func sendAway(_ body: ClientRequest.Body, for reason: EtcdError) -> Admission {
         switch body {
         // The leader renews it, and its client may know no other member.
         case .lease(let lease) where lease.kind == .keepAlive: .serve
-        case .range, .rangeStream, .rangePart, .probe, .watch, .snapshot: .refuse(.diskStalled)
+        case .range, .rangeStream, .rangePart, .probe, .watch, .snapshot: .refuse(reason)
         default: .refuse(.retryElsewhere)
         }
     }

@@ -91,6 +91,14 @@ extension Examination {
             found.append(Finding(severity: severity, check: check, subject: subject.name, text: text, remedy: remedy))
         }
         let id: String = String(subject.id, radix: 16)
+        // A member in quarantine refuses log-ins, so it may give no status. Its metrics may have another port.
+        if subject.metrics?["martlet_server_quarantined"] == 1
+            || subject.status?.errors.contains(where: { $0.hasPrefix(EtcdError.quarantined.message) }) == true
+        {
+            add(
+                .error, "corruption", "is in quarantine: its data differ from those of the other members",
+                "Replace it: `martletctl member replace \(subject.id == 0 ? "ID" : id)`.")
+        }
         guard let status = subject.status else {
             if !subject.hasStarted {
                 add(
@@ -117,9 +125,7 @@ extension Examination {
         if status.leader == 0, hasQuorum {
             add(.error, "leader", "knows no leader, though others do", "Check the network to its peers.")
         }
-        if subject.metrics?["martlet_server_quarantined"] == 1
-            || status.errors.contains(where: { $0.contains("CORRUPT") })
-        {
+        if status.errors.contains(where: { $0.contains("CORRUPT") }) {
             add(
                 .error, "corruption", "reports that the members' data differ",
                 "`martletctl alarm list` and `endpoint hashkv --cluster` show which one differs; replace it.")

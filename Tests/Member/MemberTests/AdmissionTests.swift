@@ -140,7 +140,8 @@ import Testing
         try cluster.restart(follower)
         #expect(try cluster.run { $0[follower].core.quarantine != nil })
         try expect(.quarantined, at: follower, cluster) {
-            [.housekeeping, .status, .administration].contains($0) ? .served : .refused(.quarantined)
+            if [.housekeeping, .status, .administration].contains($0) { return .served }
+            return .refused([.otherStaleRead, .data].contains($0) ? .retryElsewhere : .quarantined)
         }
     }
 

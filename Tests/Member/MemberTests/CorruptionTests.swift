@@ -60,21 +60,21 @@ import Testing
         let follower = (try #require(cluster.leader) + 1) % 3
         try alter(follower, cluster)
         #expect(try cluster.run { $0[follower].core.quarantine != nil }, "seed \(seed)")
-        for body in [try KV.put("a", "b"), try KV.get("k1"), try KV.get("k1", serializable: true), .snapshot] {
+        #expect(try ask(try KV.put("a", "b"), at: follower, cluster) == .failure(.retryElsewhere))
+        for body in [try KV.get("k1"), try KV.get("k1", serializable: true), .snapshot] {
             #expect(throws: EtcdError.quarantined) { try ask(body, at: follower, cluster).get() }
         }
         #expect(cluster[follower].core.statistics().quarantine != nil)
         let status = try Etcdserverpb_StatusResponse(
             serializedBytes: try ask(.status, at: follower, cluster).get())
         #expect(status.errors.contains { $0.contains("quarantine") })
-        // Every member lists an alarm for it, although none is raised.
+        // Tools take every member that lists an alarm for unhealthy.
         _ = try cluster.run(upTo: .seconds(5)) { _ in false }
-        let id = cluster[follower].core.localID.rawValue
-        for i in 0..<3 {
-            let alarms = try listAlarms(at: i, cluster)
-            #expect(alarms.map(\.memberID) == [id] && alarms.map(\.alarm) == [.corrupt], "member \(i)")
+        for i in 0..<3 { #expect(try listAlarms(at: i, cluster).isEmpty, "member \(i)") }
+        for isForwarded in [false, true] {
+            let renewal = LeaseRequest(.keepAlive, of: LeaseID(1), isForwarded: isForwarded)
+            #expect(cluster[follower].core.state.admission(of: .init(callID: 1, body: .lease(renewal))) == .serve)
         }
-        #expect(try listAlarms(.nospace, at: follower, cluster).isEmpty)
         // The cluster goes on, and the member still counts in it.
         let leader = try #require(cluster.leader)
         let other = try #require((0..<3).first { $0 != leader && $0 != follower })

@@ -36,12 +36,8 @@ import Testing
         #expect(member.statistics?.divergences == expected)
         #expect(member.statistics?.divergencesFound == 2)
         let status = try Etcdserverpb_StatusResponse(serializedBytes: try #require(try member.takeResponse(1)?.get()))
-        let own = core.localID.rawValue
         #expect(
-            status.errors == [
-                "memberID:\(own) differs from memberID:5 at index:4000",
-                "memberID:\(own) differs from memberID:7 at index:3000",
-            ])
+            status.errors.isEmpty, "operators take a member with any error for unhealthy, and this one may be right")
         let told = member.lines.filter { $0.message.hasPrefix("state divergence: applying") }
         #expect(told.count == 2 && told.allSatisfy { $0.level == .error })
         let fields = try #require(told.first?.fields)

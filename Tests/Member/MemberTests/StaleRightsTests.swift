@@ -160,6 +160,6 @@ import Testing
         try cluster.alter(wrong)
         try cluster.restart(wrong)
         #expect(try cluster.run { $0[wrong].core.quarantine != nil })
-        #expect(try ask(try KV.put("k", "w"), as: Self.alice, at: wrong, cluster) == .failure(.quarantined))
+        #expect(try ask(try KV.put("k", "w"), as: Self.alice, at: wrong, cluster) == .failure(.retryElsewhere))
     }
 }

@@ -29,23 +29,11 @@ extension Member {
         response.downgradeInfo.targetVersion = context.applier.cluster.downgrade.targetText
         if context.node.leader == .none { response.errors.append(EtcdError.noLeader.message) }
         for alarm in alarms { response.errors.append("memberID:\(alarm.member.rawValue) alarm:\(alarm.kind.name)") }
-        let localID = context.localID.rawValue
-        response.errors += integrity.state.divergences.map {
-            "memberID:\(localID) differs from memberID:\($0.member.rawValue) at index:\($0.index)"
-        }
         if let quarantine = context.quarantine {
             response.errors.append("\(EtcdError.quarantined.message): \(quarantine.reason)")
         }
         if health.policy.refusesClients { response.errors.append(EtcdError.diskStalled.message) }
         context.answer(response, to: address)
-    }
-
-    /// A CORRUPT alarm for each member in quarantine that has none. Such a member raises none, because that would stop
-    /// all members.
-    private var quarantineAlarms: [Alarm] {
-        (integrity.state.checksums.quarantined + (context.quarantine == nil ? [] : [context.localID])).sorted()
-            .filter { context.applier.cluster[$0] != nil && !context.applier.alarms.contains(.corrupt, of: $0) }
-            .map { Alarm(member: $0, kind: .corrupt) }
     }
 
     func answerAlarms(_ request: [UInt8], to address: RequestToken) {
@@ -54,7 +42,7 @@ extension Member {
             if isCommitStalled { throw .timeout }
             var response = Etcdserverpb_AlarmResponse()
             response.header = context.fullHeader
-            for alarm in context.applier.alarms.all + quarantineAlarms
+            for alarm in context.applier.alarms.all
             where command.alarm == AlarmKind.none.rawValue || command.alarm == alarm.kind.rawValue {
                 response.alarms.append(
                     .with {

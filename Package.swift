@@ -243,7 +243,7 @@ var targets: [Target] = [
         "MartletAdministration", at: "Sources/Operations/Administration",
         [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletMemberCore", "MartletClient",
-            protobuf, nioCore, nioPosix, nioSSL, logging,
+            "MartletHTTP2", protobuf, nioCore, nioPosix, nioSSL, logging,
         ]),
     layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",

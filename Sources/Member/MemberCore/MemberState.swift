@@ -53,6 +53,9 @@ public struct MemberState: Sendable, Equatable {
         bits & MemberState.unfit.bits == 0
     }
 
+    /// Whether the member has had the cluster's current state at some moment since its start.
+    package var hasCaughtUp: Bool { ![.replaying, .founding, .joining, .returning].contains(where: contains) }
+
     /// Whether the member refuses calls as a learner. One that has not caught up may have been promoted.
     package var isServingLearner: Bool { contains(.learner) && servesClients }
 

@@ -9,6 +9,10 @@ public protocol GRPCService: AnyObject {
     /// Whether it takes requests that are not gRPC: see ``StreamingCall/request``. If not, they are refused.
     var takesHTTP: Bool { get }
 
+    /// While it is false, the server does not speak first on a new connection. gRPC's clients wait for the server's
+    /// SETTINGS, and use their other endpoints meanwhile. A client that sends a request without waiting is served.
+    var isReady: Bool { get }
+
     /// A client has connected. Later responses identify the connection by its ``ServerConnection/id``.
     func connectionOpened(_ connection: ServerConnection)
 
@@ -43,6 +47,7 @@ public protocol GRPCService: AnyObject {
 extension GRPCService {
     public func refused(_ reason: RefusalReason) {}
     public var takesHTTP: Bool { false }
+    public var isReady: Bool { true }
     public func drained(_ stream: StreamID, on connection: ServerConnection) {}
     public func drain() {}
     public func receive(_ events: inout [StreamEvent], on connection: ServerConnection) {

@@ -6,6 +6,7 @@ internal import NIOCore
 // only queues.
 extension ServerConnection {
     func didBeginRequest(_ stream: StreamID) {
+        isSilent = false
         headSlot = -1
         guard !isSentAway else { return }
         guard ServerLoop.isFair(openStreams + 1, of: loop.openStreams + 1, limit: configuration.maxOpenStreamsPerLoop)

@@ -95,6 +95,8 @@ public final class ServerConnection {
     var idleFrames: TokenBucket
 
     private(set) var context: ChannelHandlerContext?
+    /// Nothing is written, not even the SETTINGS: see ``GRPCService/isReady``.
+    var isSilent: Bool = false
     private var isWriting = false
     var isReading = false
     private var flushIsScheduled = false
@@ -258,6 +260,8 @@ public final class ServerConnection {
     func open() {
         scheduleKeepalive(in: configuration.keepaliveInterval)
         loop.service.connectionOpened(self)
+        isSilent = !loop.service.isReady
+        if isSilent { loop.awaitService() }
         write()
     }
 
@@ -307,7 +311,7 @@ public final class ServerConnection {
 
     /// Writes everything that may be sent, while the channel is writable.
     func write() {
-        guard let context, !isWriting, !isClosing else { return }
+        guard let context, !isWriting, !isClosing, !isSilent || isSentAway else { return }
         isWriting = true
         defer { isWriting = false }
         do throws(HTTP2Error) {
@@ -435,6 +439,7 @@ public final class ServerConnection {
     /// does.
     func drain() {
         guard let context, !isDraining else { return }
+        if isSilent { return close() }
         isDraining = true
         session.submitShutdownNotice()
         session.submitPing(Self.drainPing)

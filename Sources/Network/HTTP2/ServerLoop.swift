@@ -23,6 +23,8 @@ final class ServerLoop {
     private var flushing: [ServerConnection] = []
     /// The connections with calls that wait for admission, in the order of their next turns.
     private var waiting: [ServerConnection] = []
+    /// A timer runs for the connections that are silent.
+    private var awaitsService: Bool = false
     /// New connections are refused.
     private(set) var isDraining = false
 
@@ -62,6 +64,20 @@ final class ServerLoop {
     }
 
     func unregister(_ connection: ServerConnection) { connections[connection.id] = nil }
+
+    /// Lets the silent connections speak once the service is ready.
+    func awaitService() {
+        if exchange(&awaitsService, with: true) { return }
+        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(20)) { [self] in
+            awaitsService = false
+            if connections.isEmpty { return }
+            guard service.isReady else { return awaitService() }
+            for connection in connections.values where connection.isSilent {
+                connection.isSilent = false
+                connection.write()
+            }
+        }
+    }
 
     /// Whether one connection may use `share` of a resource of which all connections use `all`, its own share included:
     /// at most as much as remains; see ``MemoryShare/hasRoom(for:adding:)``.

@@ -65,7 +65,7 @@ package struct Examination: Sendable {
         // The given endpoints count, too: the URLs that members advertise may not be reachable from here.
         var endpoints: [String] = settings.endpoints
         for url in members.flatMap(\.clientUrls) where !endpoints.contains(url) { endpoints.append(url) }
-        let first: [Contact] = await Self.each(endpoints) { await Contact($0, connect) }
+        let first: [Contact] = await Self.each(endpoints) { await Contact($0, settings, connect) }
         committedIndex = first.compactMap { $0.status?.raftIndex }.max() ?? 0
         var wanted: [(Subject, Contact?)] = members.map { member in
             var subject: Subject = Subject(name: member.name.isEmpty ? String(member.id, radix: 16) : member.name)
@@ -99,7 +99,7 @@ package struct Examination: Sendable {
     {
         guard var contact else { return subject }
         var subject: Subject = subject
-        if contact.status != nil { await contact.ask() }
+        if contact.status != nil { await contact.ask(settings) }
         (subject.status, subject.failure) = (contact.status, contact.failure)
         if !subject.isLearner { subject.isLearner = contact.status?.isLearner ?? false }
         // Also without a status: that needs a log-in, and a log-in needs a quorum.
@@ -124,18 +124,16 @@ package struct Examination: Sendable {
         var status: Etcdserverpb_StatusResponse?
         var failure: String = ""
 
-        init(_ endpoint: String, _ connect: (String) throws -> EtcdClient) async {
+        init(_ endpoint: String, _ settings: EtcdClient.Configuration, _ connect: (String) throws -> EtcdClient) async {
             self.endpoint = endpoint
             do { client = try connect(endpoint) } catch { failure = "\(error)" }
-            await ask()
+            await ask(settings)
         }
 
-        mutating func ask() async {
+        mutating func ask(_ settings: EtcdClient.Configuration) async {
             guard let client else { return }
             do {
-                let answer: Etcdserverpb_StatusResponse = try await client.call(
-                    "Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
-                status = answer
+                status = try await MemberHTTP(endpoint, settings).status(by: client)
             } catch {
                 (status, failure) = (nil, "\(error)")
             }

@@ -15,8 +15,8 @@ package struct MemberHTTP: Sendable {
     /// Bytes.
     private static let largestResponse: Int = 64 << 20
 
-    private let url: ServerURL
-    private let settings: EtcdClient.Configuration
+    let url: ServerURL
+    let settings: EtcdClient.Configuration
     private static let logger: Logger = Logger(label: "martletctl") { StreamLogHandler.standardError(label: $0) }
     package let isSecure: Bool
 
@@ -60,15 +60,24 @@ package struct MemberHTTP: Sendable {
         return Response(status: status, body: Array(bytes[gap.upperBound...]))
     }
 
-    private func exchange(_ request: String, _ tls: EtcdClient.TLS, within timeout: Duration) async throws -> Received {
-        let handshake: Handshake? = isSecure ? try tls.handshake(offering: [], logger: Self.logger) : nil
+    /// Adds the handlers of TLS to a channel; nil for an endpoint without TLS.
+    func security(_ tls: EtcdClient.TLS, offering protocols: [String]) throws -> (
+        @Sendable (any Channel) throws -> Void
+    )? {
+        guard isSecure else { return nil }
+        let handshake: Handshake = try tls.handshake(offering: protocols, logger: Self.logger)
         let socketName: Substring? = url.host.split(separator: "/").last?.prefix { $0 != ":" }
         let host: String = tls.serverName ?? (url.isUnixSocket ? String(socketName ?? "") : url.host)
+        return { try handshake($0, host) }
+    }
+
+    private func exchange(_ request: String, _ tls: EtcdClient.TLS, within timeout: Duration) async throws -> Received {
+        let secure = try security(tls, offering: [])
         let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
         let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TimeAmount(settings.timeout))
         let prepare: @Sendable (any Channel) -> EventLoopFuture<EventLoopFuture<Received>> = { channel in
             channel.eventLoop.makeCompletedFuture {
-                try handshake?(channel, host)
+                try secure?(channel)
                 let reader: Reader = Reader(request, timeout: TimeAmount(timeout), on: channel.eventLoop)
                 try channel.pipeline.syncOperations.addHandler(reader)
                 return reader.result.futureResult

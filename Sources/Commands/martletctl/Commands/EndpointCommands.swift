@@ -1,6 +1,7 @@
 internal import ArgumentParser
 internal import Base
 internal import FoundationEssentials
+internal import MartletAdministration
 internal import MartletClient
 internal import MartletCommandSupport
 internal import MartletEtcdProto
@@ -11,12 +12,12 @@ struct EndpointChoice: ParsableArguments {
 
     /// Asks all at once, so that members that are down cost one timeout together.
     fileprivate func ask<Answer: Sendable>(
-        _ session: Session, _ question: @escaping @Sendable (EtcdClient) async throws -> Answer
+        _ session: Session, _ question: @escaping @Sendable (_ endpoint: String, EtcdClient) async throws -> Answer
     ) async throws -> [(endpoint: String, answer: Result<Answer, any Error>)] {
         let tasks: [(String, Task<Answer, any Error>)] = try await session.endpoints(ofCluster: cluster).map {
             endpoint in
             let client: EtcdClient = try session.client(at: endpoint)
-            return (endpoint, Task { try await question(client) })
+            return (endpoint, Task { try await question(endpoint, client) })
         }
         var answers: [(endpoint: String, answer: Result<Answer, any Error>)] = []
         for (endpoint, task) in tasks { answers.append((endpoint, await task.result)) }
@@ -25,15 +26,20 @@ struct EndpointChoice: ParsableArguments {
 
     /// Prints the answers, and fails if one is missing.
     fileprivate func report<Answer: Message>(
-        _ name: String, _ request: some Message, _ session: Session, columns: [String],
+        _ name: String, _ session: Session,
+        question: @escaping @Sendable (_ endpoint: String, EtcdClient) async throws -> Answer, columns: [String],
         row: (String, Answer) -> [String],
         fields: @escaping (inout Output, String, Answer) -> Void
     ) async throws {
         var (answers, hasFailed): ([(String, Answer)], Bool) = ([], false)
-        for (endpoint, result) in try await ask(
-            session, { try await $0.call("Maintenance/\(name)", request, as: .local) as Answer })
-        {
-            do { answers.append((endpoint, try result.get())) } catch {
+        for (endpoint, result) in try await ask(session, question) {
+            do {
+                let answer: Answer = try result.get()
+                answers.append((endpoint, answer))
+                // etcd gives no status then, and scripts wait for the exit code before they restart the next member.
+                let errors: [String] = (answer as? Etcdserverpb_StatusResponse)?.errors ?? []
+                if errors.contains(where: { $0.contains("has not caught up") }) { hasFailed = true }
+            } catch {
                 Terminal.note(
                     "Failed to get the \(name == "Status" ? "status" : "hash") of endpoint \(endpoint) (\(error))")
                 hasFailed = true
@@ -99,7 +105,7 @@ struct EndpointCommands: ParsableCommand {
             guard findings.allSatisfy(\.error.isEmpty) else { throw CommandFailure(.failed, "unhealthy cluster") }
         }
 
-        @Sendable private static func check(_ client: EtcdClient) async -> (took: Duration, error: String) {
+        @Sendable private static func check(_: String, _ client: EtcdClient) async -> (took: Duration, error: String) {
             let start: ContinuousClock.Instant = .now
             do { _ = try await client.get("health") } catch let error as ClientError
                 where error.code == .permissionDenied
@@ -128,8 +134,10 @@ struct EndpointCommands: ParsableCommand {
                 "is leader", "is learner", "raft term", "raft index", "raft applied index", "errors",
                 "downgrade target version", "downgrade enabled",
             ]
-            try await choice.report("Status", Etcdserverpb_StatusRequest(), session, columns: columns, row: Self.row) {
-                output, endpoint, status in
+            try await choice.report(
+                "Status", session, question: { try await MemberHTTP($0, session.settings).status(by: $1) },
+                columns: columns, row: Self.row
+            ) { output, endpoint, status in
                 output.fields(status.header)
                 let fields: KeyValuePairs<String, Line> = [
                     "Version": "\(quoted: status.version)", "StorageVersion": "\(quoted: status.storageVersion)",
@@ -169,8 +177,9 @@ struct EndpointCommands: ParsableCommand {
         @Option(help: "The last revision to include; 0 for the newest.") var rev: Int64 = 0
 
         func run(_ session: Session) async throws {
+            let request = Etcdserverpb_HashKVRequest.with { $0.revision = rev }
             try await choice.report(
-                "HashKV", Etcdserverpb_HashKVRequest.with { $0.revision = rev }, session,
+                "HashKV", session, question: { try await $1.call("Maintenance/HashKV", request, as: .local) },
                 columns: ["endpoint", "hash", "hash revision"],
                 row: { (endpoint: String, hash: Etcdserverpb_HashKVResponse) in
                     [endpoint, "\(hash.hash)", "\(hash.hashRevision)"]

@@ -1,5 +1,6 @@
 internal import Base
 internal import MartletHTTP2
+internal import MartletMemberCore
 internal import MartletTLS
 internal import MartletUsage
 internal import NIOCore
@@ -113,6 +114,7 @@ final class HTTP2Services: GRPCService {
     }
 
     var takesHTTP: Bool { true }
+    var isReady: Bool { grpc.member.currentState.hasCaughtUp }
     func connectionOpened(_ connection: ServerConnection) { grpc.connectionOpened(connection) }
     func connectionClosed(_ connection: ServerConnection) { grpc.connectionClosed(connection) }
     func drain() { grpc.drain() }

@@ -35,6 +35,7 @@ final class TestService: GRPCService {
 
     /// Requests that are not gRPC are answered with their headers and their bodies.
     var takesHTTP = false
+    var isReady = true
     private(set) var opened = 0
     private(set) var closed = 0
     private(set) var received: [UnaryCall] = []

@@ -1,0 +1,52 @@
+internal import Base
+package import MartletClient
+package import MartletEtcdProto
+internal import MartletHTTP2
+internal import NIOCore
+internal import NIOPosix
+internal import SwiftProtobuf
+
+// A member that has not caught up sends no SETTINGS, for which gRPC's libraries wait. `GRPCClientConnection` does not.
+extension MemberHTTP {
+    /// The encoded `HealthCheckResponse` with that status.
+    private static let notServing: [UInt8] = [0x08, 0x02]
+    /// Short, because a member that hangs has already cost the client's whole timeout.
+    private static let secondTry: TimeAmount = .seconds(1)
+
+    /// The member's status, even if it gives its clients no connection.
+    /// - Parameter client: has this endpoint alone.
+    package func status(by client: EtcdClient) async throws -> Etcdserverpb_StatusResponse {
+        do {
+            return try await client.call("Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
+        } catch let error as ClientError where error.isPassing {
+            guard let connection = try? await connect() else { throw error }
+            defer { _ = connection.close() }
+            guard await call("/grpc.health.v1.Health/Check", on: connection) == Self.notServing else { throw error }
+            guard let answer = await call("/etcdserverpb.Maintenance/Status", on: connection) else {
+                throw ClientError(
+                    error.code, "the member runs, but has not caught up since its start or is degraded: \(error)")
+            }
+            return try Etcdserverpb_StatusResponse(serializedBytes: answer)
+        }
+    }
+
+    private func connect() async throws -> GRPCClientConnection {
+        var configuration = ClientConfiguration()
+        configuration.connectTimeout = Self.secondTry
+        configuration.secure = try security(settings.tls ?? .init(), offering: ["h2"])
+        let group = MultiThreadedEventLoopGroup.singleton
+        let connection =
+            url.isUnixSocket
+            ? GRPCClientConnection.connect(unixPath: url.host, group: group, configuration: configuration)
+            : GRPCClientConnection.connect(host: url.host, port: url.port, group: group, configuration: configuration)
+        return try await connection.get()
+    }
+
+    /// Sends an empty request. Returns nil if the call fails.
+    private func call(_ path: String, on connection: GRPCClientConnection) async -> [UInt8]? {
+        var metadata: [(name: String, value: String)] = []
+        if case .token(let token) = settings.credentials { metadata = [("token", token)] }
+        let deadline: NIODeadline = .now() + Self.secondTry
+        return try? await connection.call(path: path, message: [], metadata: metadata, deadline: deadline).get()
+    }
+}

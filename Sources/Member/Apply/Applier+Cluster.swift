@@ -52,7 +52,8 @@ extension Applier {
 
     /// Applies a request of the v2 API if it concerns more than the v2 tree. Invalid requests are ignored, as the v2
     /// tree ignored them.
-    func apply(_ request: V2Request) {
+    func apply(_ request: V2Request, at index: LogIndex) {
+        v2.note(request, at: index)
         if let news = ClusterAttributeUpdate(request) { try? take(news) }
     }
 }

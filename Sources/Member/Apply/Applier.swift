@@ -21,6 +21,7 @@ public final class Applier {
     public var auth: AuthStore
     /// What a login's response shows. Members may differ in it: it is no part of the state.
     public var tokenForm: SimpleTokens.Form = .ownIndex
+    package var v2: V2Usage = V2Usage()
     public let limits: ApplyLimits
     let hashPassword: PasswordHash?
     /// The requests that were applied since the owner emptied the list, one element for each kind and result.
@@ -93,14 +94,14 @@ public final class Applier {
             guard let legacy = try? V2Request(entry.data, at: entry.data.indices), !legacy.method.isEmpty else {
                 throw .malformed(index: entry.index, error)
             }
-            apply(legacy)
+            apply(legacy, at: entry.index)
             return AppliedEntry(requestID: legacy.id, outcome: .none)
         }
         switch request.body {
         case .none: return AppliedEntry(requestID: request.id, outcome: .none)
         case .unknown(let field): throw .unknownRequest(index: entry.index, field: field)
         case .legacy(let range):
-            do throws(WireError) { apply(try V2Request(entry.data, at: range)) } catch {
+            do throws(WireError) { apply(try V2Request(entry.data, at: range), at: entry.index) } catch {
                 throw .malformed(index: entry.index, error)
             }
             return AppliedEntry(requestID: request.id, outcome: .none)

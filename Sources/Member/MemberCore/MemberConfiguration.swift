@@ -264,7 +264,7 @@ public enum MemberLimits {
 public enum ServerVersion {
     /// The level of etcd's API.
     public static let etcd = SemanticVersion(major: 3, minor: 7, patch: 1)
-    /// The first release whose backend holds the whole membership; from it on no requests of the v2 API are written.
+    /// The first release whose backend holds the whole membership, and which has no v2 API.
     package static let withoutV2Requests = SemanticVersion(major: 3, minor: 6)
     /// The cluster version until all founding members have reported theirs.
     package static let undecided = SemanticVersion(major: 3, minor: 0)

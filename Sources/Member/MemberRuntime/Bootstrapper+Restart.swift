@@ -16,6 +16,7 @@ struct StartPoint {
     var cluster: RaftCluster?
     /// The membership at that point according to the snapshot file, if the backend's counts: the two are compared.
     var snapshotMembership: RaftCluster?
+    var hasV2Keys: Bool = false
 }
 
 // A member with existing data, written by Martlet or by etcd. Order: docs/formats/backend.md, "Start".
@@ -41,6 +42,8 @@ extension Bootstrapper {
             backend.file, try cluster(at: LogIndex(backend.schema.consistentIndex), start, contents, backend))
         try reconcile(applier, with: start)
         compareMembership(of: applier, start, contents)
+        applier.v2 = V2Usage(
+            hasKeys: start.hasV2Keys, applied: contents.entries.prefix { $0.index <= applier.backend.consistentIndex })
         var hardState = try check(contents, start.snapshot, applier)
         let isBlank = contents.entries.isEmpty && start.snapshot.index == .zero && hardState.isEmpty
         if configuration.forcesNewCluster, !isBlank {

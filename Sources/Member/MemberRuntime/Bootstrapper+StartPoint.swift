@@ -104,11 +104,14 @@ extension Bootstrapper {
         }
         guard let cluster = membership(in: loaded) else { return StartPoint(snapshot: last) }
         let start = usable.last { $0.index == loaded.metadata.index } ?? last
-        return StartPoint(snapshot: start, cluster: cluster)
+        return StartPoint(
+            snapshot: start, cluster: cluster, hasV2Keys: RaftCluster.hasClientKeys(inV2StoreSnapshot: loaded.data))
     }
 
     /// Returns nil, and logs a warning, when it cannot be read.
     private mutating func membership(in snapshot: Snapshot) -> RaftCluster? {
+        // The snapshots of etcd 3.8 have no payload.
+        if snapshot.data.isEmpty { return nil }
         do { return try RaftCluster(id: ClusterID(0), localID: .none, v2StoreSnapshot: snapshot.data) } catch {
             lines.append(
                 LogLine(

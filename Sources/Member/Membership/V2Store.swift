@@ -73,6 +73,12 @@ extension RaftCluster {
         self.init(id: id, localID: localID, members: members, removed: removed, version: version)
     }
 
+    /// Whether the payload of a raft snapshot has keys that clients of the v2 API have stored.
+    package static func hasClientKeys(inV2StoreSnapshot bytes: [UInt8]) -> Bool {
+        let trees = (try? JSON.parse(bytes))?["Root"]?["Children"]?.members ?? []
+        return trees.contains { $0.name != "0" && $0.value["Children"]?.members?.isEmpty == false }
+    }
+
     private static func leafDocument(_ node: JSON?) throws(MembershipError) -> JSON {
         guard let text = node?["Value"]?.string else { return .null }
         do { return try JSON.parse(Array(text.utf8)) } catch {

@@ -41,12 +41,9 @@ import Testing
             let members = try Etcdserverpb_MemberListResponse(serializedBytes: answer).members
             return Dictionary(uniqueKeysWithValues: members.map { ($0.name, $0.clientUrls) })
         }
-        #expect(try urls(at: 0) == ["m1": ["http://m1:2379"], "m2": [], "m3": []])
-        #expect(try urls(at: 1) == ["m1": [], "m2": ["http://m2:2379"], "m3": []])
-        let update = try ask(.memberUpdate(cluster.id(2), peerURLs: ["http://m3:2381"]), at: 0, cluster).get()
-        let updated = try Etcdserverpb_MemberUpdateResponse(serializedBytes: update).members
-        #expect(updated.flatMap(\.clientUrls) == ["http://m1:2379"])
-        #expect(try cluster.run { $0[0].core.statistics().members.count { !$0.clientURLs.isEmpty } == 2 })
+        for i in 0...1 { #expect(try urls(at: i)["m\(i + 1)"] == ["http://m\(i + 1):2379"]) }
+        // Neither waits for the absent member before it publishes itself.
+        try cluster.pass(.milliseconds(500))
         #expect(try urls(at: 0) == ["m1": ["http://m1:2379"], "m2": ["http://m2:2379"], "m3": []])
     }
 

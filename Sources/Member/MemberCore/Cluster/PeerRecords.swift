@@ -3,8 +3,6 @@ internal import Platform
 
 /// Data about the other members that are not in the log: since when they have been reachable, and their versions.
 struct PeerRecords {
-    /// When this member was started.
-    let startedAt: Instant
     private var activeSince: [MemberID: Instant] = [:]
     /// The server versions of the members that have responded.
     private var versions: [MemberID: String] = [:]
@@ -17,10 +15,7 @@ struct PeerRecords {
     /// When versions are requested again.
     var nextVersionRound: Instant
 
-    init(startedAt: Instant) {
-        self.startedAt = startedAt
-        nextVersionRound = startedAt
-    }
+    init(startedAt: Instant) { nextVersionRound = startedAt }
 
     mutating func setActivity(of id: MemberID, since: Instant?) { activeSince[id] = since }
 

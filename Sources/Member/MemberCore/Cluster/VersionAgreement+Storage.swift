@@ -28,6 +28,7 @@ extension VersionAgreement {
             "an entry that is not applied has lowered the cluster version")
         guard context.now >= nextStorageCheck else { return }
         nextStorageCheck = context.now + Self.storageCheckInterval
+        noteV2Entries(context)
         let backend = context.applier.backend
         guard let version = context.applier.cluster.version?.majorMinor, version >= Self.oldestSchema,
             backend.consistentTerm > .zero
@@ -40,7 +41,7 @@ extension VersionAgreement {
         }
         // After a start in the middle of a downgrade only the field shows it.
         if loweringSince == nil, Self.isAbove(version, stored) { loweringSince = context.node.applied }
-        if needsSnapshot(after: snapshotIndex) { return }
+        if snapshotIndex < loweringSince ?? .zero { return }
         loweringSince = nil
         guard stored != wanted else { return }
         if let wanted {
@@ -78,6 +79,17 @@ extension VersionAgreement {
         return former.majorMinor > version
     }
 
-    /// Whether the last snapshot does not cover the entry that lowered the cluster version.
-    func needsSnapshot(after snapshotIndex: LogIndex) -> Bool { loweringSince.map { snapshotIndex < $0 } ?? false }
+    /// etcd 3.7 replays the log from the last snapshot on, and panics at an entry of the v2 API. A snapshot drops v2
+    /// keys, though, so none is taken early while there are some and the cluster can still go back to them.
+    private mutating func noteV2Entries(_ context: MemberContext) {
+        let canGoBack = (context.applier.cluster.version ?? ServerVersion.undecided) < ServerVersion.withoutV2Requests
+        v2Entry = context.applier.v2.hasKeys && canGoBack ? .zero : context.applier.v2.lastEntry
+        guard context.applier.v2.hasKeys, !exchange(&hasWarnedOfV2Keys, with: true) else { return }
+        context.log(
+            .warn, "the cluster has keys of the v2 API, which this member's next snapshot drops",
+            ["remedy": "to keep them, go back to etcd now, and copy them to v3"])
+    }
+
+    /// Whether the log behind the last snapshot has an entry that would stop an etcd which may take over.
+    func needsSnapshot(after snapshotIndex: LogIndex) -> Bool { snapshotIndex < max(loweringSince ?? .zero, v2Entry) }
 }

@@ -9,10 +9,8 @@ internal import Platform
 struct VersionAgreement {
     /// How often the leader requests the versions of all members.
     private static let roundInterval: Duration = .seconds(4)
-    /// How long clients wait for the publication once there is a leader.
-    private static let publicationPatience: Duration = .milliseconds(300)
-    /// How long after its start a member waits for the versions of all others.
-    private static let versionPatience: Duration = .seconds(6)
+    /// The first release that takes attributes and the cluster version without the v2 API.
+    private static let firstWithoutV2: SemanticVersion = SemanticVersion(major: 3, minor: 5)
 
     /// The cluster version to assume until the members have agreed on one.
     private let assumed: SemanticVersion
@@ -20,8 +18,6 @@ struct VersionAgreement {
     private var hasPublished = false
     /// The cluster has this member's name and client URLs since this start.
     private(set) var isPublished = false
-    /// Clients are served.
-    private var isServing = false
     /// Clients may be served, and the driver has not been notified yet.
     private var becameReady = false
     private var isSettingVersion = false
@@ -30,6 +26,9 @@ struct VersionAgreement {
     var nextDowngradeCheck: Instant
     /// The entry by which the cluster version was lowered, or a later one: see `VersionAgreement+Storage.swift`.
     var loweringSince: LogIndex?
+    /// An entry of the v2 API that a snapshot has to cover.
+    var v2Entry: LogIndex = .zero
+    var hasWarnedOfV2Keys: Bool = false
     var nextStorageCheck: Instant
 
     init(assumed: SemanticVersion, now: Instant) {
@@ -40,19 +39,18 @@ struct VersionAgreement {
 
     /// Requests versions, publishes, and decides on the cluster version, each when it is due.
     mutating func update(_ context: MemberContext) {
-        requestVersions(context)
         publish(context)
+        // Before the next round, which begins at once if a member that hangs has prolonged the last one.
+        if needsDecision(context) { decide(context) }
+        requestVersions(context)
         checkDowngrade(context)
     }
 
     // MARK: Versions of the members
 
     private func requestVersions(_ context: MemberContext) {
-        // A member that has not published itself needs them to choose the form of the entry, and each member to
-        // choose that of its tokens.
-        let isNeeded =
-            context.node.isLeader || context.applier.auth.isEnabled
-            || context.leader.id != .none && !hasPublished && requestForm(context) == nil
+        // Each member needs them to choose the form of its tokens.
+        let isNeeded = context.node.isLeader || context.applier.auth.isEnabled
         guard isNeeded, context.applier.cluster.members.contains(where: { $0.id != context.localID }),
             !context.peers.isAskingVersions, context.now >= context.peers.nextVersionRound
         else { return }
@@ -88,56 +86,31 @@ struct VersionAgreement {
 
     // MARK: Publication
 
-    /// Proposes this member's name and client URLs, and, as the leader, the cluster version.
+    /// Proposes this member's name and client URLs.
     private mutating func publish(_ context: MemberContext) {
-        guard context.leader.id != .none, !hasPublished || needsDecision(context),
-            context.applier.cluster.local != nil
-        else { return }
-        guard let form = requestForm(context) else { return serveUnpublished(context) }
-        let deadline = context.now + context.configuration.requestTimeout
-        if !hasPublished {
-            hasPublished = true
-            let (id, name, urls) = (
-                context.localID, context.configuration.name, context.configuration.clientURLs
-            )
-            context.propose(own: .publish, until: deadline) { requestID in
-                switch form {
-                case .internalRequest:
-                    ProposalKind.clusterMemberAttributesSet.entry(
-                        InternalRequestEncoder.attributes(of: id, name: name, clientURLs: urls), requestID: requestID)
-                case .v2:
-                    V2RequestEncoder.attributes(of: id, name: name, clientURLs: urls, requestID: requestID)
-                }
-            }
+        guard context.leader.id != .none, !hasPublished, context.applier.cluster.local != nil else { return }
+        hasPublished = true
+        let (id, name, urls) = (context.localID, context.configuration.name, context.configuration.clientURLs)
+        let message = InternalRequestEncoder.attributes(of: id, name: name, clientURLs: urls)
+        propose(.publish, .clusterMemberAttributesSet, message, context) {
+            V2RequestEncoder.attributes(of: id, name: name, clientURLs: urls, requestID: $0)
         }
-        if needsDecision(context) { decide(form, deadline, context) }
     }
 
-    /// Clients need not wait for members whose version is unknown: until this member can publish itself, only its own
-    /// list of members shows its client URLs.
-    private mutating func serveUnpublished(_ context: MemberContext) {
-        guard !isServing, context.startup.isCaughtUp, let since = context.leader.knownSince,
-            context.now - since >= Self.publicationPatience
-        else { return }
-        context.log(
-            .info, "serving clients before the versions of all members are known",
-            ["local-member-id": "\(context.localID)"])
-        serveClients()
+    /// etcd 3.4 exits at an entry without the request of the v2 API, and etcd 3.7 at one that has only that. Each
+    /// ignores the other's field, so the entry has both while the cluster version admits a member of 3.4.
+    private func propose(
+        _ proposal: RequestsAwaitingApply.OwnProposal, _ kind: ProposalKind, _ message: [UInt8],
+        _ context: MemberContext, v2: (_ requestID: UInt64) -> [UInt8]
+    ) {
+        let needsV2 = (context.applier.cluster.version ?? ServerVersion.undecided) < Self.firstWithoutV2
+        context.propose(own: proposal, until: context.now + context.configuration.requestTimeout) {
+            (needsV2 ? v2($0) : []) + kind.entry(message, requestID: $0)
+        }
     }
 
-    /// Whether clients may be served since the last call.
-    mutating func takeBecameReady() -> Bool {
-        assert(!becameReady || isServing, "the driver would admit clients that are not served")
-        assert(!isPublished || isServing, "clients are not served although the cluster knows their URLs")
-        defer { becameReady = false }
-        return becameReady
-    }
-
-    private mutating func serveClients() {
-        if isServing { return }
-        isServing = true
-        becameReady = true
-    }
+    /// Whether the member has been published since the last call.
+    mutating func takeBecameReady() -> Bool { exchange(&becameReady, with: false) }
 
     /// An own proposal has been applied.
     mutating func applied(_ proposal: RequestsAwaitingApply.OwnProposal, _ context: MemberContext) {
@@ -153,7 +126,8 @@ struct VersionAgreement {
             assert(hasPublished && !isPublished, "attributes that were not proposed, or were applied twice")
             isPublished = true
             context.startup = .caughtUp
-            serveClients()
+            becameReady = true
+            if context.applier.v2.lastEntry > .zero { nextStorageCheck = context.now }
         case .clusterVersion:
             assert(isSettingVersion, "a cluster version that was not proposed")
             isSettingVersion = false
@@ -189,16 +163,18 @@ struct VersionAgreement {
     /// Whether the leader has to set the cluster version. One that has been agreed on is raised only when the operator
     /// demands it, because the older programs cannot take over then: docs/operating/migrate.md.
     private func needsDecision(_ context: MemberContext) -> Bool {
-        guard context.node.isLeader, !isSettingVersion else { return false }
+        guard context.node.isLeader, !isSettingVersion, context.applier.cluster.local != nil else { return false }
         guard let current = context.applier.cluster.version, current > ServerVersion.undecided else { return true }
         if context.applier.cluster.downgrade.isEnabled { return downgradeStep(context) != nil }
         return context.configuration.raisesClusterVersion && current < ServerVersion.etcd.majorMinor
     }
 
-    private mutating func decide(_ form: RequestForm, _ deadline: Instant, _ context: MemberContext) {
+    private mutating func decide(_ context: MemberContext) {
         let current = context.applier.cluster.version
         let step = downgradeStep(context)
-        guard let version = step ?? commonVersion(context) ?? (current == nil ? ServerVersion.undecided : nil),
+        // The entries of a former leader may hold a version, and a member that is being asked may yet respond.
+        let lacksVersion = current == nil && context.hasAppliedOwnTerm && !context.peers.isAskingVersions
+        guard let version = step ?? commonVersion(context) ?? (lacksVersion ? ServerVersion.undecided : nil),
             step != nil || current.map({ $0 < version }) ?? true
         else { return }
         assert(context.node.isLeader, "only a leader sets the cluster version")
@@ -211,13 +187,8 @@ struct VersionAgreement {
         } else {
             context.log(.info, "setting up initial cluster version", ["cluster-version": "\(version)"])
         }
-        context.propose(own: .clusterVersion, until: deadline) { requestID in
-            switch form {
-            case .internalRequest:
-                ProposalKind.clusterVersionSet.entry(
-                    InternalRequestEncoder.clusterVersion("\(version)"), requestID: requestID)
-            case .v2: V2RequestEncoder.clusterVersion("\(version)", requestID: requestID)
-            }
+        propose(.clusterVersion, .clusterVersionSet, InternalRequestEncoder.clusterVersion("\(version)"), context) {
+            V2RequestEncoder.clusterVersion("\(version)", requestID: $0)
         }
     }
 
@@ -231,25 +202,5 @@ struct VersionAgreement {
             oldest = min(oldest, version.majorMinor)
         }
         return oldest
-    }
-
-    private enum RequestForm { case internalRequest, v2 }
-
-    /// The form of the entries for attributes and version: one that the oldest member understands. Members before 3.5
-    /// end at an entry of the internal request's form, those from 3.7 on at one of the v2 form; 3.5 reads both and
-    /// writes the v2 form.
-    private func requestForm(_ context: MemberContext) -> RequestForm? {
-        if let version = context.applier.cluster.version, version > ServerVersion.undecided {
-            return version < ServerVersion.withoutV2Requests ? .v2 : .internalRequest
-        }
-        if let common = commonVersion(context) {
-            return common < ServerVersion.withoutV2Requests ? .v2 : .internalRequest
-        }
-        // A member cannot be reached. Those that have responded decide, once every one had the time to.
-        guard context.now - context.peers.startedAt >= Self.versionPatience else { return nil }
-        let known = context.applier.cluster.members.compactMap { context.peers.version(of: $0.id) }.compactMap {
-            try? SemanticVersion(parsing: $0)
-        }
-        return known.contains { $0 < ServerVersion.withoutV2Requests } ? .v2 : .internalRequest
     }
 }

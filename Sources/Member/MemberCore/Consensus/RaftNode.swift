@@ -258,7 +258,9 @@ package struct RaftNode {
         let first = raw.storage.firstIndex
         var target = LogIndex(index.rawValue - min(catchUp, index.rawValue))
         if bytes < .max { target = try lastEntry(before: bytes, in: max(target, LogIndex(first.rawValue - 1))...index) }
-        if target > first { try raw.storage.compact(to: target) }
+        // As in etcd, the first entry always goes. A new member then gets a snapshot, and none of the early entries,
+        // which its release may not read.
+        if target > first || first == LogIndex(1) { try raw.storage.compact(to: max(target, first)) }
         precondition(raw.storage.firstIndex <= index.next(), "entries are dropped that are not durable elsewhere")
     }
 

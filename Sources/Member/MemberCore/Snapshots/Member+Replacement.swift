@@ -32,6 +32,7 @@ extension Member {
             "the snapshot at \(snapshot.metadata.index) undoes entries up to \(context.appliedIndex)")
         let former = context.applier.cluster
         context.replaceApplier(by: installed.applier)
+        context.applier.v2 = V2Usage(hasKeys: RaftCluster.hasClientKeys(inV2StoreSnapshot: snapshot.data))
         context.confState = snapshot.metadata.confState
         ranges.storeReplaced(context)
         entries.bytesSinceSnapshot = 0
@@ -120,6 +121,7 @@ extension MemberContext {
     fileprivate func replaceApplier(by new: Applier) {
         new.auth.inheritTokens(of: applier.auth)
         new.tokenForm = applier.tokenForm
+        new.v2 = applier.v2
         applier = new
     }
 }

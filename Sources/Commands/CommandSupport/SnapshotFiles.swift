@@ -63,7 +63,8 @@ package struct RestoreOptions: ParsableArguments {
         guard file.count == 1 else {
             throw CommandFailure(.arguments, "snapshot restore requires exactly one argument")
         }
-        let restore: Restore = try settings()
+        var restore: Restore = try settings()
+        restore.checksVersion = true
         let (member, cluster, revision): (String, String, Int64?) = try Terminal.withProgress("restoring") {
             // On SMB a locked file cannot be read, and the restore gives the better error.
             guard StreamSource.isPipe(file[0]) || (try? Packing.ofFile(file[0])) != nil else {

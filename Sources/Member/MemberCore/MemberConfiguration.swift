@@ -266,6 +266,8 @@ public enum ServerVersion {
     public static let etcd = SemanticVersion(major: 3, minor: 7, patch: 1)
     /// The first release whose backend holds the whole membership, and which has no v2 API.
     package static let withoutV2Requests = SemanticVersion(major: 3, minor: 6)
+    /// What makes the data of a newer etcd readable.
+    package static let downgradeAdvice: String = "run `etcdctl downgrade enable \(etcd.major).\(etcd.minor)`"
     /// The cluster version until all founding members have reported theirs.
     package static let undecided = SemanticVersion(major: 3, minor: 0)
 }

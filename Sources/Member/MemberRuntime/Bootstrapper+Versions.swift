@@ -44,6 +44,8 @@ struct DirectoryVersion: Equatable {
         return storage?.majorMinor ?? Self.oldest
     }
 
+    var isNewer: Bool { [cluster, storage].contains { ($0 ?? Self.oldest).majorMinor > ServerVersion.etcd } }
+
     /// Why this program must not use the directory, in etcd's words where etcd has an error for it.
     func refusal(by own: SemanticVersion) -> String? {
         if let cluster, cluster.majorMinor > own.majorMinor {
@@ -82,7 +84,7 @@ extension Bootstrapper {
             throw MemberError(
                 .dataDirectory,
                 "\(reason); nothing in \(configuration.dataDirectory) has been changed; start it with a server of that "
-                    + "version")
+                    + "version" + (version.isNewer ? ", and \(ServerVersion.downgradeAdvice)" : ""))
         }
         return ExistingBackend(file: file, schema: schema, version: version)
     }

@@ -97,6 +97,7 @@ package struct IncompatibleCluster: Error, CustomStringConvertible {
     package var version: String?
 
     package var description: String {
-        "incompatible with current running cluster" + (version.map { " (its version is \($0))" } ?? "")
+        "incompatible with current running cluster"
+            + (version.map { " (its version is \($0)); first \(ServerVersion.downgradeAdvice)" } ?? "")
     }
 }

@@ -94,7 +94,7 @@ extension DatabaseFile {
         try semanticVersion(MetaKey.storageVersion, in: .meta, version)
     }
 
-    private static func semanticVersion(
+    static func semanticVersion(
         _ key: [UInt8], in bucket: BackendBucket, _ version: ReadTransaction
     ) throws -> SemanticVersion? {
         try version.bucket(bucket.nameBytes)?.get(key).flatMap {

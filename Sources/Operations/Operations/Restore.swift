@@ -22,6 +22,8 @@ package struct Restore {
     package var initialCluster: String = "default=http://localhost:2380"
     package var clusterToken: String = "etcd-cluster"
     package var checksHash: Bool = true
+    /// Whether a database that this version of Martlet would not open is refused.
+    package var checksVersion: Bool = false
     /// Added to the revision; all earlier ones are then compacted.
     package var revisionBump: UInt64 = 0
     /// Committed requests that the snapshot lacks, for the new log.
@@ -154,6 +156,7 @@ package struct Restore {
     private func adopt(_ path: String, by cluster: RaftCluster) throws -> Int64? {
         let database: Database = try DatabaseFile(path, patience: .zero).open(writing: true)
         defer { try? database.close() }
+        if checksVersion { try checkVersion(of: database, at: path) }
         let revision: Int64? = revisionBump > 0 ? try bumpedRevision(of: database) : nil
         let transaction: WriteTransaction = try database.beginWrite()
         defer { transaction.rollback() }
@@ -177,6 +180,19 @@ package struct Restore {
         }
         try transaction.commit()
         return revision
+    }
+
+    private func checkVersion(of database: Database, at path: String) throws {
+        let transaction = try database.beginRead()
+        defer { transaction.close() }
+        let versions = [
+            try DatabaseFile.storageVersion(in: transaction),
+            try DatabaseFile.semanticVersion(Array("clusterVersion".utf8), in: .cluster, transaction),
+        ]
+        guard let version = versions.compactMap(\.self).max(), version.majorMinor > ServerVersion.etcd else { return }
+        throw OperationError(
+            "\(path) is from etcd \(version), which Martlet cannot open: restore it with that release's etcdutl, "
+                + "start its etcd, and \(ServerVersion.downgradeAdvice)")
     }
 
     /// Counted from the newest row, as etcdutl does, although a compaction may have removed newer ones.

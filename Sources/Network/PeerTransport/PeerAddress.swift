@@ -14,7 +14,8 @@ package enum PeerAddress: Equatable, Sendable {
     package init?(url: String) {
         guard let url = try? ServerURL(url) else { return nil }
         switch url.scheme {
-        case "unix": self = .unix(path: url.host)
+        // etcd listens without TLS on both.
+        case "unix", "unixs": self = .unix(path: url.host)
         case "http": self = .tcp(host: url.host, port: url.port)
         case "https": self = .tls(host: url.host, port: url.port)
         default: return nil

@@ -19,7 +19,9 @@ package enum SelfSignedCertificate {
         let paths = (certificate: directory + "/cert.pem", key: directory + "/key.pem")
         if try disk.exists(paths.certificate), try disk.exists(paths.key) { return paths }
         try createDirectories(directory, disk)
-        let made = try make(hosts: hosts, years: years, now: clock.unixMilliseconds() / 1000, entropy: entropy)
+        // The year of the expiry must have four digits.
+        let made = try make(
+            hosts: hosts, years: min(years, 7_000), now: clock.unixMilliseconds() / 1000, entropy: entropy)
         try write(made.key, to: paths.key, disk)
         try write(made.certificate, to: paths.certificate, disk)
         return paths

@@ -194,10 +194,11 @@ extension ServerConfiguration {
         // Zero stands for the default in these.
         if snapshotCount > 0 { member.snapshotCount = UInt64(snapshotCount.asLimit) }
         if quotaBackendBytes != 0 { member.quotaBytes = quotaBackendBytes < 0 ? nil : quotaBackendBytes }
-        if backendBatchInterval > .zero {
-            (member.backendBatchInterval, member.checkpointAge) = (backendBatchInterval, .zero)
+        // With a negative interval or limit, etcd commits as often as it can.
+        if backendBatchInterval != .zero {
+            (member.backendBatchInterval, member.checkpointAge) = (max(backendBatchInterval, .nanoseconds(1)), .zero)
         }
-        if backendBatchLimit > 0 { member.backendBatchLimit = backendBatchLimit.asLimit }
+        if backendBatchLimit != 0 { member.backendBatchLimit = max(backendBatchLimit.asLimit, 1) }
         member.maxWALs = maxWALs.asLimit
         member.maxSnapshots = maxSnapshots.asLimit
         member.maxRequestBytes = maxRequestBytes.asLimit

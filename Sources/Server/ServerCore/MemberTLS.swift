@@ -43,7 +43,7 @@ struct MemberTLS {
         metrics = try server(
             configuration.metricsSecurity.hasCertificate ? configuration.metricsTLS : shared,
             configuration.listenMetricsURLs, ClientServer.plainProtocols)
-        peers = try server(peer, configuration.listenPeerURLs, Self.peerProtocols)
+        peers = try server(peer, configuration.listenPeerURLs.filter { !$0.isUnixSocket }, Self.peerProtocols)
         dialling = try ClientTLS(peer, disk: disk, system: system, revokingAs: peers, logger: logger)
         Self.warnOfPlainURLs(configuration, logger)
         Self.warnOfOpenPeerURLs(configuration, isVerified: peers?.verifiesClients == true, logger)
@@ -69,6 +69,9 @@ struct MemberTLS {
                 "this peer URL accepts connections without authentication; use https and --peer-trusted-ca-file",
                 metadata: ["peer-url": "\(url)"])
         }
+        for url in configuration.listenPeerURLs where url.isSecure && url.isUnixSocket {
+            logger.warning("as in etcd, a Unix socket for peers has no TLS", metadata: ["peer-url": "\(url)"])
+        }
         if configuration.resyncCorruptMember, !isVerified, !configuration.insecureDatabaseTransfer {
             logger.warning(
                 "--resync-corrupt-member gets no database from members without TLS and verified certificates",
@@ -91,7 +94,7 @@ struct MemberTLS {
             return settings
         }
         guard urls.contains(where: \.isSecure) else { return settings }
-        let years = max(1, Int(configuration.selfSignedCertificateYears))
+        let years = max(1, Int(clamping: configuration.selfSignedCertificateYears))
         let made = try SelfSignedCertificate.files(
             in: "\(configuration.resolvedDataDirectory)/fixtures/\(kind)", hosts: urls.map(\.host), years: years,
             disk: LinuxDisk(), clock: LinuxClock(), entropy: LinuxEntropy())

@@ -266,8 +266,6 @@ import martlet
             ["--listen-metrics-urls=https://127.0.0.1:1"],
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
         ),
-        (["--compaction-batch-limit=-1"], "--compaction-batch-limit must not be negative"),
-        (["--compaction-sleep-interval=-1s"], "--compaction-sleep-interval must not be negative"),
         (["--initial-cluster=a=http://h:1", "--discovery-srv=d"], severalWays),
         (["--discovery-srv=d", "--discovery-token=t", "--discovery-endpoints=h:1"], severalWays),
         (["--discovery-token=t"], "both --discovery-token and --discovery-endpoints must be set"),
@@ -280,10 +278,9 @@ import martlet
             ["--discovery-cert=c"],
             "--discovery-cert, --discovery-key: KeyFile and CertFile must both be present[key: , cert: c]"
         ),
-        (["--discovery-dial-timeout=0s"], "--discovery-dial-timeout must be >0 (set to 0s)"),
         (
-            ["--discovery-fallback=proxy"],
-            "--discovery-fallback=proxy: etcd's v2 proxy and v2 discovery were removed; leave it at its default (exit)"
+            ["--discovery-token=t", "--discovery-endpoints=h:1", "--discovery-request-timeout=0s"],
+            "--discovery-request-timeout must be >0 (set to 0s)"
         ),
     ])
     func badSettings(_ arguments: [String], _ words: String) {

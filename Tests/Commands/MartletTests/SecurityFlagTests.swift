@@ -106,7 +106,6 @@ import martlet
             ["--listen-peer-urls=https://127.0.0.1:1"],
             "cannot listen on TLS for 127.0.0.1:1: KeyFile and CertFile are not presented (--peer-cert-file, --peer-key-file)"
         ),
-        (["--self-signed-cert-validity=1001"], "--self-signed-cert-validity must be at most 1000"),
     ])
     func refused(_ arguments: [String], _ words: String) {
         #expect(throws: Refusal.invalid(words)) { try read(arguments).get() }

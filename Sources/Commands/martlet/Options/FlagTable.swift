@@ -187,7 +187,7 @@ package enum FlagTable {
                 "Discovery: password."),
             .text(
                 "discovery-fallback", "exit", \.discoveryFallback, kind: .choice(["exit", "proxy"]), fileKey: "",
-                "Behaviour after a failure of v2 discovery; only 'exit' is supported."),
+                "Behaviour after a failure of v2 discovery, which Martlet lacks; ignored."),
             .text(
                 "discovery-srv", "", \.discovery.domain, "DNS domain whose SRV records name the founding members."),
             .text("discovery-srv-name", "", \.discovery.serviceSuffix, "Suffix of the SRV records' service name."),

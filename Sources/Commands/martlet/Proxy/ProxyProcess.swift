@@ -158,9 +158,7 @@ struct ProxyProcess {
         }
         if (settings.certificateFile + settings.keyFile).isEmpty, flags.isOn("auto-tls") {
             let years: Int = flags.number("self-signed-cert-validity")
-            guard (1...1000).contains(years) else {
-                throw ValueError("--self-signed-cert-validity must be between 1 and 1000")
-            }
+            guard years > 0 else { throw ValueError("--self-signed-cert-validity must be at least 1") }
             let made: (certificate: String, key: String) = try SelfSignedCertificate.files(
                 in: flags.text("data-dir") + "/fixtures/proxy", hosts: [host], years: years, disk: LinuxDisk(),
                 clock: LinuxClock(),

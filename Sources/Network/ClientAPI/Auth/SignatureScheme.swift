@@ -83,9 +83,10 @@ struct SignatureScheme: Sendable {
         _: Function.Type, isPSS: Bool, _ keys: Keys
     ) throws(SignatureSetupError) -> SignatureScheme {
         let padding: _RSA.Signing.Padding = isPSS ? .PSS : .insecurePKCS1v1_5
+        // Keys from 1,024 bits on, as in Go.
         return try keys.scheme(
-            { try _RSA.Signing.PrivateKey(pemRepresentation: $0) }, { RSAVerifier($0.publicKey) },
-            { RSAVerifier(try _RSA.Signing.PublicKey(pemRepresentation: $0)) }, \.key.derRepresentation,
+            { try _RSA.Signing.PrivateKey(unsafePEMRepresentation: $0) }, { RSAVerifier($0.publicKey) },
+            { RSAVerifier(try _RSA.Signing.PublicKey(unsafePEMRepresentation: $0)) }, \.key.derRepresentation,
             sign: { try $0.signature(for: Function.hash(data: $1), padding: padding).rawRepresentation },
             isValid: { verifier, signature, message in
                 let digest: Function.Digest = Function.hash(data: message)

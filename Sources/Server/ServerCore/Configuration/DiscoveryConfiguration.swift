@@ -79,18 +79,10 @@ extension ServerConfiguration {
         } catch {
             throw ValueError("--discovery-cert, --discovery-key: \(error)")
         }
-        for (flag, time) in [
-            ("--discovery-dial-timeout", discovery.dialTimeout),
-            ("--discovery-request-timeout", discovery.requestTimeout),
-            ("--discovery-keepalive-time", discovery.keepaliveTime),
-            ("--discovery-keepalive-timeout", discovery.keepaliveTimeout),
-        ] where time <= .zero {
-            throw ValueError("\(flag) must be >0 (set to \(GoDuration.format(time)))")
-        }
-        guard discoveryFallback != "proxy" else {
+        // No request could succeed, in etcd either.
+        if !discovery.endpoints.isEmpty, discovery.requestTimeout <= .zero {
             throw ValueError(
-                "--discovery-fallback=proxy: etcd's v2 proxy and v2 discovery were removed; leave it at its default (exit)"
-            )
+                "--discovery-request-timeout must be >0 (set to \(GoDuration.format(discovery.requestTimeout)))")
         }
     }
 }

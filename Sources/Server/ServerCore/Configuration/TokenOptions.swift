@@ -28,7 +28,9 @@ package enum TokenOptions: Sendable, Equatable {
             }
             let unknown = Set(options.keys).subtracting(["sign-method", "priv-key", "pub-key", "ttl"]).sorted()
             guard let method = options["sign-method"] else { throw ValueError("--auth-token=jwt needs sign-method=…") }
-            let timeToLive = options["ttl"].map { GoDuration.parse($0) } ?? Self.defaultTimeToLive
+            let timeToLive =
+                options["ttl"].map { $0.isEmpty ? Self.defaultTimeToLive : GoDuration.parse($0) }
+                ?? Self.defaultTimeToLive
             guard let timeToLive, timeToLive >= .seconds(1) else {
                 throw ValueError("--auth-token: ttl must be a duration of at least 1s, such as 10m")
             }

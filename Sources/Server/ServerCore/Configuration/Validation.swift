@@ -6,8 +6,6 @@ internal import Platform
 
 extension ServerConfiguration {
     private static let longestElection: UInt64 = 50_000
-    /// In years: with a longer validity the expiry year would have five digits.
-    private static let longestValidity: UInt64 = 1_000
 
     /// etcd's checks of the settings before it starts, with its error texts where they are known.
     /// - Parameter fromFile: with a configuration file, client listeners do not require advertised URLs.
@@ -62,16 +60,12 @@ extension ServerConfiguration {
         if metricsSecurity.hasCertificate, !listenMetricsURLs.contains(where: \.isSecure) {
             throw ValueError("--metrics-cert-file needs an https URL in --listen-metrics-urls")
         }
-        for url in listenPeerURLs where url.isSecure {
-            if url.isUnixSocket { throw ValueError("\(url): peers do not speak TLS over Unix sockets; use unix") }
+        for url in listenPeerURLs where url.isSecure && !url.isUnixSocket {
             guard peerSecurity.hasCertificate || peerSecurity.autoTLS else {
                 throw ValueError(
                     "cannot listen on TLS for \(url.address): KeyFile and CertFile are not presented "
                         + "(--peer-cert-file, --peer-key-file)")
             }
-        }
-        if selfSignedCertificateYears > Self.longestValidity {
-            throw ValueError("--self-signed-cert-validity must be at most \(Self.longestValidity)")
         }
     }
 
@@ -126,10 +120,8 @@ extension ServerConfiguration {
             }
             // etcd takes the nanoseconds for a number of revisions.
             guard isPeriodic else { return period == .zero ? nil : .revisions(period.inNanoseconds) }
-            guard period == .zero || period >= .seconds(1) else {
-                throw ValueError("--auto-compaction-retention must be at least 1s (set to \(autoCompactionRetention))")
-            }
-            return period == .zero ? nil : .period(period)
+            // The compactor counts in tenths of the period, and runs only once a tick.
+            return period == .zero ? nil : .period(max(period, .milliseconds(1)))
         }
     }
 
@@ -141,18 +133,12 @@ extension ServerConfiguration {
                     + "(set to \(snapshotSendBytesPerSecond))")
         }
         _ = try historyRetention
-        if compactionBatchLimit < 0 { throw ValueError("--compaction-batch-limit must not be negative") }
-        if compactionSleepInterval < .zero { throw ValueError("--compaction-sleep-interval must not be negative") }
         if corruptCheckTime < .zero { throw ValueError("--corrupt-check-time must not be negative") }
         if compactHashCheckTime <= .zero { throw ValueError("--compact-hash-check-time must be >0") }
         if isOn(.leaseCheckpointPersist), !isOn(.leaseCheckpoint) {
             throw ValueError(
                 "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint")
         }
-        if backendBatchInterval < .zero {
-            throw ValueError("--backend-batch-interval must not be negative")
-        }
-        if backendBatchLimit < 0 { throw ValueError("--backend-batch-limit must not be negative") }
     }
 }
 

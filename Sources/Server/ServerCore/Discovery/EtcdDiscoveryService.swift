@@ -126,9 +126,13 @@ struct EtcdDiscoveryService: DiscoveryService {
 
     private func connect(to endpoint: DiscoveryEndpoint) async throws -> GRPCClientConnection {
         var client = ClientConfiguration()
-        client.connectTimeout = TimeAmount(configuration.dialTimeout)
-        client.keepaliveInterval = TimeAmount(max(configuration.keepaliveTime, Self.shortestPingInterval))
-        client.keepaliveTimeout = TimeAmount(configuration.keepaliveTimeout)
+        if configuration.dialTimeout > .zero { client.connectTimeout = TimeAmount(configuration.dialTimeout) }
+        if configuration.keepaliveTime > .zero {
+            client.keepaliveInterval = TimeAmount(max(configuration.keepaliveTime, Self.shortestPingInterval))
+        }
+        if configuration.keepaliveTimeout > .zero {
+            client.keepaliveTimeout = TimeAmount(configuration.keepaliveTimeout)
+        }
         if let tls, endpoint.isSecure(configuration) {
             try await tls.ready(on: eventLoop).get()
             client.secure = { try tls.install(on: $0, host: endpoint.serverName) }

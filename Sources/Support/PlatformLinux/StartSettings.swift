@@ -26,11 +26,20 @@ public enum StartSettings {
     /// call of the process. Does nothing without `/proc`.
     public static func apply() {
         let missing = variables.filter { getenv($0.name) == nil }
-        if missing.isEmpty { return }
+        if missing.isEmpty { return restoreName() }
         for variable in missing where setenv(variable.name, variable.value, 0) != 0 { return }
         // The resolved path: the process would otherwise be named after the link.
         guard let path = realpath("/proc/self/exe", nil) else { return }
         execv(path, CommandLine.unsafeArgv)
         free(path)
+    }
+
+    /// Names the process after the link by which it was started: `ps -C etcd` and `pkill etcd` look for that.
+    private static func restoreName() {
+        guard let name = CommandLine.arguments.first?.split(separator: "/").last,
+            let file = fopen("/proc/self/comm", "we")
+        else { return }
+        fputs(String(name), file)
+        fclose(file)
     }
 }

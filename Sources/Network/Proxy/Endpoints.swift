@@ -9,11 +9,14 @@ package final class Endpoints: Sendable {
     private let list: Mutex<[ServerURL]>
     /// For those with `https`.
     let tls: ClientTLS
+    /// The same for requests over HTTP/1.1.
+    let http1TLS: ClientTLS
 
-    package init(_ urls: [ServerURL], tls: ClientTLS) {
+    package init(_ urls: [ServerURL], tls: ClientTLS, http1TLS: ClientTLS) {
         precondition(!urls.isEmpty, "a proxy without endpoints")
         list = Mutex(urls)
         self.tls = tls
+        self.http1TLS = http1TLS
     }
 
     var all: [ServerURL] { list.withLock { $0 } }

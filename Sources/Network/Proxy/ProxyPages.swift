@@ -18,6 +18,17 @@ final class ProxyCounters: Sendable {
 
     var files: [ReloadStatus] { ReloadStatus.merged(tlsFiles.withLock { $0 }.flatMap { $0() }) }
 
+    /// A member's page and the proxy's. A family may stand only once, so the proxy's replaces the member's.
+    func page(joining other: String) -> String {
+        func family(of line: Substring) -> Substring {
+            line.dropFirst(line.hasPrefix("#") ? "# HELP ".count : 0).prefix { $0 != " " && $0 != "{" }
+        }
+        let own = page
+        let families = Set(own.split(separator: "\n").map(family))
+        return other.split(separator: "\n").filter { !families.contains(family(of: $0)) }.joined(separator: "\n") + "\n"
+            + own
+    }
+
     var page: String {
         let now: [Int] = values.withLock { $0 }
         func family(_ name: String, _ help: String, _ value: Int, _ type: String) -> String {
@@ -47,6 +58,7 @@ final class ProxyPages: ChannelInboundHandler {
 
     /// How long `/health` waits for a member that serves. A search among members that all hang takes longer.
     private static let healthTime: TimeAmount = .seconds(5)
+    private static let metricsType: String = "text/plain; version=0.0.4"
 
     private let upstream: Upstream
     private let counters: ProxyCounters
@@ -82,7 +94,16 @@ final class ProxyPages: ChannelInboundHandler {
         respond: @escaping (HTTPResponseStatus, String, String) -> Void
     ) {
         switch uri.prefix(while: { $0 != "?" }) {
-        case "/metrics", "/proxy/metrics": respond(.ok, "text/plain; version=0.0.4", counters.page)
+        case "/proxy/metrics": respond(.ok, metricsType, counters.page)
+        case "/metrics":
+            upstream.metrics.fetch { page in
+                if let page { return respond(.ok, metricsType, counters.page(joining: page)) }
+                // Members that serve may have their metrics at another port.
+                upstream.awaitService(for: .zero) { fault in
+                    if fault == nil { return respond(.ok, metricsType, counters.page) }
+                    respond(.internalServerError, "text/plain", "no member serves its metrics; see /proxy/metrics\n")
+                }
+            }
         case "/health", "/proxy/health":
             let refusesClients: Bool = counters.files.contains(where: \.refusesConnections)
             var hasAnswered: Bool = false

@@ -48,6 +48,7 @@ final class Upstream {
 
     let loop: any EventLoop
     let choice: MemberChoice
+    let metrics: MemberMetrics
     var repeatedCalls: [ObjectIdentifier: RepeatedCall] = [:]
     private let logger: Logger
     /// One for each call of a client, whose number is limited.
@@ -59,6 +60,7 @@ final class Upstream {
 
     init(_ endpoints: Endpoints, _ settings: ClientConfiguration, on loop: any EventLoop, logger: Logger) {
         choice = MemberChoice(endpoints, settings, on: loop, logger: logger)
+        metrics = MemberMetrics(endpoints, on: loop)
         self.loop = loop
         self.logger = logger
         choice.didMove = { [unowned self] in for call in Array(repeatedCalls.values) { call.move() } }

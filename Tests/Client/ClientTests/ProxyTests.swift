@@ -91,6 +91,11 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
                 for watcher in watchers { watcher.task.cancel() }
                 try await eventually { try await front.watches == [0, 0] }
                 #expect(try await front.page("/health").contains(#""health":"true""#))
+                let metrics = try await front.page("/metrics").split(separator: "\n")
+                #expect(metrics.contains("etcd_server_has_leader 1"))
+                #expect(metrics.contains("martlet_grpc_proxy_upstream_watches 0"))
+                let families = metrics.filter { $0.hasPrefix("# TYPE") }
+                #expect(Set(families).count == families.count)
                 for (path, text) in [("/health", #""health":"true""#), ("/metrics", "# HELP"), ("/x", "404")] {
                     let curl = ["curl", "-s", "--noproxy", "*", "--http2-prior-knowledge", front.endpoint + path]
                     #expect(try await Subprocess.run("/usr/bin/env", curl).text.contains(text), "\(path) over HTTP/2")
@@ -418,6 +423,7 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
         try await eventually { try await !front.page("/health").isEmpty }
         let page = try await front.page("/health")
         #expect(page.contains(#""health":"false""#) && page.contains(words), "\(page)")
+        #expect(try await front.page("/metrics").hasPrefix("no member serves its metrics"))
         await member.stop()
     }
 

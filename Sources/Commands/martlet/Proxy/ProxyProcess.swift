@@ -96,7 +96,8 @@ struct ProxyProcess {
         let isSecure: Bool = dialling.trustsAllServers || !(dialling.certificateFile + dialling.trustedCAFile).isEmpty
         let endpoints: Endpoints = Endpoints(
             try flags.targets(isSecure: isSecure).all.map(\.url),
-            tls: try ClientTLS(dialling, offering: ["h2"], disk: LinuxDisk(), system: system, logger: logger))
+            tls: try ClientTLS(dialling, offering: ["h2"], disk: LinuxDisk(), system: system, logger: logger),
+            http1TLS: try ClientTLS(dialling, disk: LinuxDisk(), system: system, logger: logger))
         let address: ServerURL = try flags.url(flags.text("listen-addr"))
         let tls: ServerTLS? = try serverTLS(host: address.host, offering: ["h2", "http/1.1"])
         let proxy: GRPCProxy = GRPCProxy(

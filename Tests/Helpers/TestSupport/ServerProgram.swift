@@ -31,11 +31,14 @@ package enum Programs {
     }
 
     /// etcd 3.7 from the folder `$MARTLET_ETCD37`.
-    package static func etcd37(for purpose: String) -> ServerProgram? {
-        let folder = ProcessInfo.processInfo.environment["MARTLET_ETCD37"]
+    package static func etcd37(for purpose: String) -> ServerProgram? { etcd(minor: 7, for: purpose) }
+
+    /// A release that no registry has, from a folder such as `$MARTLET_ETCD36`.
+    package static func etcd(minor: Int, for purpose: String) -> ServerProgram? {
+        let folder = ProcessInfo.processInfo.environment["MARTLET_ETCD3\(minor)"]
         return found(
-            "etcd 3.7", [folder.map { $0 + "/etcd" }], purpose,
-            remedy: "MARTLET_ETCD37=FOLDER with etcd, etcdctl, etcdutl")
+            "etcd 3.\(minor)", [folder.map { $0 + "/etcd" }], purpose,
+            remedy: "MARTLET_ETCD3\(minor)=FOLDER with etcd, etcdctl, etcdutl")
     }
 
     /// etcd 3.4.23 from Debian's package.

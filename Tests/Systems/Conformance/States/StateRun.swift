@@ -27,12 +27,33 @@ struct StateRun: Sendable {
 
     var name: String { "\(state.rawValue), \(programs[0]) beside \(programs[1])" + (hasUsers ? ", with users" : "") }
 
+    typealias Body = (FaultyCluster, SmallFileSystem?, _ directory: String) async throws -> Void
+
     func run() async throws {
-        guard state == .diskFull else { return try await run(on: nil) }
-        try await SmallFileSystem.with(for: name) { try await run(on: $0) }
+        try await withCluster { faulty, disk, directory in
+            let token: String? = hasUsers ? try await enableAuthentication(faulty) : nil
+            let users: StateUsers = try await StateUsers(self, faulty, token: token, in: directory)
+            try await users.whileRunning {
+                try await users.begin()
+                if !state.followsAnOutage { try users.openOtherMembers() }
+                try await StateEntry(
+                    faulty: faulty, disk: disk, token: token, writer: users.writer, directory: directory
+                )
+                .enter(state) {
+                    if state.followsAnOutage { try users.openOtherMembers() }
+                    print("\(name): waited long \(try await users.expectToGoOn())")
+                }
+            }
+        }
     }
 
-    private func run(on disk: SmallFileSystem?) async throws {
+    /// Runs `body` with a cluster that is prepared for the state, and has not entered it.
+    func withCluster(_ body: Body) async throws {
+        guard state == .diskFull else { return try await withCluster(on: nil, body) }
+        try await SmallFileSystem.with(for: name) { try await withCluster(on: $0, body) }
+    }
+
+    private func withCluster(on disk: SmallFileSystem?, _ body: Body) async throws {
         let directory: String = try PackageFiles.temporaryDirectory("states")
         defer { try? FileManager.default.removeItem(atPath: directory) }
         // Unlike a simple token, it outlasts the restart of a member.
@@ -50,19 +71,7 @@ struct StateRun: Sendable {
             }
         } _: { faulty in
             try await faulty.cluster.moveLeadership(to: [.cutOff, .stopping].contains(state) ? 0 : 1)
-            let token: String? = hasUsers ? try await enableAuthentication(faulty) : nil
-            let users: StateUsers = try await StateUsers(self, faulty, token: token, in: directory)
-            try await users.whileRunning {
-                try await users.begin()
-                if !state.followsAnOutage { try users.openOtherMembers() }
-                try await StateEntry(
-                    faulty: faulty, disk: disk, token: token, writer: users.writer, directory: directory
-                )
-                .enter(state) {
-                    if state.followsAnOutage { try users.openOtherMembers() }
-                    print("\(name): waited long \(try await users.expectToGoOn())")
-                }
-            }
+            try await body(faulty, disk, directory)
         }
     }
 

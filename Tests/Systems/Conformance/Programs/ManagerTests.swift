@@ -1,0 +1,122 @@
+import Foundation
+import MartletEtcdProto
+import MartletPlatformLinux
+import StoreTestSupport
+import TestSupport
+import Testing
+
+/// Replays what programs that manage etcd do: docs/operating/migrate.md lists them.
+@Suite(.serialized) struct ManagerTests {
+    /// etcd-manager first replaces the cluster by an empty one. It then copies the backup's keys from a lone member
+    /// whose URLs are all `unixs`, and which gets its settings by variables.
+    @Test func kOpsRestores() async throws {
+        let directory = try PackageFiles.temporaryDirectory("kops")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        guard let martlet = Programs.martlet(for: "kOps"),
+            let authority = try await TestAuthority.make(in: directory, for: "kOps")
+        else { return }
+        func run(_ tool: String, _ words: String...) async throws -> Subprocess.Result {
+            try await Subprocess.run("/usr/bin/env", ["-C", directory, martlet.path + tool] + words)
+        }
+        try await withServer(martlet) { server in
+            let tool = EtcdCtl(path: martlet.path + "ctl", endpoint: server.endpoint)
+            for words in [["put", "k", "saved"], ["snapshot", "save", directory + "/backup"]] {
+                try #require(try await tool.run(words).status == 0)
+            }
+        }
+        let (client, peer) = ("unixs://127.0.0.1:8002", "unixs://127.0.0.1:8003")
+        let restored = try await run(
+            "utl", "snapshot", "restore", "backup", "--name=restore", "--data-dir=data",
+            "--initial-cluster=restore=\(peer)", "--initial-advertise-peer-urls=\(peer)")
+        try #require(restored.status == 0, "\(restored.errorText)")
+        let pair = try await authority.issue("member", commonName: "member")
+        let tls = [
+            "CERT_FILE=\(pair.certificate)", "KEY_FILE=\(pair.key)", "TRUSTED_CA_FILE=\(authority.certificate)",
+            "CLIENT_CERT_AUTH=true",
+        ]
+        let settings = [
+            "NAME=restore", "DATA_DIR=data", "FORCE_NEW_CLUSTER=true", "INITIAL_CLUSTER=restore=\(peer)",
+            "LISTEN_PEER_URLS=\(peer)", "INITIAL_ADVERTISE_PEER_URLS=\(peer)", "LISTEN_CLIENT_URLS=\(client)",
+            "ADVERTISE_CLIENT_URLS=\(client)",
+        ]
+        let variables = (settings + tls).map { "ETCD_" + $0 } + tls.map { "ETCD_PEER_" + $0 }
+        let reader = try ChildProcess(
+            "/usr/bin/env", ["-C", directory] + variables + [martlet.path], outputPath: directory + "/log",
+            errorPath: directory + "/log")
+        defer { reader.signal(.kill) }
+        let hasKey = try await becomesTrue {
+            try #require(
+                reader.isRunning, "\((try? String(contentsOfFile: directory + "/log", encoding: .utf8)) ?? "")")
+            return try await run(
+                "ctl", "--endpoints=\(client)", "--cacert=\(authority.certificate)", "--cert=\(pair.certificate)",
+                "--key=\(pair.key)", "get", "k"
+            ).text == "k\nsaved\n"
+        }
+        #expect(hasKey)
+    }
+
+    /// The role counts the lines of `endpoint health`. Without a healthy majority it wipes the first member; with one,
+    /// it replaces the broken member.
+    @Test func kubesprayReplacesOnlyTheBrokenMember() async throws {
+        guard let martlet = Programs.martlet(for: "kubespray"), let etcdctl = Programs.etcdctl("3.5", for: "kubespray")
+        else { return }
+        try await ClusterUnderTest.with([martlet, martlet, martlet]) { cluster in
+            try await cluster.put("k", "right", at: 2)
+            await cluster.stop(2)
+            try AlteredStore.changeNewestValue(
+                in: cluster.members[2].options.dataDirectory + "/member/snap/db", on: LinuxDisk())
+            try await cluster.restart(2)
+            try await cluster.wait("the quarantine") {
+                try await cluster.status(of: 2).errors.contains { $0.contains("quarantine") }
+            }
+            let all = cluster.members.compactMap(\.server?.endpoint).joined(separator: ",")
+            let doctor = try await EtcdCtl(path: martlet.path + "ctl", endpoint: all).run(["doctor"])
+            #expect(doctor.text.contains("error: m3: is in quarantine"), "\(doctor.text)")
+            let health = try await EtcdCtl(path: etcdctl, endpoint: all).run(["endpoint", "health"])
+            let lines = health.text + health.errorText
+            try #require(
+                lines.ranges(of: "is healthy").count == 2 && lines.ranges(of: "is unhealthy").count == 1, "\(lines)")
+            try await cluster.remove(2)
+            #expect(try await cluster.get("k", at: try await cluster.join(martlet)) == "right")
+        }
+    }
+
+    /// Such a member gives gRPC clients no connection. Its probes and its operator still get answers.
+    @Test func toolsExplainAMemberThatCannotReturn() async throws {
+        guard let martlet = Programs.martlet(for: "a returning member") else { return }
+        try await ClusterUnderTest.with([martlet, martlet]) { cluster in
+            for i in [1, 0] { await cluster.stop(i) }
+            try cluster.launch(0) { _ in }
+            let endpoint = try #require(cluster.members[0].server).endpoint
+            try await cluster.wait("a probe over HTTP/2") {
+                let curl = ["curl", "-s", "--noproxy", "*", "--http2-prior-knowledge", endpoint + "/livez"]
+                return try await Subprocess.run("/usr/bin/env", curl).text.hasPrefix("ok")
+            }
+            let tool = EtcdCtl(path: martlet.path + "ctl", endpoint: endpoint)
+            try await cluster.wait("its status") {
+                let result = try await tool.run(["--command-timeout=1s", "endpoint", "status"])
+                #expect(result.status == 1)
+                return result.text.contains("has not caught up")
+            }
+            try await cluster.wait("the diagnosis") {
+                try await tool.run(["--command-timeout=1s", "doctor"]).text.contains(
+                    "no member that answers knows a leader")
+            }
+            async let waiting = tool.run(["put", "k", "v"])
+            try await cluster.restart(1)
+            let result = try await waiting
+            #expect(result.text == "OK\n", "\(result.errorText)")
+        }
+    }
+
+    @Test func kubeBenchFindsTheProcess() async throws {
+        guard let martlet = Programs.martlet(for: "kube-bench") else { return }
+        let directory = try PackageFiles.temporaryDirectory("link")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        try FileManager.default.createSymbolicLink(atPath: directory + "/etcd", withDestinationPath: martlet.path)
+        let name = try await withServer(ServerProgram(name: "link", path: directory + "/etcd")) {
+            try String(contentsOfFile: "/proc/\($0.pid)/comm", encoding: .utf8)
+        }
+        #expect(name == "etcd\n")
+    }
+}

@@ -27,10 +27,13 @@ struct LeaseClock: Sendable {
     /// By slot: when its next checkpoint is due.
     private var checkpoints = IndexedPriorityQueue<Instant>()
     private var nextPass: Instant
+    /// Until this time leases expire late: see ``Lessor/renewalsAreDelayed(at:)``.
+    var lenientUntil: Instant
 
     init(_ settings: LessorSettings, at now: Instant) {
         self.settings = settings
         nextPass = now
+        lenientUntil = now
     }
 
     // MARK: Times
@@ -42,6 +45,14 @@ struct LeaseClock: Sendable {
     /// The duration of a lease that starts now.
     func timeLeft(_ lease: LeaseRecord) -> Duration {
         .seconds(lease.remaining > 0 ? min(lease.remaining, LessorLimits.maximumTTL) : granted(lease.timeToLive))
+    }
+
+    /// How long after its end a lease expires. A leader lasts less than two election timeouts without a quorum, and
+    /// with that bound leases expire under a lasting overload, too.
+    private func lateness(at now: Instant) -> Duration { now < lenientUntil ? settings.grace * 2 : .zero }
+
+    private func isAlive(_ slot: Int, at now: Instant) -> Bool {
+        now < slots[slot].end + lateness(at: now) && !revocations.contains(slot)
     }
 
     // MARK: Changes
@@ -91,7 +102,7 @@ struct LeaseClock: Sendable {
     }
 
     mutating func extend(_ id: LeaseID, at now: Instant) {
-        guard let slot = slotOfLease[id], now < slots[slot].end else { return }
+        guard let slot = slotOfLease[id], isAlive(slot, at: now) else { return }
         restart(slot, at: now)
     }
 
@@ -103,7 +114,7 @@ struct LeaseClock: Sendable {
 
     mutating func renew(_ id: LeaseID, at now: Instant) -> Lessor.Renewal {
         guard let slot = slotOfLease[id] else { return .notFound }
-        guard now < slots[slot].end else { return .ended }
+        guard isAlive(slot, at: now) else { return .ended }
         if settings.checkpointInterval != nil, slots[slot].checkpoint > 0 { return .checkpointed }
         slots[slot].end = now + .seconds(slots[slot].timeToLive)
         ends.set(slot, slots[slot].end)
@@ -126,7 +137,8 @@ struct LeaseClock: Sendable {
             due.ended.append(slots[slot].id)
         }
         while due.ended.count < LessorLimits.revocationsPerPass,
-            revocations.count < LessorLimits.revocationsUnderWay, let (slot, end) = ends.first, end <= now
+            revocations.count < LessorLimits.revocationsUnderWay, let (slot, end) = ends.first,
+            end + lateness(at: now) <= now
         {
             ends.remove(slot)
             revocations.set(slot, now + LessorLimits.revocationRetry)

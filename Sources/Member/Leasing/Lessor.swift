@@ -75,6 +75,12 @@ public struct Lessor: Sendable {
     /// Restarts the time to live for a renewal that cannot be answered yet. An expired lease stays expired.
     public mutating func extend(_ id: LeaseID, at now: Instant) { primary?.extend(id, at: now) }
 
+    /// The member does not take in all renewals now. Until it has done so for the grace period, leases expire late.
+    public mutating func renewalsAreDelayed(at now: Instant) {
+        let end = now + settings.grace
+        primary?.lenientUntil = end
+    }
+
     /// Restarts the time to live of a lease.
     public mutating func renew(_ id: LeaseID, at now: Instant) -> Renewal {
         primary?.renew(id, at: now) ?? .notPrimary

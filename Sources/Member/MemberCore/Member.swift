@@ -89,7 +89,7 @@ package final class Member {
             messages.proposalsAwaitingLeader.submit(context)
             context.proposeQueued()
             reconfiguration.submitWaiting(context)
-            leases.proposeDue(context)
+            leases.proposeDue(waitingReads: rounds.count, context)
             rounds.begin(context)
             // 4. Raft: messages, log work, committed entries.
             runRaft(&output)

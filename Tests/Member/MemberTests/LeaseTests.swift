@@ -126,6 +126,27 @@ import Testing
         #expect(cluster[leader].core.term == term)
     }
 
+    /// Beyond their limit the event loops read no renewals, and the member refuses other requests.
+    @Test func aBacklogCostsNoLease() throws {
+        let cluster = try started { $0.maxWaitingRequests = AdmissionLimits.renewalsPerLoop }
+        let leader = try #require(cluster.leader)
+        for (id, key): (Int64, String) in [(1, "early"), (2, "unread"), (3, "left")] {
+            try put(key, lease: try grant(id, 3, at: leader, cluster), at: leader, cluster)
+        }
+        try pass(.milliseconds(2_400), cluster)
+        cluster.paused = Set(0..<3).subtracting([leader])
+        let body: ClientRequest.Body = .lease(LeaseRequest(.keepAlive, of: LeaseID(1)))
+        let calls = (0...AdmissionLimits.renewalsPerLoop).map { ClientRequest(callID: 100 + UInt64($0), body: body) }
+        cluster[leader].post(calls)
+        try pass(.milliseconds(1_200), cluster)
+        #expect(cluster[leader].responses.isEmpty, "none is refused")
+        cluster.paused = []
+        #expect(try cluster.run { $0[leader].responses.count == calls.count })
+        #expect(try renew(2, at: leader, cluster) == 3)
+        try pass(.seconds(2), cluster)
+        #expect(try keys(at: leader, cluster) == ["early", "unread"])
+    }
+
     /// No renewal is answered until a quorum has stored the new leader's first entry.
     @Test func noTimeRunsBeforeANewLeaderServes() throws {
         let cluster = try started()

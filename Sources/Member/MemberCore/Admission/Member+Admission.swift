@@ -32,7 +32,9 @@ extension Member {
         var room: Int = 0
         for request in requests {
             if room <= 0 { room = context.configuration.maxWaitingRequests - waitingRequests }
-            guard room > 0 || request.mayExceedLimit(in: state) else {
+            // An overload must cost no lease, so renewals have as much room again.
+            let reserve: Int = room <= 0 && request.body.isRenewal ? context.configuration.maxWaitingRequests : 0
+            guard room + reserve > 0 || request.mayExceedLimit(in: state) else {
                 turnAway(request, context.refusal(.requests), from: sink)
                 continue
             }
@@ -184,12 +186,13 @@ extension ClientRequest {
 }
 
 extension ClientRequest.Body {
+    var isRenewal: Bool { if case .lease(let lease) = self { lease.kind == .keepAlive } else { false } }
+
     /// Whether it is one message of a stream. It has no deadline, and the member does not learn when its client leaves.
     fileprivate var isPartOfStream: Bool {
         switch self {
         case .watch: true
-        case .lease(let lease): lease.kind == .keepAlive
-        default: false
+        default: isRenewal
         }
     }
 }

@@ -75,7 +75,10 @@ struct Leases {
     ///
     /// Raft takes them in this iteration or not at all: a follower would forward them to a leader under which the lease
     /// may have been renewed. What is dropped here is due again later.
-    mutating func proposeDue(_ context: MemberContext) {
+    /// - Parameter waitingReads: the requests that wait for a read index. From half of their limit on, an event loop
+    ///   may leave further renewals unread.
+    mutating func proposeDue(waitingReads: Int, _ context: MemberContext) {
+        if waitingReads > AdmissionLimits.renewalsPerLoop / 2 { lessor.renewalsAreDelayed(at: context.now) }
         let due = lessor.takeDue(at: context.now)
         if due.isEmpty { return }
         assert(

@@ -174,7 +174,6 @@ final class TransportCore {
                 return true
             }
             peer.start()
-        case .introduce(let id, let urls): remember(id, urls)
         case .remove(let id):
             removedMembers.insert(id)
             guard let index = peers.firstIndex(where: { $0.id == id }) else { return }

@@ -14,7 +14,7 @@ extension Member {
         for id in cluster.removed { context.outgoing.changes.append(.remove(id)) }
         guard cluster.members.isEmpty else { return }
         for member in context.configuration.joining?.members ?? [] where member.id != context.localID {
-            context.outgoing.changes.append(.introduce(member.id, peerURLs: member.peerURLs))
+            context.outgoing.changes.append(.add(member.id, peerURLs: member.peerURLs))
         }
     }
 

@@ -42,8 +42,6 @@ public enum PeerChange: Sendable, Equatable {
     /// Adds a member of the cluster, or updates its URLs.
     case add(MemberID, peerURLs: [String])
     case remove(MemberID)
-    /// Adds a member that is not in the applied log yet: only responses are sent to it.
-    case introduce(MemberID, peerURLs: [String])
 
     public var isRemoval: Bool {
         if case .remove = self { true } else { false }

@@ -109,6 +109,17 @@ import Testing
         }
     }
 
+    /// Without `publishNotReadyAddresses` a pod of a StatefulSet has no name in DNS until it is ready.
+    @Test func aMemberJoinsBeforeTheOthersCanDialIt() async throws {
+        guard let martlet = Programs.martlet(for: "a pod that joins") else { return }
+        try await ClusterUnderTest.with([martlet]) { cluster in
+            try await cluster.put("k", "v", at: 0)
+            let elsewhere = "--listen-peer-urls=http://127.0.0.1:\(LoopbackPorts.next())"
+            let joined = try await cluster.join(martlet, arguments: [elsewhere])
+            #expect(try await cluster.get("k", at: joined) == "v")
+        }
+    }
+
     @Test func kubeBenchFindsTheProcess() async throws {
         guard let martlet = Programs.martlet(for: "kube-bench") else { return }
         let directory = try PackageFiles.temporaryDirectory("link")

@@ -36,16 +36,20 @@ deps: ## Install the system libraries that are missing, or say how
 system: ## Install the Debian packages that .ci/run and `make soak` need (needs root)
 	.ci/system
 
-.PHONY: peers
-peers: ## Fetch the released etcd programs that end-to-end tests compare with
+.PHONY: etcd
+etcd: ## Fetch the released etcd programs that tests compare with
 	@.ci/peers
 
+.PHONY: peers
+peers: etcd ## Fetch those, and the Python clients of the end-to-end tests
+	@.ci/clients
+
 .PHONY: fixtures
-fixtures: peers ## Make the data directories of etcd that tests read
+fixtures: etcd ## Make the data directories of etcd that tests read
 	@! command -v python3 >/dev/null || Tests/Helpers/Fixtures/make
 
 .PHONY: newfixtures
-newfixtures: peers ## Make them anew
+newfixtures: etcd ## Make them anew
 	rm -rf .build/fixtures && Tests/Helpers/Fixtures/make
 
 .PHONY: server
@@ -128,11 +132,22 @@ cluster: server ## Start three members on 127.0.0.1, data in ./cluster.etcd; MEM
 	@Examples/Cluster/run
 
 .PHONY: test
-test: deps ## All tests, end-to-end tests against real etcd included; ONLY=PATTERN for some suites
+test: deps ## All tests, end-to-end tests against real etcd included; ONLY=PATTERN builds and runs some suites
+ifeq ($(value ONLY),)
+	@$(MAKE) --no-print-directory -j1 chromium archivers
+	$(MAKE) --no-print-directory -j2 peers fixtures seaweedfs testbuild
+	Tests/Runner/run
+else
+	Tests/Runner/slice '$(ONLY)' $(TESTED)
+endif
+
+.PHONY: chromium
+chromium:
 	@[ -x /usr/bin/chromium ] || .ci/deps chromium fonts-dejavu-core || echo "The console's tests will be skipped."
+
+.PHONY: archivers
+archivers:
 	@for tool in age zstd; do [ -x /usr/bin/$$tool ] || .ci/deps $$tool || echo "Some tests of backups will be skipped."; done
-	$(MAKE) --no-print-directory -j2 fixtures seaweedfs testbuild
-	Tests/Runner/run '$(ONLY)'
 
 .PHONY: scripts
 scripts: ## Test the scripts of the build, of CI and of a release
@@ -267,7 +282,7 @@ longbuild: deps
 	.ci/build -c release $(CHECKED) --build-tests
 
 .PHONY: longtests
-longtests: build fixtures seaweedfs longbuild ## All tests in their long form, optimised; ONLY=PATTERN for some suites
+longtests: build peers fixtures seaweedfs longbuild ## All tests in their long form, optimised; ONLY=PATTERN for some suites
 	MARTLET_SOAK=1 MARTLET_BINARY=$(CURDIR)/.build/release/martlet MARTLET_TESTS=.build/checked/release \
 	    RAFT_SOAK_SECONDS=$${RAFT_SOAK_SECONDS:-300} Tests/Runner/run '$(ONLY)'
 

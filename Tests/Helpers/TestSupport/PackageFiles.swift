@@ -4,7 +4,8 @@ import Foundation
 package enum PackageFiles {
     /// The directory of `Package.swift`.
     package static let root: String = {
-        var url = URL(fileURLWithPath: #filePath)
+        // `Tests/Runner/slice` may compile this file through a symbolic link.
+        var url = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
         for _ in 0..<4 { url.deleteLastPathComponent() }
         return url.path
     }()

@@ -59,7 +59,7 @@ import Testing
 
     @Test func scriptsAndDocumentsNameNoMachine() throws {
         let root = URL(fileURLWithPath: PackageFiles.root)
-        var paths = ["Makefile", "Package.swift", ".ci/run", ".ci/peers"]
+        var paths = ["Makefile", "Package.swift", ".ci/run", ".ci/peers", ".ci/clients"]
         for name in try FileManager.default.contentsOfDirectory(atPath: root.path) where name.hasSuffix(".md") {
             paths.append(name)
         }

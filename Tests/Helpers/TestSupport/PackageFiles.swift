@@ -17,12 +17,12 @@ package enum PackageFiles {
         return named.hasPrefix("/") ? named : "\(root)/\(named)"
     }()
 
-    /// The folder of etcd's data directories that has a file: the optional one, or else `.build/fixtures`, which
+    /// The folder of etcd's data directories that has a file: the recorded ones, or else `.build/fixtures`, which
     /// `Tests/Helpers/Fixtures/make` writes.
     /// - Parameter file: below that folder, such as `etcd-3.5.1/single.tar.gz`.
     /// - Returns: nil where the file is missing; a line says what is skipped then.
     package static func fixtures(for file: String) -> String? {
-        let folders = [optional, root + "/.build"].compactMap { $0.map { $0 + "/fixtures" } }
+        let folders = [root + "/Tests/Helpers/Fixtures/recorded", root + "/.build/fixtures"]
         let folder = folders.first { FileManager.default.fileExists(atPath: "\($0)/\(file)") }
         if folder == nil { print("skipped: \(file) (not in \(folders.joined(separator: " or ")))") }
         return folder

@@ -6,7 +6,7 @@ import RaftCore
 import TestSupport
 import Testing
 
-/// The damaged golden logs, which etcd itself was shown: `corrupt/outcomes.json`.
+/// The damaged golden logs; `corrupt/outcomes.json` locates the damage.
 @Suite("Damaged golden logs") struct CorruptLogTests {
     private let disk = LinuxDisk()
     private let name = "0000000000000000-0000000000000000.wal"

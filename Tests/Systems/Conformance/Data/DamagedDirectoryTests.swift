@@ -130,10 +130,17 @@ import Testing
     }
 
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
-    /// The short form has every second one.
-    static let cases = (corrupt + others).enumerated().filter { isSoak || $0.offset.isMultiple(of: 2) }.map(\.element)
 
-    @Test(arguments: cases) func damagedDirectory(_ test: Case) async throws {
+    static func everySecond(from first: Int) -> [Case] {
+        (corrupt + others).enumerated().filter { $0.offset % 2 == first }.map(\.element)
+    }
+
+    @Test(.enabled(if: isSoak, "long form only"), arguments: everySecond(from: 1))
+    func otherDamage(_ test: Case) async throws {
+        try await damagedDirectory(test)
+    }
+
+    @Test(arguments: everySecond(from: 0)) func damagedDirectory(_ test: Case) async throws {
         guard let martlet = Programs.martlet(for: test.name), let fixture = try FixtureArchive(test.archive + ".tar.gz")
         else { return }
         print("ran: \(test.name)")

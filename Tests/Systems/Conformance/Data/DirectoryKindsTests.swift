@@ -16,12 +16,14 @@ import Testing
     }
 
     /// The short form has every fifth kind, and once, as the newest release that is here leaves it.
-    static let cases = DirectoryKind.all.enumerated().flatMap { number, kind in
-        guard isSoak || number.isMultiple(of: 5) else { return [Case]() }
-        let here = kind.releases.filter(\.isHere)
-        let releases = isSoak ? kind.releases : here.isEmpty ? kind.releases.suffix(1) : here.suffix(1)
-        return releases.map { Case(kind: kind, release: $0) }
+    static let shortForm: [Case] = DirectoryKind.all.enumerated().compactMap { number, kind in
+        guard number.isMultiple(of: 5) else { return nil }
+        return (kind.releases.last(where: \.isHere) ?? kind.releases.last).map { Case(kind: kind, release: $0) }
     }
+
+    static let remaining: [Case] = DirectoryKind.all
+        .flatMap { kind in kind.releases.map { Case(kind: kind, release: $0) } }
+        .filter { test in !shortForm.contains { $0.testDescription == test.testDescription } }
 
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
@@ -39,7 +41,12 @@ import Testing
         case fails(log: String)
     }
 
-    @Test(arguments: cases) func etcdAndMartletOpenIt(_ test: Case) async throws {
+    @Test(.enabled(if: isSoak, "long form only"), arguments: remaining)
+    func otherKindsAndReleases(_ test: Case) async throws {
+        try await etcdAndMartletOpenIt(test)
+    }
+
+    @Test(arguments: shortForm) func etcdAndMartletOpenIt(_ test: Case) async throws {
         let purpose = "directory, \(test.testDescription)"
         guard let martlet = Programs.martlet(for: purpose), let etcd = test.release.etcd(for: purpose) else { return }
         let directory = try PackageFiles.temporaryDirectory("kind")

@@ -13,11 +13,12 @@ import Testing
         var expected: String
         var testDescription: String { "\(version) \(archive)" }
 
-        /// A program of the same minor version to go back to: 3.5.1 and 3.4.23 can be had.
+        /// A program of the same minor version to go back to. The tests run no etcd 3.6.
         func program(_ purpose: String) -> ServerProgram? {
             switch version {
             case "3.4.23": Programs.etcd34(for: purpose)
             case "3.5.1": Programs.etcd35(for: purpose)
+            case "3.7.1": Programs.etcd37(for: purpose)
             default: nil
             }
         }

@@ -69,10 +69,14 @@ static: build ## The programs as they are shipped, each one file without librari
 	deploy/link .build/release $(STATIC)
 
 # The programs that smoke, tutorial and drill run. With TOOLS=debug they are the release server and the tools of
-# `make test`, which spares the optimised build of the tools' dependencies.
+# `make test`, which spares the optimised build of the tools' dependencies. With SERVER=debug nothing is optimised.
 TOOLS := release
+SERVER := release
 .PHONY: programs
-ifeq ($(TOOLS),debug)
+ifeq ($(SERVER),debug)
+PROGRAMS := .build/debug
+programs: testbuild
+else ifeq ($(TOOLS),debug)
 PROGRAMS := .build/mixed
 programs: server testbuild
 	@mkdir -p $(PROGRAMS) && ln -sfr .build/release/martlet .build/debug/martlet{ctl,utl} $(PROGRAMS)/
@@ -83,7 +87,7 @@ endif
 
 .PHONY: smoke
 smoke: programs ## Put, watch, kill, restore and replace a member with the static server
-	deploy/link .build/release .build/smoke martlet
+	deploy/link .build/$(SERVER) .build/smoke martlet
 	@ln -sfr $(PROGRAMS)/martlet{ctl,utl} .build/smoke/
 	.ci/smoke .build/smoke/martlet
 

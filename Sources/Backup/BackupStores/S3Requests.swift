@@ -114,8 +114,8 @@ final class S3Requests: Sendable {
     /// Each attempt takes the credentials anew, so an upload in parts outlasts them.
     private func attempt(_ request: Request, number: Int) throws -> Outcome {
         let credentials: S3Settings.Credentials
-        do { credentials = try supply.current() } catch let failure as CredentialFailure {
-            return .failed(setback("\(failure)", isKnown: false))
+        do { credentials = try supply.current() } catch {
+            return .failed(setback("\(error)", isKnown: hasServed.load(ordering: .relaxed)))
         }
         let used: Corrections = learnt.withLock { $0 }
         let (url, headers): (String, [String: String]) = signed(request, with: credentials, used)

@@ -59,6 +59,18 @@ import Testing
         }
     }
 
+    @Test func theFileOfKeysIsFoundAndReadAsInBotocore() async throws {
+        try await withDirectory { home in
+            let keys = "aws_access_key_id = a\naws_secret_access_key = b=:\n"
+            try "[a]\n\(keys)[b]\n\(keys.replacing(" =", with: ":"))"
+                .write(toFile: home + "/file", atomically: true, encoding: .utf8)
+            let usual = ["HOME": home, "AWS_SHARED_CREDENTIALS_FILE": home + "/file", "AWS_PROFILE": "a"]
+            #expect(try source(usual, ["AWS_SHARED_CREDENTIALS_FILE": "~/file"]).name == "[a] of \(home)/file")
+            #expect(try source(usual, ["AWS_PROFILE": "b"]).name == "[b] of \(home)/file")
+            #expect(try source(usual, ["AWS_DEFAULT_PROFILE": "b"]).name == "[b] of \(home)/file")
+        }
+    }
+
     @Test func aWrongSettingIsNamed() {
         let wrong: [(String, String, [String: String])] = [
             ("MARTLET_S3_INSTANCE_ROLE", "", [:]), ("MARTLET_S3_INSTANCE_ROLE", "false", [:]),

@@ -175,8 +175,20 @@ import Testing
             }
             write(1)
             cloud.change { ($0.expirations, $0.script) = ([0, .max], { _, _, _ in write(2) }) }
-            try cloud.store(nil, ["AWS_SHARED_CREDENTIALS_FILE": file]).put([1])
+            var patience = S3Patience()
+            patience.unreported = .zero
+            let store = try cloud.store(nil, ["AWS_SHARED_CREDENTIALS_FILE": file], patience: patience)
+            try store.put([1])
             #expect(cloud.state.requests.map(\.keyNumber) == [1, 2])
+
+            // A job that rewrites the file with `>` leaves it empty for a moment.
+            try "".write(toFile: file, atomically: true, encoding: .utf8)
+            async let upload: Void = withCheckedThrowingContinuation { done in
+                Thread.detachNewThread { done.resume(with: Result { try store.put([2]) }) }
+            }
+            try await eventually("a retry") { cloud.state.warnings.contains { $0.contains("no AWS_ACCESS_KEY_ID") } }
+            write(2)
+            try await upload
         }
     }
 

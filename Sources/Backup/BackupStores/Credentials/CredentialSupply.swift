@@ -30,7 +30,7 @@ final class CredentialSupply: Sendable {
         (self.source, self.client, self.warn) = (source, client, warn)
     }
 
-    /// - Throws: `CredentialFailure` if a provider has not given any yet; another error for stored keys.
+    /// - Throws: if a provider has not given any yet, or the file has no keys, as while a job rewrites it.
     func current() throws -> S3Settings.Credentials {
         guard source.url != nil else { return try source.fetch(with: client).credentials }
         let mustWait: Bool = renewal.withLock { renewal in

@@ -10,9 +10,10 @@ struct StoredKeys: CredentialSource {
     var url: String? { nil }
 
     private var isInEnvironment: Bool { variables["AWS_ACCESS_KEY_ID"] != nil }
-    private var profile: String { variables["AWS_PROFILE"] ?? "default" }
+    private var profile: String { variables["AWS_DEFAULT_PROFILE"] ?? variables["AWS_PROFILE"] ?? "default" }
     private var path: String {
-        variables["AWS_SHARED_CREDENTIALS_FILE"] ?? "\(variables["HOME"] ?? "")/.aws/credentials"
+        let path = variables["AWS_SHARED_CREDENTIALS_FILE"] ?? "~/.aws/credentials"
+        return path.hasPrefix("~/") ? "\(variables["HOME"] ?? "")\(path.dropFirst())" : path
     }
 
     init(_ variables: [String: String]) { self.variables = variables }
@@ -44,7 +45,7 @@ struct StoredKeys: CredentialSource {
         let text: String = String(decoding: bytes, as: UTF8.self)
         for line in text.trimmingPrefix("\u{FEFF}").split(whereSeparator: \.isNewline) {
             let line: String = String(line).trimmingWhitespace
-            let pair: [String] = line.split(separator: "=", maxSplits: 1).map { String($0).trimmingWhitespace }
+            let pair = line.split(maxSplits: 1) { $0 == "=" || $0 == ":" }.map { String($0).trimmingWhitespace }
             if line.hasPrefix("[") {
                 isInside = line.hasPrefix("[\(profile)]")
             } else if isInside, pair.count == 2 {

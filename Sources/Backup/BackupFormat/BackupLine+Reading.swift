@@ -1,5 +1,8 @@
 // What needs the files of a line, and not only their names.
 extension BackupLine {
+    /// From the header of the last file. Nil if that cannot be read.
+    package var lastPosition: BackupPosition? { try? (chain.last ?? snapshots.last).map(open)?.header.position }
+
     /// Opens a file, and checks that it is what its name and its place say.
     package func open(_ name: BackupName) throws -> BackupFile {
         let file: BackupFile = try BackupFile(

@@ -28,6 +28,9 @@ extension BackupLine {
         return times.compactMap(\.self).max() ?? 0
     }
 
+    /// `endTime` as if the clock had never been set back, which must not make the files look older.
+    package var latestTime: Int64 { max(start, steps.reduce(endTime) { $0 + max(0, $1.from - $1.to) }) }
+
     /// Those at which the clock has shown `time`: more than one if it was set back. The last period has no end.
     package func moments(at time: Int64) -> [Moment] {
         (0...steps.count).filter { period in

@@ -34,6 +34,7 @@ package struct BackupLine: Sendable {
         let changes = chain.filter { $0.kind != .snapshot }
         return snapshots + superseded + Array(offshoots.joined()) + changes + stepFiles
     }
+    package var allPaths: [String] { files.flatMap(storedPaths) }
 
     /// By history, and then by their last revisions. Other paths are ignored.
     /// - Parameter isPart: gets the history and the last file of each offshoot. False makes a line of that.

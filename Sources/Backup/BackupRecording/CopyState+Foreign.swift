@@ -38,9 +38,7 @@ extension CopyState {
     /// choose. The cluster's ID alone does not tell: it is the same wherever the peer URLs and the token are.
     /// - Parameter head: a revision that the cluster had not passed when the store was listed.
     package func strangers(beside newest: BackupLine, among foreign: [BackupLine], head: Int64) -> [BackupLine] {
-        guard let last = newest.chain.last, let cluster = try? newest.open(last).header.position.clusterID else {
-            return []
-        }
+        guard let cluster = newest.lastPosition?.clusterID else { return [] }
         return foreign.filter { other in
             guard other.start != newest.start, other.isLinked, other.start <= newest.endTime,
                 max(other.start, other.endTime) >= max(newest.start, newest.firstTime),

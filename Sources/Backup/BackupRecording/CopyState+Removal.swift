@@ -1,14 +1,12 @@
 package import MartletBackupFormat
 
-// It removes only objects that it has a receipt for, and lines that have forked from its own histories and expired. A
-// file is never removed because the directory lacks it: only if the store has a merged file that repeats it, a snapshot
-// that has expired behind it, or all that stands in for a thinned snapshot. The caller leaves out what the directory
-// has.
+// A backup removes only objects that it has sent, and expired branches of its history that the cluster has overtaken.
+// The store must hold their replacement: a merged file, a later snapshot, or all that stands in for a thinned one.
 extension CopyState {
     /// The objects to remove, in order. It reads the marks of snapshots that the directory lacks.
     /// - Parameter local: all lines of the directory.
     package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
-        var kept: Set<String> = Set(local.flatMap { line in line.files.flatMap(line.storedPaths) }.map { $0 + suffix })
+        var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
         let gone: [String] = (objects ?? [:]).keys.filter { !kept.contains($0) && receipts[$0] != nil }.sorted()
         if gone.isEmpty, forks.isEmpty { return [] }
         let own: [BackupLine] = BackupLine.all((objects ?? [:]).keys.filter { receipts[$0] != nil }, at: location)
@@ -16,13 +14,14 @@ extension CopyState {
         var paths: [String] = accepted?.expired(among: own) ?? []
         paths += gone.filter { isThinned($0, local) } + gone.filter { isRepeated($0, local) }
         for line in forks {
-            // A clock that has stepped back must not make the line look older.
-            let end: Int64 = line.steps.reduce(line.endTime) { $0 + max(0, $1.from - $1.to) }
-            guard let accepted, line.start <= accepted.history, end < accepted.snapshot.time else {
+            // Another directory has sent this branch, and revisions compare only within one history.
+            guard let accepted, line.start == accepted.history, line.lastRevision <= accepted.snapshot.revision,
+                line.latestTime < accepted.snapshot.time
+            else {
                 kept.formUnion((line.snapshots + line.chain).flatMap(line.storedPaths))
                 continue
             }
-            paths += line.files.flatMap(line.storedPaths).filter { receipts[$0] == nil && objects?[$0] != nil }
+            paths += line.allPaths.filter { receipts[$0] == nil && objects?[$0] != nil }
         }
         return paths.filter { kept.insert($0).inserted }
     }

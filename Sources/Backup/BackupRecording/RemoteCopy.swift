@@ -178,7 +178,7 @@ final class RemoteCopy: Sendable {
         if isFirst {
             startOthers()
             for path in Set(foreign.filter { $0.start != local.last?.start }.map(\.path)).sorted() {
-                status.log("\(path) is from another directory, and stays until that or `backup prune` removes it")
+                status.log("\(path) is from another directory, so this backup leaves it alone")
             }
             if case let left = known.leftBehind(of: local), let first = left.first {
                 status.log(
@@ -202,8 +202,7 @@ final class RemoteCopy: Sendable {
         for other in strangers {
             status.failed(
                 "\(other.path) is of another cluster, or has changes that this one has lost, so a restore cannot "
-                    + "choose: give each cluster its own prefix, and remove that with `backup prune --history "
-                    + "\(other.history)`")
+                    + "choose: give each cluster its own prefix")
         }
     }
 

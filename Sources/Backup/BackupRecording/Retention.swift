@@ -15,7 +15,9 @@ package struct Retention: Sendable {
             guard !bearing.isEmpty else { return [] }
             var kept: Set<BackupName> = Set(bearing.flatMap { $0.needed(from: snapshot) })
             var paths: [String] = []
-            for line in lines where line.start <= history {
+            // An earlier history with a higher revision may be the only copy of the keys that the cluster has lost.
+            let ahead = Set(lines.filter { $0.start < history && $0.lastRevision > snapshot.revision }.map(\.start))
+            for line in lines where line.start <= history && !ahead.contains(line.start) {
                 for file in line.files {
                     let isBefore: Bool =
                         file.kind == .snapshot ? file.precedes(snapshot) : file.revision <= snapshot.revision

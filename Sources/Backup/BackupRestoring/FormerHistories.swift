@@ -1,13 +1,14 @@
 package import MartletBackupFormat
 package import MartletOperations
 
-/// Whole histories that are to be removed from a location, such as those of a host that is gone. Making one changes
-/// nothing.
+/// The plan of `backup prune`. A history may go only if another one of the same cluster has a later revision, and that
+/// one restores or is replaced in turn. Times can keep a history, but never decide which is ahead.
 package struct FormerHistories {
     package enum Selection {
-        /// Those that no restore to this time or a later one needs.
+        /// The histories that no restore to this time or a later one needs.
         case before(Int64)
-        case named([String])
+        /// With `force`, also if no other history replaces them.
+        case named([String], force: Bool = false)
     }
 
     package struct History {
@@ -16,100 +17,89 @@ package struct FormerHistories {
         package let endTime: Int64
         /// Snapshots first: an interruption leaves none whose changes are missing.
         package let paths: [String]
-        package let bytes: Int64
     }
 
-    /// Oldest first.
-    package let histories: [History]
+    /// The histories to remove, oldest first.
+    package private(set) var histories: [History] = []
+    /// Why selected histories may still be needed. They stay unless their removal is forced.
+    package private(set) var doubts: [String] = []
     /// What a restore without a target gives afterwards.
-    package let newest: (history: String, revision: Int64, time: Int64)
+    package private(set) var newest: RestoredPoint
     private let store: any FileStore
 
-    /// Reads all that the newest state of the other histories needs.
-    /// - Throws: if that does not restore, or one of the selected histories has a newer state.
+    /// Changes nothing. It reads all files of the newest state that stays, and throws if that does not restore.
     package init(_ selection: Selection, at location: BackupLocation) throws {
         store = location.store
-        let lines: [BackupLine] = try location.lines()
-        let present: BackupLine?
+        let lines = try location.lines()
+        let (names, force, horizon): ([String], Bool, Int64) =
+            switch selection {
+            case .before(let time): ([], false, time)
+            case .named(let names, let force): (names, force, .min)
+            }
+        if let name = names.first(where: { !lines.map(\.history).contains($0) }) {
+            throw OperationError("there is no history \(name) in \(location.store.name)")
+        }
+        let choice: RestoreChoice
         do {
-            present = try RestoreChoice.make(.newest, named: nil, at: location) { _ in }.choice.line
-        } catch let refusal as OperationError {
-            // To name a history is the way to end a doubt between two.
-            guard case .named = selection else { throw refusal }
-            present = nil
+            let rest = lines.filter { !names.contains($0.history) }
+            choice = try RestoreChoice(.newest, named: nil, among: rest, at: location) { _ in }
+            newest = try choice.loadSnapshot({ _ in }, load: { try $0.read { _ in } })
+            try choice.advance(&newest) { _, _ in }
+        } catch {
+            throw OperationError("nothing was removed: the histories to keep do not restore. A restore says: \(error)")
         }
-        let starts: Set<Int64> = try Self.starts(selection, among: lines, present: present, in: store.name)
-        let rest: [BackupLine] = lines.filter { !starts.contains($0.start) }
-        newest = try Self.readNewest(among: rest, at: location)
-        let staying: BackupLine? = rest.last { [name = newest.history] in $0.name == name }
-        for line in lines where starts.contains(line.start) {
-            // Of backups that run side by side, any may be ahead.
-            let isLater: Bool = line.endTime - (staying?.endTime ?? 0) > LineEnd.lag
-            let isAlone: Bool =
-                try present?.isSame(as: line) == true
-                && staying.map { try LineEnd($0).ranBeside(LineEnd(line)) } != true
-            if isLater || isAlone { throw OperationError("\(line.history) has the newest state; nothing was removed") }
+        var (successors, kept) = ([choice.line], Set([choice.line.start]))
+        for line in lines.sorted(by: { $0.lastRevision > $1.lastRevision }) where line.start != choice.line.start {
+            let next = successors.last { $0.lastRevision > line.lastRevision } ?? choice.line
+            let doubt = Self.doubt(that: next, replaces: line)
+            let (isNamed, end) = (names.contains(line.history), line.latestTime)
+            // Restores need this history up to a successor's snapshot, if the cluster was quiet until then.
+            let hasExpired = successors.contains { other in
+                other.snapshots.contains { $0.revision >= line.lastRevision && max(other.start, $0.time) <= horizon }
+            }
+            if let doubt, isNamed || end < horizon { doubts.append("\(line.name) \(doubt)") }
+            if doubt == nil, !line.snapshots.isEmpty { successors.append(line) }
+            if !(isNamed || (hasExpired && end < horizon)) || (doubt != nil && !force) { kept.insert(line.start) }
         }
-        let sizes: [String: Int64] = try store.sizes()
-        histories = starts.sorted().map { start in
-            let own: [BackupLine] = lines.filter { $0.start == start }
-            let files: [String] =
-                own.flatMap { $0.snapshots.flatMap($0.storedPaths) }
-                + own.flatMap { $0.files.flatMap($0.storedPaths) }
+        histories = Set(lines.map(\.start)).subtracting(kept).sorted().map { start in
+            let own = lines.filter { $0.start == start }
+            let files = own.flatMap { $0.snapshots.flatMap($0.storedPaths) } + own.flatMap(\.allPaths)
             var seen: Set<String> = []
-            let paths: [String] = files.filter { seen.insert($0).inserted }
             return History(
                 name: BackupName.history(start), lastRevision: own.map(\.lastRevision).max() ?? 0,
-                endTime: own.map(\.endTime).max() ?? 0, paths: paths, bytes: paths.reduce(0) { $0 + (sizes[$1] ?? 0) })
+                endTime: own.map(\.endTime).max() ?? 0, paths: files.filter { seen.insert($0).inserted })
         }
     }
 
+    /// - Throws: before any removal, if a history has got a file since the plan was made, or the one to keep is gone.
     package func remove(progress: Progress) throws {
-        let paths: [String] = histories.flatMap(\.paths)
+        let paths = histories.flatMap(\.paths)
+        let others = try Set(store.list()).subtracting(paths).filter { BackupName.file(of: $0) != nil }
+        if let running = histories.first(where: { old in others.contains { $0.hasPrefix(old.name) } }) {
+            throw OperationError("a backup is still writing to \(running.name); nothing was removed")
+        }
+        guard others.contains(where: { $0.hasPrefix("\(newest.history.prefix { $0 != "@" })/snapshot") }) else {
+            throw OperationError("\(newest.history) has lost its snapshots meanwhile; nothing was removed")
+        }
         for (index, path) in paths.enumerated() {
             try store.remove(path)
             progress(Int64(index + 1), Int64(paths.count))
         }
     }
 
-    private static func starts(
-        _ selection: Selection, among lines: [BackupLine], present: BackupLine?, in store: String
-    )
-        throws -> Set<Int64>
-    {
-        switch selection {
-        case .named(let names):
-            return Set(
-                try names.map { name in
-                    guard let line = lines.first(where: { $0.history == name }) else {
-                        throw OperationError("there is no history \(name) in \(store)")
-                    }
-                    return line.start
-                })
-        case .before(let time):
-            // A clock that has stepped back must not make a line look older.
-            func end(_ line: BackupLine) -> Int64 {
-                max(line.start, line.steps.reduce(line.endTime) { $0 + max(0, $1.from - $1.to) })
-            }
-            // A history has the states up to the first snapshot of the next, if the cluster was quiet.
-            let replaced: Int64 =
-                lines.flatMap { line in line.snapshots.map { max(line.start, $0.time) } }.filter { $0 <= time }.max()
-                ?? 0
-            let needed: Set<Int64> = Set(lines.filter { end($0) >= replaced }.map(\.start))
-            return Set(lines.map(\.start)).subtracting(needed).filter { $0 != present?.start }
+    private static func doubt(that next: BackupLine, replaces old: BackupLine) -> String? {
+        let last = old.lastRevision
+        guard let end = old.lastPosition, let later = next.lastPosition else { return "cannot be read and compared" }
+        if end.clusterID != later.clusterID { return "is of another cluster than \(next.name)" }
+        if last > next.lastRevision { return "has revision \(last), and \(next.name) only \(next.lastRevision)" }
+        if last == next.lastRevision { return "is as far as \(next.name), so its backup may be running" }
+        if let shared = try? next.position(at: last), !shared.checksums.isEmpty, !end.checksums.isEmpty {
+            guard shared.agrees(with: end) else { return "has other writes than \(next.name) at revision \(last)" }
+        } else if later.raftIndex < end.raftIndex || old.latestTime >= min(next.firstTime, next.endTime - 86_400_000) {
+            // Two installations can have one ID. The backup of a quiet one would have sent a snapshot within a day.
+            return "shares no revision with \(next.name), and may be of another cluster with the same ID"
         }
-    }
-
-    private static func readNewest(among lines: [BackupLine], at location: BackupLocation) throws -> (
-        String, Int64, Int64
-    ) {
-        do {
-            let choice: RestoreChoice = try RestoreChoice(.newest, named: nil, among: lines, at: location) { _ in }
-            var point: RestoredPoint = try choice.loadSnapshot({ _ in }, load: { try $0.read { _ in } })
-            try choice.advance(&point) { _, _ in }
-            return (point.history, point.revision, point.time)
-        } catch {
-            throw OperationError("the other histories do not restore, so nothing was removed: \(error)")
-        }
+        let hasUsers = try? RestoreChoice(next).hasUsers(asNewAs: RestoreChoice(old))
+        return hasUsers == true ? nil : "may have newer users and roles than \(next.name)"
     }
 }

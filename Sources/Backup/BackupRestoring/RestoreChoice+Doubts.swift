@@ -35,12 +35,14 @@ extension RestoreChoice {
     /// An earlier line of another cluster. The doubt ends when this line's beginning has expired: a cluster that was
     /// only quiet would have written by then.
     func formerCluster(among lines: [BackupLine]) -> BackupLine? {
-        func cluster(of line: BackupLine) -> UInt64? {
-            (line.chain.last ?? line.snapshots.last).flatMap { try? line.open($0) }?.header.position.clusterID
-        }
         let others: [BackupLine] = lines.filter { $0.start < line.start && !$0.snapshots.isEmpty }
-        guard !others.isEmpty, let own = cluster(of: line), line.isWhole(of: own) else { return nil }
-        return others.last { (cluster(of: $0) ?? own) != own }
+        guard !others.isEmpty, let own = line.lastPosition?.clusterID, line.isWhole(of: own) else { return nil }
+        return others.last { ($0.lastPosition?.clusterID ?? own) != own }
+    }
+
+    func hasUsers(asNewAs other: RestoreChoice) throws -> Bool {
+        guard let theirs = try other.users() else { return true }
+        return try users().map { $0.place.revision > theirs.place.revision || $0.areSame(as: theirs) } ?? false
     }
 
     private func users() throws -> Users? {

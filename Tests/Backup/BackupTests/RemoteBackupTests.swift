@@ -78,6 +78,7 @@ import Testing
                 let own = Set(try store.list()).subtracting(stored).filter { $0.contains("snapshot") }
                 try await eventually(backup.log) { try own.isDisjoint(with: store.list()) }
                 #expect(try Set(store.list()).isSuperset(of: stored) && !own.isEmpty)
+                #expect(backup.log.contains("is from another directory") && !backup.log.contains("backup prune"))
             }
         }
     }

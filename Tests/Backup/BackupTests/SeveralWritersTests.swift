@@ -220,7 +220,7 @@ import Testing
 
         let location: BackupLocation = BackupLocation(world.store)
         #expect(throws: OperationError.self) { try FormerHistories(.before(world.now), at: location) }
-        try FormerHistories(.named([history(stray)]), at: location).remove { _, _ in }
+        try FormerHistories(.named([history(stray)], force: true), at: location).remove { _, _ in }
         #expect(try strangers().isEmpty && world.restore(.newest).puts == own.puts + world.cluster.puts.suffix(1))
     }
 
@@ -239,7 +239,8 @@ import Testing
         // The first has the state until the second's snapshot.
         #expect(try plan(.before(ends[0] + 500)) == [] && plan(.before(ends[1])) == [names[0]])
         #expect(try plan(.before(.max)) == Array(names.prefix(2)) && plan(.named([names[1]])) == [names[1]])
-        for refused in [[names[2]], names, ["history-x"], [names[0] + "/"]] {
+        #expect(try plan(.named([names[2]])) == [])
+        for refused in [names, ["history-x"], [names[0] + "/"]] {
             #expect(throws: OperationError.self) { try plan(.named(refused)) }
         }
 
@@ -250,7 +251,12 @@ import Testing
                 try await shell("martletctl backup prune \(path) \(flags) </dev/null")
             }
             #expect(try await prune("--keep 1h --dry-run").succeeded().contains("Would remove"))
-            for flags in ["--keep 1h", "--yes", "--yes --keep 1h --history \(names[0])"] {
+            let forced = try await prune("--history \(names[2]) --force --dry-run")
+            #expect(try forced.succeeded().contains("Would remove") && forced.errorText.contains("has revision 10"))
+            for flags in [
+                "--keep 1h", "--yes", "--yes --keep 1h --history \(names[0])", "--yes --keep 1h --force",
+                "--yes --history \(names[0]),\(names[2])",
+            ] {
                 #expect(try await prune(flags).status != 0, "\(flags)")
             }
             let last: String = try #require(world.store.list().last { $0.contains("changes") })

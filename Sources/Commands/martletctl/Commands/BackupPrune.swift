@@ -10,12 +10,15 @@ struct BackupPrune: ClientCommand {
     static let configuration: CommandConfiguration = .init(
         "backup prune LOCATION", "Removes former histories, such as those of a host that is gone.",
         """
-        It first reads the newest state from the other histories, and removes nothing unless that restores. Then it \
-        shows its plan, and asks. It needs no cluster.
+        A history is removed only if another one of the same cluster has a later revision and restores, and no \
+        backup is writing to it. The command shows its plan, and asks. It needs no cluster.
 
           martletctl backup prune s3://backups/etcd --keep 720h --dry-run
           martletctl backup prune s3://backups/etcd --history history-20260301T085353891Z
         """)
+
+    /// In milliseconds: the longest `--flush-interval` of the manual, and the delay for a slow store.
+    private static let uploadPause: Int64 = 35_000
 
     @OptionGroup(visibility: .hidden) var globals: Globals
     @Argument(help: .private, completion: .directory) var operands: [String] = []
@@ -24,15 +27,25 @@ struct BackupPrune: ClientCommand {
     @OptionGroup var keys: IdentityOptions
     @Flag(help: "Shows the plan, and changes nothing.") var dryRun: Bool = false
     @Flag(help: "Does not ask.") var yes: Bool = false
+    @Flag(help: "With --history: removes it even if it may be the only copy of its data.") var force: Bool = false
 
     func run(_ session: Session) async throws {
         let location: BackupLocation = try keys.location(operands.only("backup prune takes one directory or URL"))
         try session.requireFormat(.simple)
         let plan: FormerHistories = try FormerHistories(selection(), at: location)
+        if history != nil, !force, !plan.doubts.isEmpty {
+            throw CommandFailure(
+                .failed,
+                plan.doubts.joined(separator: "; ") + ". Nothing was removed. `backup get --history` shows a "
+                    + "history's keys; --force gives up data that may have no other copy")
+        }
+        for doubt in plan.doubts { Terminal.note("warning: \(doubt)\(force ? "" : "; it stays")") }
+        let sizes = try location.store.sizes()
         for old in plan.histories {
+            let bytes = old.paths.reduce(0) { $0 + (sizes[$1] ?? 0) }
             Terminal.print(
                 "\(old.name): up to revision \(old.lastRevision) of \(RFC3339.text(milliseconds: old.endTime)), "
-                    + "\(counted(old.paths.count, "file")), \(Table.size(old.bytes))")
+                    + "\(counted(old.paths.count, "file")), \(Table.size(bytes))")
         }
         Terminal.print(
             "The newest state stays: revision \(plan.newest.revision) of "
@@ -41,6 +54,13 @@ struct BackupPrune: ClientCommand {
         if plan.histories.isEmpty { return Terminal.print("There is nothing to remove.") }
         if dryRun { return Terminal.print("Would remove \(files).") }
         if !yes { try await StandardInput.requireConsent("Remove \(files)?") }
+        // A backup that only lags gets the time to send its next file, which stops the removal.
+        let lastUpload = plan.histories.map(\.endTime).reduce(plan.newest.time, max)
+        let pause = Self.uploadPause - max(0, LinuxClock().unixMilliseconds() - lastUpload)
+        if pause > 0 {
+            Terminal.note("Waiting \((pause + 999) / 1000) s, to see whether a backup still writes there.")
+            try await Task.sleep(for: .milliseconds(pause))
+        }
         try Terminal.withProgress("removing") { try plan.remove(progress: $0) }
         // In a directory. One that has somebody else's files stays.
         for old in plan.histories { try? LinuxDisk().remove("\(location.store.name)/\(old.name)") }
@@ -48,10 +68,11 @@ struct BackupPrune: ClientCommand {
     }
 
     private func selection() throws -> FormerHistories.Selection {
+        guard !force || history != nil else { throw CommandFailure(.arguments, "--force needs --history") }
         switch (keep?.duration, history?.values) {
         case (let span?, nil) where span >= .zero:
             return .before(LinuxClock().unixMilliseconds() - Int64(span / .milliseconds(1)))
-        case (nil, let names?) where !names.isEmpty: return .named(names)
+        case (nil, let names?) where !names.isEmpty: return .named(names, force: force)
         default: throw CommandFailure(.arguments, "give either --keep, of 0s or more, or --history")
         }
     }

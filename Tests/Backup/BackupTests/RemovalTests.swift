@@ -1,0 +1,143 @@
+import MartletBackupFormat
+import MartletBackupRecording
+import MartletBackupRestoring
+import MartletBackupStores
+import MartletOperations
+import Synchronization
+import Testing
+
+/// What `backup prune` and the expiry must leave, in the model of `SharedStoreTests`.
+@Suite struct RemovalTests {
+    private static let day: Int64 = 86_400_000
+
+    private let world: BackupWorld
+    /// The first backup, which has sent revisions up to 7.
+    private let host: BackupWorld.Host
+    private let name: String
+
+    init() throws {
+        world = try BackupWorld()
+        host = try world.boot()
+        try world.write(6, with: host)
+        name = BackupName.history(host.memory?.recording?.history ?? 0)
+    }
+
+    private func plan(_ selection: FormerHistories.Selection) throws -> FormerHistories {
+        try FormerHistories(selection, at: BackupLocation(world.store))
+    }
+
+    /// Prunes the first history by age and by name.
+    private func expectItStays(because reason: String) throws {
+        let before = world.store.list()
+        for selection in [FormerHistories.Selection.before(.max), .named([name])] {
+            let plan = try plan(selection)
+            try plan.remove { _, _ in }
+            #expect(world.store.list() == before)
+            #expect(plan.doubts.count == 1 && plan.doubts[0].contains(reason), "\(plan.doubts)")
+        }
+        #expect(try plan(.named([name], force: true)).histories.map(\.name) == [name])
+    }
+
+    private func outlastKeep(_ host: BackupWorld.Host) throws {
+        for _ in 0..<3 {
+            try world.record(host, snapshot: true)
+            try world.keepHouse(host)
+            world.wait(BackupWorld.keep + 1000)
+        }
+    }
+
+    @Test(arguments: [
+        (1, 0, "has revision 7"), (1, 7, "other writes"), (1, 20, "with the same ID"), (2, 20, "another cluster than"),
+    ])
+    func pruneKeepsTheHistoryOfAnEmptiedOrAnotherCluster(id: Int, puts: Int, reason: String) throws {
+        world.become(BackupWorld.Cluster(id: UInt64(id)))
+        for _ in 0..<puts { world.put() }
+        let other = try world.boot()
+        try world.record(other)
+        try world.keepHouse(other)
+        try expectItStays(because: reason)
+    }
+
+    @Test(arguments: [0, 3], [0, day]) func pruneKeepsAWriterThatIsNotBehind(lead: Int, othersClock: Int64) throws {
+        let other = try world.boot()
+        other.clockOffset = othersClock
+        try world.write(1, with: other)
+        try world.record(host)
+        try world.write(lead, with: host)
+        #expect(try plan(.named([name])).histories.isEmpty)
+        try plan(.before(.max)).remove { _, _ in }
+        #expect(try world.restore(.newest, named: name).puts == world.cluster.puts)
+    }
+
+    @Test func pruneKeepsTheOnlyCopyOfTheNewestUsers() throws {
+        let other = try world.boot()
+        try world.write(1, with: other)
+        world.changeUsers()
+        try world.write(1, with: host)
+        world.put()
+        try world.record(other, hasRoom: false)
+        let plan = try plan(.named([name]))
+        #expect(plan.histories.isEmpty && plan.doubts.count == 1)
+        try world.write(1, with: other)
+        #expect(try self.plan(.named([name])).histories.count == 1, "the control")
+    }
+
+    @Test func pruneKeepsWhatItCannotRead() throws {
+        let paths = world.store.list()
+        try world.write(1, with: world.boot())
+        world.store.contents.withLock { all in for path in paths { all.objects[path] = [1] } }
+        try expectItStays(because: "cannot be read")
+    }
+
+    /// - Parameter isRestored: the later history is of a copy with the same ID and a revision bump.
+    @Test(arguments: [false, true]) func aHostThatIsLongGoneNeedsNoSharedRevision(isRestored: Bool) throws {
+        for _ in 0..<20 { world.put() }
+        if isRestored { world.become(BackupWorld.Cluster(puts: world.cluster.puts)) }
+        try world.write(1, with: world.boot(), each: 2 * Self.day)
+        if isRestored { return try expectItStays(because: "with the same ID") }
+        #expect(try plan(.before(world.now)).histories.map(\.name) == [name])
+    }
+
+    @Test(arguments: [false, true]) func aWriterThatCatchesUpStopsTheRemoval(force: Bool) throws {
+        try world.write(1, with: world.boot())
+        let plan = try plan(.named([name], force: force))
+        try world.record(host)
+        #expect(throws: OperationError.self) { try plan.remove { _, _ in } }
+        #expect(try world.restore(.newest, named: name).puts == world.cluster.puts)
+    }
+
+    @Test func aPlanEndsWithTheHistoryThatWasToStay() throws {
+        try world.write(1, with: world.boot())
+        let first = try plan(.named([name]))
+        try plan(.named([first.newest.history], force: true)).remove { _, _ in }
+        #expect(throws: OperationError.self) { try first.remove { _, _ in } }
+        #expect(try world.restore(.newest).puts.count == 6)
+    }
+
+    @Test func theKeysOfAnEmptiedClusterDoNotExpire() throws {
+        let lost = world.cluster.puts
+        world.become(BackupWorld.Cluster())
+        try outlastKeep(host)
+        let stores: [any FileStore] = [world.store, DirectoryStore(host.directory)]
+        for store in stores { #expect(try world.restore(.newest, named: name, from: store).puts == lost) }
+        try world.write(7, with: host)
+        try outlastKeep(host)
+        for store in stores { #expect(try BackupLocation(store).lines().count == 1, "the control") }
+    }
+
+    /// - Parameter isRehearsal: the clone backs up another cluster, which has a higher revision.
+    @Test(arguments: [false, true]) func aCloneDoesNotExpireTheWritesThatItLacks(isRehearsal: Bool) throws {
+        let image = try world.image(of: host, withMemory: false)
+        try world.write(3, with: host)
+        let wanted = world.cluster.puts
+        world.become(isRehearsal ? BackupWorld.Cluster(id: 2, puts: Array(100..<120)) : image.cluster)
+        let clone = try world.boot(image)
+        try world.write(1, with: clone)
+        let expired = world.now
+        try outlastKeep(clone)
+        #expect(try world.restore(.revision(10)).puts == wanted)
+        #expect(try world.restore(.newest).puts == world.cluster.puts)
+        #expect(throws: OperationError.self) { try world.restore(.time(expired)) }
+        #expect(try BackupListing(of: BackupLocation(world.store), verifying: true).problems == [])
+    }
+}

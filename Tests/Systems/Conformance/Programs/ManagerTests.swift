@@ -70,12 +70,18 @@ import Testing
                 try await cluster.status(of: 2).errors.contains { $0.contains("quarantine") }
             }
             let all = cluster.members.compactMap(\.server?.endpoint).joined(separator: ",")
-            let doctor = try await EtcdCtl(path: martlet.path + "ctl", endpoint: all).run(["doctor"])
-            #expect(doctor.text.contains("error: m3: is in quarantine"), "\(doctor.text)")
-            let health = try await EtcdCtl(path: etcdctl, endpoint: all).run(["endpoint", "health"])
-            let lines = health.text + health.errorText
-            try #require(
-                lines.ranges(of: "is healthy").count == 2 && lines.ranges(of: "is unhealthy").count == 1, "\(lines)")
+            // Both tools try the broken member again until their timeout.
+            try await cluster.wait("the diagnosis") {
+                try await EtcdCtl(path: martlet.path + "ctl", endpoint: all).run(["--command-timeout=2s", "doctor"])
+                    .text.contains("error: m3: is in quarantine")
+            }
+            try await cluster.wait("two healthy members of three") {
+                let health = try await EtcdCtl(path: etcdctl, endpoint: all).run([
+                    "--command-timeout=2s", "endpoint", "health",
+                ])
+                let lines = health.text + health.errorText
+                return lines.ranges(of: "is healthy").count == 2 && lines.ranges(of: "is unhealthy").count == 1
+            }
             try await cluster.remove(2)
             #expect(try await cluster.get("k", at: try await cluster.join(martlet)) == "right")
         }

@@ -10,9 +10,9 @@ import Testing
     private static let environment = ProcessInfo.processInfo.environment
     private static let states: [WalkedState] =
         environment["MARTLET_SOAK"] == nil ? [.returning, .quarantined] : WalkedState.allCases
-    /// Go's client keeps its connection to these members, and does not repeat these calls.
+    /// The proxy keeps its connection to these members, and its client does not repeat these calls.
     private static let failingWithEtcd: [WalkedState: [StateObservers.Observer]] = [
-        .cutOff: [.puts, .reads, .alarmsOfAll]
+        .cutOff: [.puts, .reads, .alarmsOfAll], .learner: [.puts, .reads, .alarmsOfAll],
     ]
 
     @Test(arguments: states) func martletLooksHealthy(_ state: WalkedState) async throws {
@@ -22,9 +22,8 @@ import Testing
             let etcd = hasReference ? Programs.etcd37(for: purpose) : Programs.etcd35(for: purpose)
         else { return }
         try await observe(state, of: martlet, by: etcd) { observers in
-            // The holder comes first: by its next renewal the others have learnt of the state.
-            let others = StateObservers.Observer.allCases.filter { $0 != .leaseHolder }
-            for observer in [.leaseHolder] + others where Self.failingWithEtcd[state]?.contains(observer) != true {
+            for observer in StateObservers.Observer.allCases
+            where Self.failingWithEtcd[state]?.contains(observer) != true {
                 let isSatisfied = try await observers.isSatisfied(observer)
                 #expect(isSatisfied, "\(observer)")
             }
@@ -62,7 +61,6 @@ import Testing
                     faulty, without: state == .electing ? 1 : 0, etcd: etcd, in: directory)
                 try await StateEntry(faulty: faulty, disk: disk, token: nil, writer: writer, directory: directory)
                     .enter(state) { try await body(observers) }
-                await observers.close()
             }
         }
     }

@@ -1,18 +1,19 @@
 import Foundation
 import MartletEtcdProto
-import NIOCore
 import SwiftProtobuf
 import TestSupport
 
 /// etcd's own programs, which look at a cluster of three while one member is in some state.
 struct StateObservers {
     enum Observer: CaseIterable {
-        // Through all three members.
-        case puts, reads, alarmsOfAll, leaseHolder
+        // Through all three members. The holder comes first: by its next renewal the other members have learnt of the
+        // state, and the proxy has connected again.
+        case leaseHolder, puts, reads, alarmsOfAll
         // At the two other members.
         case health, status, alarms, probes
     }
 
+    /// etcd's gRPC proxy is a lasting Go client with all endpoints. It leaves retries to its own client, `etcdctl`.
     private static let proxyPort = 23790
     /// A client that takes its endpoints in turn has met each of them twice by then.
     private static let streak = 6
@@ -21,8 +22,6 @@ struct StateObservers {
     private let etcd: ServerProgram
     private let sound: [String]
     private let programs: BackgroundPrograms
-    /// A connection to etcd's gRPC proxy, which is one Go client with all endpoints.
-    private let goClient: UnaryClient
 
     init(_ faulty: FaultyCluster, without sick: Int, etcd: ServerProgram, in directory: String) async throws {
         (self.faulty, self.etcd) = (faulty, etcd)
@@ -41,23 +40,16 @@ struct StateObservers {
             programs.log(of: "holder").contains("keepalived")
                 && programs.log(of: "proxy").contains("started gRPC proxy")
         }
-        goClient = try await .connect(port: Self.proxyPort, security: nil, network: faulty.network)
     }
-
-    func close() async { await goClient.close() }
 
     /// Whether the observer comes to see a healthy cluster. A member that fails every third call prevents that.
     func isSatisfied(_ observer: Observer, within limit: Duration = patience) async throws -> Bool {
         let renewals = self.renewals
-        let key = Data("observed".utf8)
         return try await becomesTrue(within: limit) {
             switch observer {
-            case .puts: try await hasStreak("KV/Put", Etcdserverpb_PutRequest.with { $0.key = key })
-            case .reads: try await hasStreak("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = key })
-            case .alarmsOfAll:
-                try await hasStreak("Maintenance/Alarm", Etcdserverpb_AlarmRequest()) {
-                    try Etcdserverpb_AlarmResponse(serializedBytes: $0).alarms.isEmpty
-                }
+            case .puts: try await hasStreak(["put", "observed", "v"])
+            case .reads: try await hasStreak(["get", "observed"])
+            case .alarmsOfAll: try await hasStreak(["alarm", "list"]) { !$0.contains("alarm:") }
             case .leaseHolder: self.renewals > renewals
             case .health: try await atSoundMembers(["endpoint", "health"]) { $0.contains("is healthy") }
             case .status: try await atSoundMembers(["endpoint", "status", "-w", "json"]) { !$0.contains("errors") }
@@ -73,19 +65,16 @@ struct StateObservers {
 
     private var renewals: Int { programs.log(of: "holder").ranges(of: "keepalived").count }
 
-    private func hasStreak(
-        _ method: String, _ request: some Message, _ isGood: ([UInt8]) throws -> Bool = { _ in true }
-    ) async throws -> Bool {
-        for _ in 0..<Self.streak {
-            let answer = try await goClient.call(
-                "/etcdserverpb." + method, request.serializedBytes(), timeout: .seconds(3))
-            guard case .message(let bytes) = answer, try isGood(bytes) else { return false }
-        }
-        return true
+    private func hasStreak(_ words: [String], _ isGood: (String) -> Bool = { _ in true }) async throws -> Bool {
+        try await succeeds(words, at: Array(repeating: "127.0.0.1:\(Self.proxyPort)", count: Self.streak), isGood)
     }
 
     private func atSoundMembers(_ words: [String], _ isGood: (String) -> Bool) async throws -> Bool {
-        for endpoint in sound {
+        try await succeeds(words, at: sound, isGood)
+    }
+
+    private func succeeds(_ words: [String], at endpoints: [String], _ isGood: (String) -> Bool) async throws -> Bool {
+        for endpoint in endpoints {
             let result = try await run([etcd.path + "ctl", "--endpoints", endpoint] + words)
             guard result.status == 0, isGood(result.text + result.errorText) else { return false }
         }

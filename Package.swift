@@ -55,6 +55,7 @@ func tests(_ name: String, in group: String, _ dependencies: [Target.Dependency]
 var targets: [Target] = [
     .systemLibrary(name: "CMartletCRC32C", path: "Sources/Support/CCRC32C"),
     layer("Base", at: "Sources/Support/Base", ["CMartletCRC32C"]),
+    layer("MartletAdmission", at: "Sources/Support/Admission"),
     layer("Platform", at: "Sources/Support/Platform", ["Base"]),
     .systemLibrary(
         name: "CMartletCrypt", path: "Sources/Support/CCrypt", pkgConfig: "libcrypt",
@@ -98,18 +99,18 @@ var targets: [Target] = [
     layer(
         "MartletMemberCore", at: "Sources/Member/MemberCore",
         [
-            "Base", "Platform", "RaftCore", "MartletBackend", "MartletMVCC", "MartletWatch", "MartletLeasing",
+            "MartletAdmission", "Base", "Platform", "RaftCore", "MartletBackend", "MartletMVCC", "MartletWatch", "MartletLeasing",
             "MartletIntegrity", "MartletAuth", "MartletMembership",
             "MartletApply", "MartletEtcdProto", protobuf,
         ]),
     layer(
         "MartletMemberRuntime", at: "Sources/Member/MemberRuntime",
         [
-            "Base", "Platform", "RaftCore", "MartletRaftProto", "MartletWAL", "MartletSnapshotStore", "MartletBolt",
+            "MartletAdmission", "Base", "Platform", "RaftCore", "MartletRaftProto", "MartletWAL", "MartletSnapshotStore", "MartletBolt",
             "MartletBackend", "MartletMVCC", "MartletIntegrity",
             "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore", "MartletEtcdProto", logging,
         ]),
-    layer("MartletConnections", at: "Sources/Network/Connections", [nioCore, nioPosix, nioHTTP1, logging]),
+    layer("MartletConnections", at: "Sources/Network/Connections", ["MartletAdmission", nioCore, nioPosix, nioHTTP1, logging]),
     layer(
         "MartletTLS", at: "Sources/Network/TLS",
         [
@@ -131,11 +132,11 @@ var targets: [Target] = [
         providers: [.apt(["zlib1g-dev"]), .brew(["zlib"])]),
     layer(
         "MartletHTTP2", at: "Sources/Network/HTTP2",
-        ["Base", "MartletConnections", "CMartletNGHTTP2", "CMartletZlib", nioCore, nioPosix, nioHTTP1, logging]),
+        ["MartletAdmission", "Base", "MartletConnections", "CMartletNGHTTP2", "CMartletZlib", nioCore, nioPosix, nioHTTP1, logging]),
     layer(
         "MartletClientAPI", at: "Sources/Network/ClientAPI",
         [
-            "Base", "Platform", "MartletAuth", "MartletMemberCore", "MartletBackend", "MartletMVCC", "MartletWatch",
+            "MartletAdmission", "Base", "Platform", "MartletAuth", "MartletMemberCore", "MartletBackend", "MartletMVCC", "MartletWatch",
             "MartletIntegrity", "MartletConnections", "MartletTLS",
             "MartletHTTP2", "MartletEtcdProto", "MartletProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore,
             nioPosix, nioHTTP1,
@@ -150,7 +151,7 @@ var targets: [Target] = [
     layer(
         "MartletProxy", at: "Sources/Network/Proxy",
         [
-            "Base", "MartletEtcdProto", "MartletConnections", "MartletTLS", "MartletHTTP2", protobuf, nioCore, nioPosix,
+            "MartletAdmission", "Base", "MartletEtcdProto", "MartletConnections", "MartletTLS", "MartletHTTP2", protobuf, nioCore, nioPosix,
             nioHTTP1, logging,
         ]),
     // C has `#embed`, which takes no time; SwiftPM's embedded resources are array literals.
@@ -161,7 +162,7 @@ var targets: [Target] = [
     layer(
         "MartletServerCore", at: "Sources/Server/ServerCore",
         [
-            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletIntegrity", "MartletMembership",
+            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletIntegrity", "MartletMembership",
             "MartletMemberCore", "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletPeerTransport",
             "MartletHTTP2", "MartletClientAPI", "MartletOTLP", "CMartletConsole", protobuf, nioCore, nioPosix, logging,
         ]),
@@ -174,7 +175,7 @@ var targets: [Target] = [
     .executableTarget(
         name: "martlet",
         dependencies: [
-            "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletHTTP2", "MartletServerCore",
+            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletHTTP2", "MartletServerCore",
             "MartletConnections", "MartletTLS", "MartletProxy", "CMartletLibYAML", nioCore, nioPosix, logging,
         ], path: "Sources/Commands/martlet", swiftSettings: strict),
     .executableTarget(
@@ -323,6 +324,7 @@ var targets: [Target] = [
         name: "simulated-counter", dependencies: ["Base", "Platform", "RaftCore", "Simulation"],
         path: "Examples/SimulatedCounter", swiftSettings: strict),
 
+    tests("ClientAccountTests", in: "Support", ["Base", "MartletAdmission"]),
     tests("BaseTests", in: "Support", ["Base"]),
     tests("TestSupportTests", in: "Helpers", ["TestSupport"]),
     tests("CheckersTests", in: "Simulation", ["Base", "Checkers", "TestSupport"]),
@@ -381,7 +383,7 @@ var targets: [Target] = [
     tests(
         "MemberTests", in: "Member",
         [
-            "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletWAL", "MartletBackend",
+            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletWAL", "MartletBackend",
             "MartletMVCC", "MartletWatch",
             "MartletIntegrity", "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore",
             "MartletMemberRuntime", "MartletEtcdProto", "StoreTestSupport",
@@ -408,13 +410,13 @@ var targets: [Target] = [
     tests(
         "HTTP2Tests", in: "Network",
         [
-            "Base", "MartletConnections", "MartletHTTP2", "HTTP2TestSupport", "TestSupport", nioCore, nioPosix,
+            "MartletAdmission", "Base", "MartletConnections", "MartletHTTP2", "HTTP2TestSupport", "TestSupport", nioCore, nioPosix,
             nioEmbedded, nioHTTP1,
         ]),
     tests(
         "ClientAPITests", in: "Network",
         [
-            "Base", "Platform", "MartletPlatformLinux", "MartletBackend", "MartletMVCC", "MartletWatch",
+            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletBackend", "MartletMVCC", "MartletWatch",
             "MartletIntegrity", "MartletAuth", "MartletMemberCore",
             "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletHTTP2", "MartletClientAPI",
             "MartletEtcdProto", "StoreTestSupport",

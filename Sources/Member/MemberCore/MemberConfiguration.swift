@@ -1,3 +1,4 @@
+internal import MartletAdmission
 public import Base
 internal import MartletLeasing
 internal import MartletMVCC
@@ -63,10 +64,10 @@ public struct MemberConfiguration: Sendable {
     /// make them smaller.
     package var readSlice = KeyValueStore.readSlice
     package var applySlice = MemberLimits.readsPerIteration
-    /// See `AdmissionLimits.requests`. Tests make it smaller.
-    package var maxWaitingRequests: Int = AdmissionLimits.requests
+    /// See `ClientLimits.requests`. Tests make it smaller.
+    package var maxWaitingRequests: Int = ClientLimits.requests
     /// `--client-memory-bytes`, from which the memory for unfinished responses follows.
-    package var clientMemoryBytes: Int = AdmissionLimits.defaultBudget
+    package var clientMemoryBytes: Int = ClientLimits.defaultBudget
     /// The fewest rows in the backend's file for which a range is answered with a plan; nil if the sinks take none.
     package var plannedRangeRows: Int?
     /// Whether no row counts as being in memory. For tests, whose disks are in memory.
@@ -216,13 +217,11 @@ public struct FoundingMember: Sendable, Equatable {
     }
 }
 
-/// The sizes and times of a member's own work. The limits for its clients' requests are in `AdmissionLimits`.
+/// The sizes and times of a member's own work. The limits for its clients' requests are in `ClientLimits`.
 public enum MemberLimits {
     /// Keys and rows that a compaction may process in one iteration, whatever `--compaction-batch-limit` says: some
     /// milliseconds, in which the member sends no heartbeats.
     public static let compactionSlice = 10_000
-    /// Bytes of small changes that may be under way beside the ``ChangeWindow``; one may have an eighth of them.
-    static let smallChangesBytes: Int = 256 << 10
     /// How long the creation of a watch or the renewal of a lease waits for a member that does not serve it yet. Its
     /// stream ends then, and its client opens another one.
     public static let streamHold: Duration = .seconds(60)

@@ -12,7 +12,7 @@ package import RaftCore
 /// otherwise lack the changes of the commit that failed before it.
 package struct BackendWriter {
     /// At most one commit, segment, copy for peers and replacement of the file at a time, and
-    /// `AdmissionLimits.awaitedCopies` copies for clients.
+    /// `ClientLimits.awaitedCopies` copies for clients.
     package enum Work: Sendable {
         case commit(CommitBatch)
         case copy

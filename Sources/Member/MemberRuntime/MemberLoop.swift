@@ -1,5 +1,6 @@
 public import Base
 public import Logging
+internal import MartletAdmission
 internal import MartletMVCC
 public import MartletMemberCore
 internal import MartletWAL
@@ -135,7 +136,7 @@ public final class MemberLoop: PeerHost {
             onReady: onReady, onFailure: onFailure, onRemoved: onRemoved, onLeft: { left.unpark() })
         log = driver.logThread
         worker = try FlatCombiner(
-            named: "member", limit: AdmissionLimits.mailboxEvents, threads: platform.threads, clock: platform.clock,
+            named: "member", limit: ClientLimits.mailboxEvents, threads: platform.threads, clock: platform.clock,
             state: driver
         ) { driver, batch, taker in driver.iterate(&batch, taker) }
         self.inbox = inbox

@@ -143,6 +143,7 @@ extension WatchHub {
     mutating func respond(on stream: Int, _ encode: (inout ResponseHeader, inout [UInt8]) -> Void) {
         var header = header
         header.revision = 0
+        streams[stream]?.unsentAnswers += 1
         if streams[stream]?.append({ encode(&header, &$0) }) ?? false { streamsWithOutput.append(stream) }
     }
 

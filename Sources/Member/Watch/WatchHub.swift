@@ -103,13 +103,16 @@ public struct WatchHub: Sendable {
     }
 
     /// Reports that all output of a stream has been sent, so that its next fragment or its parked watches follow.
-    /// - Returns: whether the stream was blocked; otherwise nothing has changed.
+    /// - Returns: whether the stream was blocked or took no requests; otherwise nothing has changed.
     @discardableResult
     public mutating func drained(_ stream: Int) -> Bool {
         guard let isBlocked = streams[stream]?.isBlocked(limits) else { return false }
+        let tookRequests: Bool = takesRequests(stream)
         streams[stream]?.unsentBytes = 0
+        // Answers that wait behind fragments have not been sent.
+        if heldBytes(of: stream) == 0 { streams[stream]?.unsentAnswers = 0 }
         if streams[stream]?.appendNextFragment(limits) == true { streamsWithOutput.append(stream) }
-        guard isBlocked, let parked = streams[stream]?.parked.removeAll() else { return false }
+        guard isBlocked, let parked = streams[stream]?.parked.removeAll() else { return !tookRequests }
         for watcher in parked { place(watcher) }
         return true
     }
@@ -128,10 +131,10 @@ public struct WatchHub: Sendable {
     public func heldBytes(of stream: Int) -> Int { streams[stream]?.heldBytes ?? 0 }
 
     /// Back-pressure: whether a stream accepts further requests. If not, check again after its output has been sent or
-    /// the member has answered.
+    /// the member has answered. A backlog of events does not count: it may never end.
     public func takesRequests(_ stream: Int) -> Bool {
         guard let stream = streams[stream] else { return false }
-        return stream.requests.count < limits.queuedRequests && !stream.isBlocked(limits)
+        return stream.requests.count < limits.queuedRequests && stream.unsentAnswers < limits.queuedRequests
     }
 
     // MARK: Output
@@ -258,7 +261,7 @@ public struct WatchLimits: Sendable {
     public var logBytes = 8 << 20
     /// Unsent bytes of a stream above which its watches are parked.
     public var unsentBytes = 1 << 20
-    /// Maximum number of waiting requests of a stream.
+    /// Maximum number of waiting requests of a stream, and of its unsent answers.
     public var queuedRequests = 1000
     /// Size in bytes from which a response is split into fragments, if the client allows it. etcd:
     /// `--max-request-bytes` + 512 KiB.

@@ -86,6 +86,8 @@ struct WatchStream: Sendable {
     var parked = WatcherQueue()
     /// Bytes of output since the last report that all output was sent.
     var unsentBytes = 0
+    /// Responses without events since then.
+    var unsentAnswers: Int = 0
     /// The owner has had no room for a response.
     var awaitsRoom = false
     /// The revision at which a requested progress notification for the whole stream is sent.

@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import Base
 public import Logging
 public import MartletConnections
@@ -29,7 +30,7 @@ public final class ClientServer: Sendable {
         /// Operations in one list of a transaction.
         public var maxTxnOperations = 128
         /// Memory, in bytes, for the requests and responses of all clients together.
-        public var clientMemory = AdmissionLimits.defaultBudget
+        public var clientMemory = ClientLimits.defaultBudget
         /// Interval of progress notifications for watchers without events, if their clients request them.
         public var watchProgressInterval = Duration.seconds(600)
         /// Shortest time between two pings of a client.
@@ -239,7 +240,7 @@ extension ClientServer.Configuration {
 
     /// The budget that `clientMemory` gives.
     package var memoryLimit: Int {
-        AdmissionLimits.budget(clientMemory, largestMessage: maxRequestBytes + Self.messageOverhead)
+        ClientLimits.budget(clientMemory, largestMessage: maxRequestBytes + Self.messageOverhead)
     }
 
     func limits(_ memory: MemoryBudget) -> CallLimits {

@@ -1,4 +1,4 @@
-public import Base
+public import MartletAdmission
 
 /// Implements the calls: one instance for each event loop, on which all methods are called.
 public protocol GRPCService: AnyObject {
@@ -41,11 +41,11 @@ public protocol GRPCService: AnyObject {
     func drained(_ stream: StreamID, on connection: ServerConnection)
 
     /// A limit of the server has refused a call. Only for counting: the service must not use the connection here.
-    func refused(_ reason: RefusalReason)
+    func refused(_ reason: RefusalCause)
 }
 
 extension GRPCService {
-    public func refused(_ reason: RefusalReason) {}
+    public func refused(_ reason: RefusalCause) {}
     public var takesHTTP: Bool { false }
     public var isReady: Bool { true }
     public func drained(_ stream: StreamID, on connection: ServerConnection) {}

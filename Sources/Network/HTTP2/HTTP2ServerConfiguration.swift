@@ -1,4 +1,4 @@
-internal import Base
+internal import MartletAdmission
 public import MartletConnections
 public import NIOCore
 
@@ -11,21 +11,20 @@ public struct HTTP2ServerConfiguration: Sendable {
 
     /// The streams that the connections of an event loop may actually have open, whatever is announced. A single one
     /// may have as many as remain for the others. More are refused (REFUSED_STREAM, which clients may retry).
-    public var maxOpenStreamsPerLoop = AdmissionLimits.streamsPerLoop
+    public var maxOpenStreamsPerLoop = ClientLimits.streamsPerLoop
     /// The budget for unfinished requests and unread responses, for all clients of the process; may be shared with
     /// other servers.
-    public var memory = MemoryBudget(limit: AdmissionLimits.defaultBudget) {
-        didSet { laneBudgets = Lane.budgets(within: memory.limit) }
+    public var memory = MemoryBudget(limit: ClientLimits.defaultBudget) {
+        didSet {
+            (streamWindow, connectionWindow) = (Int32(memory.parts.streamWindow), Int32(memory.parts.connectionWindow))
+        }
     }
-    /// The budgets for the calls in progress, by ``Lane/Kind``.
-    private(set) var laneBudgets: [MemoryBudget] = Lane.budgets(within: AdmissionLimits.defaultBudget)
     /// Bytes of one request's headers, counted as RFC 9113 section 10.5.1 does: name, value and 32 for each.
     public var maxHeaderListBytes = 64 << 10
 
-    /// Flow-control window of a new stream, in bytes: what a client may send of a request before it is admitted.
-    public var streamWindow: Int32 = 128 << 10
-    /// The same for the whole connection: what a client may still send after the server has narrowed its windows.
-    public var connectionWindow: Int32 = 4 << 20
+    /// The flow-control windows of a new stream and of the connection, in bytes. They follow `memory`.
+    public var streamWindow: Int32 = Int32(ClientLimits.Budget(bytes: ClientLimits.defaultBudget).streamWindow)
+    public var connectionWindow: Int32 = Int32(ClientLimits.Budget(bytes: ClientLimits.defaultBudget).connectionWindow)
     /// Bytes put into one write to the socket.
     public var maxWriteBytes = 256 << 10
 

@@ -14,8 +14,8 @@ package struct MessageReader {
     package private(set) var bytes: [UInt8] = []
     /// Bytes were received after the end of the message.
     package private(set) var hasSurplus = false
-    /// The rest of the message may be long in coming, so the buffer keeps little room for it.
-    var isFrugal: Bool = false
+    /// In a server, the size that the buffer may have. Beyond it the buffer keeps little room for the rest.
+    var room: Int?
 
     package init() {}
 
@@ -59,7 +59,8 @@ package struct MessageReader {
             // An array would double beyond the message's end.
             if bytes.count + count > bytes.capacity {
                 let arrived: Int = bytes.count + count
-                bytes.reserveCapacity(min(length, isFrugal ? arrived + arrived / 4 : Self.growth * arrived))
+                let size: Int = room.map { arrived <= $0 ? $0 : arrived + arrived / 4 } ?? Self.growth * arrived
+                bytes.reserveCapacity(min(length, size))
             }
             bytes.append(contentsOf: chunk[index..<index + count])
             index += count

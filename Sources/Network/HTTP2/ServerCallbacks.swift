@@ -87,6 +87,8 @@ private func didReceive(_ frame: UnsafePointer<nghttp2_frame>, on server: Server
             server.didEndRequest(header.stream_id)
         } else if header.length == 0 {
             server.didReceiveIdleFrame()
+        } else if frame.pointee.data.padlen > 0 {
+            server.didReceivePadding(frame.pointee.data.padlen, on: header.stream_id)
         }
     case NGHTTP2_PING.rawValue:
         // SAFETY: see the head of the file; the payload is an array of eight bytes.

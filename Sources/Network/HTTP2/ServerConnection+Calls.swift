@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletConnections
 internal import NIOCore
 
@@ -23,6 +24,7 @@ extension ServerConnection {
             streams.append(ServerStream())
         }
         streams[slot].open(id: stream)
+        account.open(slot)
         openStreams += 1
         session.setSlot(slot, of: stream)
         head.reset()
@@ -62,8 +64,8 @@ extension ServerConnection {
         let deadline = head.timeout.map { now + $0 }
         streams[slot].endHeaders(
             method: head.method, encoding: head.encoding, deadline: deadline, metadata: metadata(),
-            metadataBytes: head.metadata.count, held: &heldRequestBytes)
-        if holdsTooMuch { return respond(to: slot, with: refusalOfRequest()) }
+            metadataBytes: head.metadata.count)
+        if !takesHeaders(of: slot) { return respond(to: slot, with: refusalOfRequest()) }
         if let deadline {
             if deadline <= now { return respond(to: slot, with: .deadlinePassed) }
             noteDeadline(deadline)
@@ -82,9 +84,8 @@ extension ServerConnection {
     /// Passes a request that is not gRPC to the service.
     private func openRequest(_ slot: Int) {
         streams[slot].endHeaders(
-            method: -1, encoding: .identity, deadline: nil, metadata: nil, metadataBytes: head.listBytes,
-            held: &heldRequestBytes)
-        if holdsTooMuch { return respond(to: slot, with: refusalOfRequest(), httpStatus: 429) }
+            method: -1, encoding: .identity, deadline: nil, metadata: nil, metadataBytes: head.listBytes)
+        if !takesHeaders(of: slot) { return respond(to: slot, with: refusalOfRequest(), httpStatus: 429) }
         streamEvents.append(.opened(streams[slot].beginExchange(head.request)))
         if hasNarrowWindows { openWindow(slot) }
     }
@@ -105,21 +106,38 @@ extension ServerConnection {
         if let slot, streams[slot].isExchange { return receiveMessages(slot, bytes) }
         // The stream's window opens with the call's admission.
         guard let slot else { return session.consume(bytes.count, of: nil) }
-        let arrival = streams[slot].receive(bytes, limit: configuration.maxMessageBytes, held: &heldRequestBytes)
+        let arrival = streams[slot].receive(bytes, limit: configuration.maxMessageBytes, room: account.window(of: slot))
         if case .surplus = arrival { session.consumeWithheld(bytes.count, of: stream) }
         session.consume(bytes.count, of: nil)
         guard streams[slot].isReceivingMessage else { return }
-        if streams[slot].place.isCounted { admittedBytesReceived += bytes.count }
-        if holdsTooMuch { return respond(to: slot, with: refusalOfRequest()) }
+        count(slot, moved: bytes.count)
         switch arrival {
-        case .nothing, .whole, .surplus: break
-        case .part: askForAdmission(slot)
-        case .refusal(let status): respond(to: slot, with: status)
+        case .nothing: return
+        // Its end nearly always follows at once.
+        case .whole, .surplus: guard holdsTooMuch else { return }
+        case .part: break
+        case .refusal(let status): return respond(to: slot, with: status)
+        }
+        askForAdmission(slot)
+        if account.isExcessive(slot, level) || cannotWait && account.waitsForCredit(slot) {
+            respond(to: slot, with: refusalOfRequest())
         }
     }
 
-    /// Whether unfinished requests take too much memory, although the client is slowed down.
-    var holdsTooMuch: Bool { !loop.memory.hasRoom(for: heldBytes - grantedBytes) }
+    /// Padding must not use up a request's credit. nghttp2 would return it only when it makes half of the window.
+    func didReceivePadding(_ count: Int, on stream: StreamID) {
+        guard let slot = session.slot(of: stream), streams[slot].isReceivingMessage else { return }
+        session.widenWindow(of: stream, by: Int32(count))
+    }
+
+    /// Whether too much has arrived unasked, although the client is slowed down.
+    var holdsTooMuch: Bool { account.held.unasked > level.unaskedShare }
+
+    private func takesHeaders(of slot: Int) -> Bool {
+        guard streams[slot].metadataBytes > 0 else { return true }
+        account.count(unasked: streams[slot].metadataBytes)
+        return !holdsTooMuch
+    }
 
     func refusalOfRequest() -> GRPCStatus {
         loop.service.refused(.requestMemory)
@@ -136,9 +154,10 @@ extension ServerConnection {
     /// Responds with trailers only. The stream is reset afterwards if the client is still sending.
     func respond(to slot: Int, with status: GRPCStatus, httpStatus: UInt16 = 200) {
         let stream = streams[slot].id
+        defer { count(slot) }
         guard streams[slot].isGRPC else {
             // This client expects no status after the body.
-            streams[slot].endStreaming(status, queued: &queuedResponseBytes)
+            streams[slot].endStreaming(status)
             return session.submitReset(stream, error: ErrorCode.enhanceYourCalm)
         }
         if streams[slot].isStreaming {
@@ -146,8 +165,8 @@ extension ServerConnection {
             return
         }
         let requestEnded = streams[slot].requestEnded
-        leaveLane(slot)
-        streams[slot].finish(held: &heldRequestBytes)
+        account.withdraw(slot)
+        streams[slot].finish()
         pings.noteServerSentData()
         let submitted = session.submitTrailersOnly(stream, httpStatus: httpStatus, status: status)
         if !submitted {
@@ -176,9 +195,9 @@ extension ServerConnection {
         if error != ErrorCode.noError, !isAnswered, !resets.take(now: now) { goAway("too_many_resets") }
         guard let slot else { return }
         if headSlot == slot { headSlot = -1 }
-        endReservation(slot)
-        leaveLane(slot)
-        if streams[slot].close(held: &heldRequestBytes, queued: &queuedResponseBytes) { cancellations.append(stream) }
+        account.close(slot)
+        if streams[slot].metadataBytes > 0 { account.count(unasked: -streams[slot].metadataBytes) }
+        if streams[slot].close() { cancellations.append(stream) }
         openStreams -= 1
         freeSlots.append(slot)
     }
@@ -204,10 +223,10 @@ extension ServerConnection {
         pings.noteServerSentData()
         streams[slot].hasSentData = true
         session.output.writeBytes(frameHeader)
-        if streams[slot].write(count, to: &session.output, queued: &queuedResponseBytes) {
+        if streams[slot].write(count, to: &session.output) {
             drained.append(streams[slot].id)
         }
-        hasWrittenResponses = true
+        self.count(slot, moved: count)
     }
 
     // MARK: Cancellation
@@ -294,5 +313,9 @@ extension GRPCStatus {
     package static let tooManyQueuedBytes = GRPCStatus(
         code: resourceExhausted,
         message: "martlet: no room for the response within --client-memory-bytes; a change may have been applied")
+    /// Its code lets etcd's clients resume a watch.
+    static let stalled: GRPCStatus = GRPCStatus(
+        code: unavailable, message: "martlet: no room for this stalled stream within --client-memory-bytes"
+    )
     package static let deadlinePassed = GRPCStatus(code: deadlineExceeded, message: "context deadline exceeded")
 }

@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import NIOCore
 public import NIOHTTP1
 
@@ -31,13 +32,14 @@ extension ServerConnection {
         let piece = OutgoingPayload(piece, encoding: hasPrefix && left == 0 ? streams[slot].encoding : .identity)
         guard queue(piece.bytes, in: slot, hasPrefix: hasPrefix) else {
             cancellations.append(stream)
-            return respond(to: slot, with: .tooManyQueuedBytes)
+            return respond(to: slot, with: streams[slot].isExchange ? .stalled : .tooManyQueuedBytes)
         }
         if streams[slot].send(piece, left: left) {
             beginBody(slot, isLong: true)
         } else if streams[slot].takeDeferral() {
             session.resumeBody(stream)
         }
+        count(slot)
     }
 
     /// Ends a streamed response successfully, after the queued messages. ``fail(_:code:message:)`` ends it with an
@@ -48,7 +50,7 @@ extension ServerConnection {
     }
 
     func endStreaming(_ slot: Int, _ status: GRPCStatus) {
-        streams[slot].endStreaming(status, queued: &queuedResponseBytes)
+        streams[slot].endStreaming(status)
         if streams[slot].takeDeferral() { session.resumeBody(streams[slot].id) }
     }
 
@@ -81,9 +83,11 @@ extension ServerConnection {
     /// Runs `body` on the request's side of a streaming call, and refuses the call if that throws.
     @discardableResult
     private func changeRequest<R>(_ slot: Int, _ body: (Exchange) throws(GRPCStatus) -> R) -> R? {
+        let before: Int = streams[slot].input
         do throws(GRPCStatus) {
-            let result = try streams[slot].withRequest(held: &heldRequestBytes, body)
-            guard !holdsTooMuch else { throw refusalOfRequest() }
+            let result = try streams[slot].withRequest(body)
+            count(slot)
+            guard streams[slot].input <= before || !account.isExcessive(slot, level) else { throw refusalOfRequest() }
             return result
         } catch {
             cancellations.append(streams[slot].id)
@@ -100,6 +104,8 @@ extension ServerConnection {
                 bytes, on: stream, encoding: encoding, limit: configuration.maxMessageBytes, into: &streamEvents)
             return exchange.isPaused
         }
+        // Requests do not excuse a client that leaves the responses unread.
+        if streams[slot].input > streams[slot].output { count(slot, moved: bytes.count) }
         session.consume(bytes.count, of: isPaused == true ? nil : stream)
     }
 
@@ -138,7 +144,7 @@ extension ServerConnection {
     /// The connection is lost: drops events that have not reached the service.
     func withdrawUnopenedStreams() {
         for case .opened(let call) in streamEvents {
-            if let slot = session.slot(of: call.stream) { streams[slot].finish(held: &heldRequestBytes) }
+            if let slot = session.slot(of: call.stream) { streams[slot].finish() }
         }
         streamEvents = []
     }

@@ -1,5 +1,6 @@
 internal import Base
 internal import Logging
+internal import MartletAdmission
 internal import MartletConnections
 public import NIOCore
 
@@ -9,10 +10,8 @@ public import NIOCore
 ///
 /// Invariants:
 /// 1. A slot in `streams` is open exactly while nghttp2 knows its stream (from `didBeginRequest` to `didCloseStream`).
-/// 2. `heldRequestBytes`, `queuedResponseBytes` and `reservedBytes` are the sums over all open slots, and counted with
-///   the loop's memory.
+/// 2. `account` has the bytes of all open slots, `collectedRequests` and the service's work; so has the loop's memory.
 /// 3. The service receives a call once, and its cancellation at most once and only before it has responded.
-/// 4. A lane counts the admitted requests that are still arriving, `collectedRequests`, and the service's work.
 public final class ServerConnection {
     /// Identifies the connection on its event loop; not reused for the next 2^32 connections.
     public let id: UInt32
@@ -30,48 +29,23 @@ public final class ServerConnection {
     var openStreams = 0 {
         didSet { loop.openStreams += openStreams - oldValue }
     }
-    var heldRequestBytes = 0 {
-        didSet { loop.memory.add(heldRequestBytes - oldValue) }
+    var account: ClientAccount {
+        didSet { loop.memory.add(account.held - exchange(&counted, with: account.held)) }
     }
-    var queuedResponseBytes = 0 {
-        didSet {
-            loop.memory.add(queuedResponseBytes - oldValue)
-            if uncountedBytes > 0, queuedResponseBytes <= uncountedBytes { uncountedBytes = 0 }
-        }
-    }
-    /// The part of one very large response that does not count: see `MemoryShare.charge(forResponse:)`.
-    private var uncountedBytes: Int = 0 {
-        didSet { loop.memory.add(oldValue - uncountedBytes) }
-    }
-    /// The part of `heldBytes` that there was room for when it was reserved. It is not judged again, or other clients
-    /// that come later would make this one's further calls fail.
-    private(set) var grantedBytes: Int = 0
-    /// By ``Lane/Kind``.
-    var lanes: [Lane]
+    private var counted: Holdings = Holdings()
     /// The sizes of the calls that were admitted since the last hand-over to the service.
     var collectedRequests: [Int] = []
     var hasNarrowWindows: Bool = false
     /// The loop asks the connection at intervals to admit its queued calls.
     var awaitsAdmission: Bool = false
-    var stallTimer: Scheduled<Void>?
-    /// Bytes of admitted requests that have arrived since that timer last fired.
-    var admittedBytesReceived: Int = 0
-    /// Whether that timer has seen progress since the last stall.
-    var hasResumed: Bool = false
-    /// How often the client has stalled after progress since its calls began to queue.
-    var stalls: Int = 0
-    /// Bytes kept free for responses that are being produced.
-    var reservedBytes = 0 {
-        didSet { loop.memory.add(reservedBytes - oldValue) }
+    /// A client whose streams block each other answers a ping, and one that only pauses does not. Nil before the ping.
+    var hasAnsweredProbe: Bool?
+    /// A request without credit has blocked the others. Further ones are refused at once, or each would do the same.
+    var cannotWait: Bool = false
+    /// While the channel is full: the bytes that its socket has not accepted, and when it last took output.
+    private(set) var blocked: (bytes: Int, since: NIODeadline)? {
+        didSet { loop.memory.add(Holdings(responses: (blocked?.bytes ?? 0) - (oldValue?.bytes ?? 0))) }
     }
-    /// Bytes written to the channel that the socket has not accepted.
-    private var bufferedBytes = 0 {
-        didSet { loop.memory.add(bufferedBytes - oldValue) }
-    }
-    /// When the client last made progress while data waits for it; nil when none waits.
-    private(set) var blockedSince: NIODeadline?
-    /// Bytes of responses, not only of pings and the like, have been written since the last `updateBacklog()`.
-    var hasWrittenResponses = false
     /// Slots of responses that were queued since the last write.
     private var unsentResponses: [Int] = []
     /// The headers being received, and the slot of their stream; -1 when they are ignored.
@@ -87,7 +61,7 @@ public final class ServerConnection {
     var drained: [StreamID] = []
     /// Streams whose responses were complete before their requests had ended.
     var refusedEarly: [StreamID] = []
-    /// When the bytes being processed were received.
+    /// When the event that is being processed began.
     var now: NIODeadline
     var deadlineTimer = DeadlineTimer()
     var pings: PingPolicy
@@ -119,7 +93,7 @@ public final class ServerConnection {
         limitsPings = !(isSecure && takesHTTP)
         self.id = id
         self.loop = loop
-        lanes = loop.laneShares.map { Lane(share: $0) }
+        account = ClientAccount(loop.configuration.memory.parts, largestMessage: loop.configuration.maxMessageBytes)
         self.takesHTTP = takesHTTP && loop.service.takesHTTP
         self.context = context
         let configuration = loop.configuration
@@ -159,70 +133,18 @@ public final class ServerConnection {
         let message = OutgoingPayload(message, encoding: streams[slot].encoding)
         guard queue(message.bytes, in: slot) else { return respond(to: slot, with: .tooManyQueuedBytes) }
         streams[slot].respond(message)
+        count(slot)
         unsentResponses.append(slot)
-        beginBody(slot, isLong: message.bytes.count > Self.shortResponseBytes)
+        beginBody(slot, isLong: message.bytes.count > ClientLimits.frameBytes)
     }
 
-    /// A response of this size is one frame, and is sent before those that take turns.
-    private static let shortResponseBytes = 16 << 10
-
+    /// - Parameter isLong: a short response is sent before the long ones, which take turns.
     func beginBody(_ slot: Int, isLong: Bool) {
         let stream = streams[slot].id
         if isLong { session.takeTurns(stream) }
         if !session.submitResponse(stream, slot: slot, isGzip: streams[slot].encoding == .gzip) {
             session.submitReset(stream, error: ErrorCode.cancel)
         }
-    }
-
-    /// Keeps `bytes` of the client's share of the memory free for the call's next messages, in place of what was kept
-    /// before. A service asks before it produces output that can wait. Queuing a message ends the reservation.
-    /// - Returns: false when there is no room now; nothing has changed then.
-    public func reserve(_ bytes: Int, for stream: StreamID) -> Bool {
-        guard let slot = streamingSlot(stream) else { return true }
-        let more: Int = loop.memory.charge(forResponse: bytes) - streams[slot].reservedBytes
-        guard more <= 0 || loop.memory.hasRoomToSpare(for: heldBytes + more, adding: more) else { return false }
-        hold(bytes, for: stream)
-        return true
-    }
-
-    /// Like ``reserve(_:for:)``, for bytes that the service has in memory already.
-    public func hold(_ bytes: Int, for stream: StreamID) {
-        guard let slot = streamingSlot(stream) else { return }
-        let charge: Int = loop.memory.charge(forResponse: bytes)
-        grantedBytes = max(0, grantedBytes + charge - streams[slot].reservedBytes)
-        reservedBytes += charge - streams[slot].reservedBytes
-        streams[slot].reservedBytes = charge
-    }
-
-    func endReservation(_ slot: Int) {
-        guard streams[slot].reservedBytes > 0 else { return }
-        reservedBytes -= streams[slot].reservedBytes
-        streams[slot].reservedBytes = 0
-    }
-
-    /// Bytes that the server holds in memory for the client.
-    var heldBytes: Int { heldRequestBytes + queuedResponseBytes - uncountedBytes + reservedBytes + bufferedBytes }
-
-    /// Counts a message that is about to be queued.
-    /// - Returns: false when there is no room for it.
-    func queue(_ message: ArraySlice<UInt8>, in slot: Int, hasPrefix: Bool = true) -> Bool {
-        endReservation(slot)
-        let bytes = message.count + (hasPrefix ? MessageReader.prefixBytes : 0)
-        let charge: Int = uncountedBytes == 0 ? loop.memory.charge(forResponse: bytes) : bytes
-        let share: Int = heldBytes + charge - grantedBytes
-        // The long response to a change cannot wait, and cannot be made again. So it may exceed its client's share.
-        let isLong: Bool = bytes > Self.shortResponseBytes
-        let hasRoom: Bool =
-            share <= 0 || loop.memory.hasRoom(for: share, adding: charge)
-            || isLong && loop.memory.left - charge >= configuration.memory.limit / 8
-        guard message.count <= UInt32.max, hasRoom else {
-            loop.service.refused(.responseMemory)
-            return false
-        }
-        if charge < bytes { uncountedBytes = bytes - charge }
-        if isLong { grantedBytes += max(0, min(share, charge)) }
-        queuedResponseBytes += bytes
-        return true
     }
 
     /// Queues a successful response that is part of a larger array.
@@ -273,7 +195,7 @@ public final class ServerConnection {
         keepalivePingSent = nil
         let heldBefore = longHeaders.heldBytes
         let input = longHeaders.filter(buffer) { didReceiveIdleFrame() }
-        if longHeaders.heldBytes != heldBefore { heldRequestBytes += longHeaders.heldBytes - heldBefore }
+        if longHeaders.heldBytes != heldBefore { account.count(unasked: longHeaders.heldBytes - heldBefore) }
         do {
             try session.receive(input)
         } catch {
@@ -282,10 +204,13 @@ public final class ServerConnection {
         if longHeaders.holdsBlock, holdsTooMuch { goAway("too_many_header_bytes") }
     }
 
+    /// A read has taken the time at its beginning.
+    func readClock() { if !isReading, let context { now = context.eventLoop.now } }
+
     func endOfRead() {
         isReading = false
-        adjustWindows()
         guard context != nil else { return }
+        adjustWindows()
         withdrawCancelledCalls()
         reportCancellations()
         if !calls.isEmpty {
@@ -314,6 +239,8 @@ public final class ServerConnection {
         guard let context, !isWriting, !isClosing, !isSilent || isSentAway else { return }
         isWriting = true
         defer { isWriting = false }
+        readClock()
+        if blocked != nil, context.channel.isWritable { blocked = nil }
         do throws(HTTP2Error) {
             var unsent = Session.Unsent.anyFrames
             while unsent != .nothing && context.channel.isWritable && context.channel.isActive {
@@ -340,20 +267,11 @@ public final class ServerConnection {
     /// Records how much data waits for the client, and since when.
     private func updateBacklog() {
         // The channel's own buffer matters only when it is full.
-        let isBlocked = context.map { !$0.channel.isWritable } ?? false
-        if isBlocked || bufferedBytes > 0 {
-            let buffered = try? context?.channel.syncOptions?.getOption(.bufferedWritableBytes)
-            bufferedBytes = isBlocked ? buffered ?? 0 : 0
+        if let channel = context?.channel, !channel.isWritable {
+            blocked = ((try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0, blocked?.since ?? now)
         }
-        if queuedResponseBytes + bufferedBytes == 0 {
-            blockedSince = nil
-        } else {
-            if hasWrittenResponses || blockedSince == nil { blockedSince = context?.eventLoop.now }
-            // Queued responses are slices of arrays shared with other clients, which could not be freed.
-            for slot in unsentResponses { streams[slot].detachResponse() }
-        }
-        hasWrittenResponses = false
-        grantedBytes = min(grantedBytes, heldBytes - heldRequestBytes)
+        // Queued responses are slices of arrays shared with other clients, which could not be freed.
+        for slot in unsentResponses where streams[slot].output > 0 { streams[slot].detachResponse() }
         // There may be many idle connections.
         unsentResponses.removeAll(keepingCapacity: unsentResponses.capacity <= 256)
     }
@@ -365,20 +283,18 @@ public final class ServerConnection {
         isClosing = true
         keepaliveTask?.cancel()
         deadlineTimer.cancel()
-        stallTimer?.cancel()
         releaseCollected()
-        for slot in streams.indices { leaveLane(slot) }
-        for lane in lanes.indices { lanes[lane].queue = [] }
-        hasNarrowWindows = false
+        for slot in streams.indices { account.close(slot) }
+        account.count(unasked: -account.held.unasked)
         withdrawCancelledCalls()
         reportCancellations()
         withdrawUnopenedStreams()
         // Calls that have not reached the service need no cancellation.
         for call in calls {
-            if let slot = session.slot(of: call.stream) { streams[slot].finish(held: &heldRequestBytes) }
+            if let slot = session.slot(of: call.stream) { streams[slot].finish() }
         }
         for slot in streams.indices where streams[slot].isHandedOver || streams[slot].isStreaming {
-            streams[slot].finish(held: &heldRequestBytes)
+            streams[slot].finish()
             loop.service.cancelled(streams[slot].id, on: self)
         }
         loop.unregister(self)
@@ -386,11 +302,7 @@ public final class ServerConnection {
         streams = []
         calls = []
         openStreams = 0
-        heldRequestBytes = 0
-        queuedResponseBytes = 0
-        reservedBytes = 0
-        bufferedBytes = 0
-        blockedSince = nil
+        blocked = nil
         unsentResponses = []
     }
 
@@ -429,6 +341,7 @@ public final class ServerConnection {
 
     /// The payloads of our own pings.
     private static let drainPing: UInt64 = 0x6d61_7274_6472_6169
+    static let probePing: UInt64 = 0x6d61_7274_7072_6f62
     private static let keepalivePing: UInt64 = 0x6d61_7274_6b65_6570
     /// How long a client may take to show that it has seen the first notice.
     private static let drainNotice = TimeAmount.seconds(1)
@@ -462,6 +375,7 @@ public final class ServerConnection {
     func didReceivePing(_ payload: UInt64, isAcknowledgement: Bool) {
         if isAcknowledgement {
             if payload == Self.drainPing { endDrainNotice() }
+            if payload == Self.probePing { hasAnsweredProbe? = true }
             return
         }
         let answersData = pings.serverSentData

@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import MartletConnections
 internal import NIOCore
 
@@ -11,8 +12,6 @@ final class ServerLoop {
 
     /// The connections' share of the memory for all clients.
     let memory: MemoryShare
-    /// The same for the calls in progress, by ``Lane/Kind``.
-    let laneShares: [MemoryShare]
     /// Open streams of all connections; see ``isFair(_:of:limit:)``.
     var openStreams = 0
 
@@ -33,23 +32,9 @@ final class ServerLoop {
         self.service = service
         self.configuration = configuration
         paths = PathTable(service: service)
-        memory = MemoryShare(of: configuration.memory)
-        laneShares = configuration.laneBudgets.map { MemoryShare(of: $0) }
-        let bound = NIOLoopBound(WeakLoop(loop: self), eventLoop: eventLoop)
-        memory.whenShort { [eventLoop] in eventLoop.execute { bound.value.loop?.disconnectIdlest() } }
-    }
-
-    private struct WeakLoop {
-        weak var loop: ServerLoop?
-    }
-
-    /// If memory is short, disconnects the client that has not read its waiting data for the longest time.
-    private func disconnectIdlest() {
-        guard memory.isShort else { return }
-        let idle = connections.values.compactMap { connection in connection.blockedSince.map { ($0, connection) } }
-        guard let (since, connection) = idle.min(by: { $0.0 < $1.0 }), eventLoop.now - since >= MemoryShare.patience
-        else { return }
-        connection.close()
+        memory = MemoryShare(of: configuration.memory, on: eventLoop)
+        memory.findStalled = { [weak self] level in self?.connections.values.compactMap { $0.findStalled(level) } ?? []
+        }
     }
 
     /// Registers a connection under an ID that the last 2^32 connections of this loop did not have.
@@ -80,12 +65,10 @@ final class ServerLoop {
     }
 
     /// Whether one connection may use `share` of a resource of which all connections use `all`, its own share included:
-    /// at most as much as remains; see ``MemoryShare/hasRoom(for:adding:)``.
+    /// at most as much as remains.
     static func isFair(_ share: Int, of all: Int, limit: Int) -> Bool { share <= limit - all }
 
-    var hasWaitingConnections: Bool { !waiting.isEmpty }
-
-    /// Any event loop may make room in a lane, so the connections ask again at intervals.
+    /// Any event loop may free memory, so the connections ask again at intervals.
     func awaitAdmission(_ connection: ServerConnection) {
         guard !connection.awaitsAdmission else { return }
         connection.awaitsAdmission = true
@@ -94,15 +77,14 @@ final class ServerLoop {
     }
 
     private func scheduleAdmission() {
-        // A crowd that waits for a member without a leader takes a fixed part of the loop's time.
-        let delay: TimeAmount = .milliseconds(2) + .microseconds(10 * Int64(waiting.count))
+        let delay: TimeAmount = .nanoseconds(ClientLimits.retryDelay(waiters: waiting.count))
         eventLoop.assumeIsolated().scheduleTask(in: delay) { [self] in
             var served: [ServerConnection] = []
             var passedOver: [ServerConnection] = []
             for connection in waiting {
-                let hasAdmitted: Bool = connection.admitQueued()
-                if hasAdmitted || !connection.hasQueuedCalls { connection.endOfRead() }
-                connection.awaitsAdmission = connection.hasQueuedCalls
+                let hasAdmitted: Bool = connection.admitWaiting()
+                if hasAdmitted || !connection.account.isWaiting { connection.endOfRead() }
+                connection.awaitsAdmission = connection.account.isWaiting
                 guard connection.awaitsAdmission else { continue }
                 if hasAdmitted { served.append(connection) } else { passedOver.append(connection) }
             }

@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import NIOCore
 internal import NIOHTTP1
 
@@ -40,17 +41,19 @@ struct ServerStream {
     var deadline: NIODeadline?
     var metadata: CallMetadata?
     /// Counted on the connection as long as the stream is open.
-    private var metadataBytes = 0
-    /// See ``ServerConnection/reserve(_:for:)``.
-    var reservedBytes = 0
-    /// Set with the client's END_STREAM.
-    var requestEnded = false
-    /// The length that a unary request has announced.
-    private(set) var requestBytes: Int = 0
-    var place: LanePlace = .none
-    /// The client has got the window for its whole request.
-    var hasOpenWindow: Bool = false
+    private(set) var metadataBytes = 0
+    /// Bytes of messages in memory, in each direction.
+    private(set) var input: Int = 0
+    private(set) var output: Int = 0
+    private(set) var request: ClientAccount.Request = ClientAccount.Request()
+    /// What has been added to the client's initial window.
+    var widened: Int = 0
 
+    /// Set with the client's END_STREAM.
+    var requestEnded: Bool {
+        get { request.isComplete }
+        set { request.isComplete = newValue }
+    }
     var isReceivingMessage: Bool {
         if case .receivingMessage = state { true } else { false }
     }
@@ -100,23 +103,19 @@ struct ServerStream {
     mutating func open(id: StreamID) {
         precondition(!isOpen)
         self.id = id
-        requestEnded = false
         hasSentData = false
-        (requestBytes, hasOpenWindow) = (0, false)
+        (request, widened) = (ClientAccount.Request(), 0)
         state = .receivingHeaders
     }
 
     /// The headers are complete and valid.
-    /// - Parameters:
-    ///   - metadataBytes: how much memory `metadata` takes.
-    ///   - held: the bytes of unfinished requests on the connection, kept up to date here and below.
+    /// - Parameter metadataBytes: how much memory `metadata` takes.
     mutating func endHeaders(
-        method: Int, encoding: MessageEncoding, deadline: NIODeadline?, metadata: CallMetadata?, metadataBytes: Int,
-        held: inout Int
+        method: Int, encoding: MessageEncoding, deadline: NIODeadline?, metadata: CallMetadata?, metadataBytes: Int
     ) {
         guard case .receivingHeaders = state else { preconditionFailure("headers end in \(state)") }
         self.metadataBytes = metadataBytes
-        held += metadataBytes
+        request.isCompressed = encoding != .identity
         self.method = method
         self.encoding = encoding
         self.deadline = deadline
@@ -124,19 +123,19 @@ struct ServerStream {
         state = .receivingMessage(MessageReader())
     }
 
-    mutating func receive<Chunk: RandomAccessCollection<UInt8>>(_ chunk: Chunk, limit: Int, held: inout Int) -> Arrival
+    /// - Parameter room: the size that the buffer may have.
+    mutating func receive<Chunk: RandomAccessCollection<UInt8>>(_ chunk: Chunk, limit: Int, room: Int) -> Arrival
     where Chunk.Index == Int {
         // Taken out of the enum and put back, so that the message buffer is not copied.
         switch replaceState(with: .finished) {
         case .receivingMessage(var reader):
-            held -= reader.heldBytes
-            reader.isFrugal = !place.isCounted
+            reader.room = room
             let tooLarge = reader.append(chunk, limit: limit)
-            held += reader.heldBytes
+            input = reader.bytes.count <= room ? reader.bytes.count : reader.heldBytes
             state = .receivingMessage(reader)
             if let tooLarge { return .refusal(.messageTooLarge(tooLarge, limit: limit)) }
             guard let length = reader.announcedBytes else { return .nothing }
-            requestBytes = length
+            (request.length, request.arrived) = (length, reader.bytes.count)
             return reader.hasSurplus ? .surplus : reader.isComplete ? .whole : .part
         case .finished:
             return .nothing
@@ -146,11 +145,11 @@ struct ServerStream {
     }
 
     /// Takes the call for the service, after the client's END_STREAM.
-    mutating func endRequest(limit: Int, held: inout Int) -> Result<UnaryCall, GRPCStatus> {
+    mutating func endRequest(limit: Int) -> Result<UnaryCall, GRPCStatus> {
         guard case .receivingMessage(let reader) = replaceState(with: .finished) else {
             preconditionFailure("a call is admitted that has ended")
         }
-        held -= reader.heldBytes
+        input = 0
         guard reader.isComplete else {
             return .failure(GRPCStatus(code: GRPCStatus.unknown, message: reader.isEmpty ? "EOF" : "unexpected EOF"))
         }
@@ -172,6 +171,7 @@ struct ServerStream {
     mutating func respond(_ message: OutgoingPayload) {
         guard case .handedOver = state else { preconditionFailure("a response in \(state)") }
         metadata = nil
+        output = message.bytes.count + MessageReader.prefixBytes
         state = .responding(
             MessageWriter(piece: message.bytes, ofMessage: message.bytes.count, isCompressed: message.isCompressed))
     }
@@ -195,10 +195,9 @@ struct ServerStream {
     }
 
     /// Ends a streamed response that has begun. An error drops what has not been sent.
-    /// - Parameter queued: the bytes of responses that the connection has in memory, kept up to date here and below.
-    mutating func endStreaming(_ status: GRPCStatus, queued: inout Int) {
+    mutating func endStreaming(_ status: GRPCStatus) {
         withStreamedResponse { response in
-            if status.code != GRPCStatus.ok { queued -= response.dropQueued() }
+            if status.code != GRPCStatus.ok { _ = response.dropQueued() }
             response.end(status)
         }
     }
@@ -216,10 +215,11 @@ struct ServerStream {
         // Taken out of the enum and put back, so that the queue is not copied.
         switch replaceState(with: .finished) {
         case .streaming(var response):
-            defer { state = .streaming(response) }
+            defer { (state, output) = (.streaming(response), response.held) }
             return body(&response)
         case .exchanging(let exchange):
             state = .exchanging(exchange)
+            defer { output = exchange.response.held }
             return body(&exchange.response)
         case .free, .receivingHeaders, .receivingMessage, .handedOver, .responding, .finished:
             preconditionFailure("no streamed response")
@@ -240,13 +240,9 @@ struct ServerStream {
     mutating func beginResponse() { withStreamedResponse { $0.begin() } }
 
     /// Modifies the request side of an open streaming call. Input after the call's end is dropped.
-    /// - Parameter held: the bytes of unfinished requests on the connection, kept up to date here.
-    mutating func withRequest<R>(
-        held: inout Int, _ body: (Exchange) throws(GRPCStatus) -> R
-    ) throws(GRPCStatus) -> R? {
+    mutating func withRequest<R>(_ body: (Exchange) throws(GRPCStatus) -> R) throws(GRPCStatus) -> R? {
         guard case .exchanging(let exchange) = state else { preconditionFailure("no streaming call") }
-        let heldBefore = exchange.heldBytes
-        defer { held += exchange.heldBytes - heldBefore }
+        defer { input = exchange.heldBytes }
         return exchange.isOpen ? try body(exchange) : nil
     }
 
@@ -258,25 +254,26 @@ struct ServerStream {
         case .streaming, .exchanging:
             return withStreamedResponse { $0.nextFrame(limit: limit) }
         case .free, .receivingHeaders, .receivingMessage, .handedOver, .finished:
-            return .last(0, .success)
+            // The response has been dropped, and the stream is about to be reset.
+            return .wait
         }
     }
 
     /// Moves the next `count` bytes of the response to `output`.
     /// - Returns: true when the service may send more: the response is streamed, and all queued messages have been
     ///   sent.
-    mutating func write(_ count: Int, to output: inout ByteBuffer, queued: inout Int) -> Bool {
+    mutating func write(_ count: Int, to output: inout ByteBuffer) -> Bool {
         switch replaceState(with: .finished) {
         case .responding(var body):
             body.write(count, to: &output)
-            if body.remaining > 0 { state = .responding(body) } else { queued -= body.bytes }
+            if body.remaining > 0 { state = .responding(body) } else { self.output = 0 }
             return false
         case .streaming(var response):
-            queued -= response.write(count, to: &output)
+            self.output -= response.write(count, to: &output)
             state = .streaming(response)
             return response.awaitsMore
         case .exchanging(let exchange):
-            queued -= exchange.response.write(count, to: &output)
+            self.output -= exchange.response.write(count, to: &output)
             state = .exchanging(exchange)
             return exchange.response.awaitsMore
         case .free, .receivingHeaders, .receivingMessage, .handedOver, .finished:
@@ -284,42 +281,16 @@ struct ServerStream {
         }
     }
 
-    /// The response consists of trailers only.
-    mutating func finish(held: inout Int) {
-        switch replaceState(with: .finished) {
-        case .receivingMessage(let reader): held -= reader.heldBytes
-        case .exchanging(let exchange): held -= exchange.heldBytes
-        case .free, .receivingHeaders, .handedOver, .responding, .streaming, .finished: break
-        }
-        metadata = nil
-    }
+    /// Drops all messages: only trailers follow.
+    mutating func finish() { (state, metadata, input, output) = (.finished, nil, 0, 0) }
 
     /// The stream is closed.
     /// - Returns: true when the service has the call and must be notified.
-    mutating func close(held: inout Int, queued: inout Int) -> Bool {
-        metadata = nil
-        held -= metadataBytes
-        metadataBytes = 0
-        deadline = nil
-        switch replaceState(with: .free) {
-        case .receivingMessage(let reader):
-            held -= reader.heldBytes
-            return false
-        case .responding(let body):
-            queued -= body.bytes
-            return false
-        case .streaming(let response):
-            queued -= response.held
-            return response.status == nil
-        case .exchanging(let exchange):
-            held -= exchange.heldBytes
-            queued -= exchange.response.held
-            return exchange.isOpen
-        case .handedOver:
-            return true
-        case .free, .receivingHeaders, .finished:
-            return false
-        }
+    mutating func close() -> Bool {
+        let isServed: Bool = awaitsResponse && !isReceivingMessage
+        finish()
+        (state, metadataBytes, deadline) = (.free, 0, nil)
+        return isServed
     }
 
     private mutating func replaceState(with next: State) -> State {

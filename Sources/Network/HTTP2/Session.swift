@@ -175,6 +175,12 @@ final class Session {
         return withFields(fields) { nghttp2_submit_trailer(session, stream, $0, $1) } == 0
     }
 
+    /// Submits the status in place of the rest of a body.
+    func submitTrailers(_ stream: StreamID, _ status: GRPCStatus) { _ = Self.submitTrailers(pointer, stream, status) }
+
+    /// Whether the other side's window for the whole connection is open.
+    var hasSendWindow: Bool { nghttp2_session_get_remote_window_size(pointer) > 0 }
+
     private static func submitSuccessTrailers(_ session: OpaquePointer?, _ stream: StreamID) -> Bool {
         // SAFETY: see `submitTrailers`.
         var trailer = field("grpc-status", "0")

@@ -1,6 +1,7 @@
 package import Base
 internal import FoundationEssentials
 package import Logging
+internal import MartletAdmission
 package import MartletConnections
 internal import MartletEtcdProto
 package import MartletHTTP2
@@ -46,7 +47,7 @@ package final class GRPCProxy: Sendable {
         let boxes: [NIOLoopBoundBox<Upstream?>] = group.makeIterator().map { .makeEmptyBox(eventLoop: $0) }
         var client: ClientConfiguration = settings.client
         // Responses that are still arriving are outside the budget, so they get as much again.
-        client.maxIncompleteBytes = settings.server.memory.limit / boxes.count
+        client.maxIncompleteBytes = settings.server.memory.parts.bytes / boxes.count
         let upstream: @Sendable (any EventLoop) -> Upstream = { [client] loop in
             guard let box = boxes.first(where: { $0.eventLoop === loop }) else {
                 preconditionFailure("a loop of another group")

@@ -1,5 +1,6 @@
 internal import Base
 internal import FoundationEssentials
+internal import MartletAdmission
 internal import MartletConnections
 internal import MartletEtcdProto
 internal import MartletHTTP2
@@ -70,7 +71,7 @@ final class ProxyService: GRPCService {
         self.settings = settings
         self.upstream = upstream
         self.counters = counters
-        self.memory = MemoryShare(of: memory)
+        self.memory = MemoryShare(of: memory, on: upstream.loop)
         namespace = Namespace(prefix: Data(settings.namespace.utf8))
         feeds = WatchFeeds(upstream, namespace, counters, fragmentBytes: settings.maxRequestBytes)
         renewals = Renewals(upstream, counters)
@@ -117,14 +118,13 @@ final class ProxyService: GRPCService {
                 continue
             }
             let isLasting: Bool = definition.serverStreaming || ["Lock", "Campaign"].contains(definition.name)
-            let bytes: Int = request.count + AdmissionLimits.callBytes
-            guard !isLasting || memory.hasRoom(for: lastingBytes[connection.id, default: 0] + bytes, adding: bytes)
-            else {
+            let bytes: Int = request.count + ClientLimits.callBytes
+            guard !isLasting || lastingBytes[connection.id, default: 0] + bytes <= memory.level.unaskedShare else {
                 downstream.end(GRPCStatus(code: GRPCStatus.resourceExhausted, message: "etcdserver: too many requests"))
                 continue
             }
-            memory.add(bytes)
             if isLasting {
+                memory.add(Holdings(unasked: bytes))
                 lastingBytes[connection.id]? += bytes
             } else {
                 connection.beginWork(requestBytes: request.count)
@@ -132,8 +132,8 @@ final class ProxyService: GRPCService {
             calls[CallKey(connection: connection.id, stream: call.stream)] = Relay(
                 call, request, path, isStreamed: definition.serverStreaming, downstream
             ) { [unowned self] in
-                memory.add(-bytes)
                 if isLasting {
+                    memory.add(Holdings(unasked: -bytes))
                     lastingBytes[connection.id]? -= bytes
                 } else {
                     connection.endWork(requestBytes: request.count)

@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import Base
 internal import Logging
 public import MartletClientAPI
@@ -178,6 +179,7 @@ extension ServerConfiguration {
         // For fewer, waking a thread costs more than reading them.
         member.plannedRangeRows = 64
         member.clientMemoryBytes = clientServer.memoryLimit
+        member.maxWaitingRequests = ClientLimits.Budget(bytes: member.clientMemoryBytes).requests
         member.name = name
         member.dataDirectory = resolvedDataDirectory
         member.walDirectory = walDirectory.isEmpty ? nil : walDirectory

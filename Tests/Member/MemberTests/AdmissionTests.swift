@@ -1,6 +1,7 @@
 import Base
 import ClusterSimulation
 import Foundation
+import MartletAdmission
 import MartletAuth
 import MartletEtcdProto
 import MartletMVCC
@@ -189,7 +190,7 @@ import Testing
     @Test func aFloodOfHeldRequestsIsRefused() throws {
         let cluster = try SimulatedCluster(3)
         cluster.cutOff = [0]
-        let last = UInt64(AdmissionLimits.requests)
+        let last = UInt64(ClientLimits.requests)
         cluster[0].post((0...last).map { ClientRequest(callID: $0, body: .status) })
         try cluster.step()
         #expect(cluster[0].answered == 1 && cluster[0].responses[last] == .failure(.tooManyRequests))

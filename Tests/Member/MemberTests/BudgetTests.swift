@@ -1,5 +1,6 @@
 import Base
 import ClusterSimulation
+import MartletAdmission
 import MartletApply
 import MartletEtcdProto
 import MartletMVCC
@@ -171,7 +172,7 @@ import Testing
         member.post(try (0..<rows).map { ClientRequest(callID: UInt64($0), body: try KV.put("k\($0)", "v")) })
         #expect(member.run { $0.answered == rows })
         for i in 0..<rows { _ = member.takeResponse(UInt64(i)) }
-        let limit = UInt64(AdmissionLimits.awaitedHashes)
+        let limit = UInt64(ClientLimits.awaitedHashes)
         let deadline = member.clock.now() + .milliseconds(1)
         member.post(
             (0...limit).map {

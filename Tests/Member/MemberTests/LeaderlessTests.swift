@@ -1,5 +1,6 @@
 import Base
 import ClusterSimulation
+import MartletAdmission
 import MartletApply
 import MartletEtcdProto
 import MartletMemberCore
@@ -223,7 +224,7 @@ import Testing
     @Test("Promotions that wait are counted among the requests")
     func promotionsAreLimited() throws {
         let (cluster, i) = try alone()
-        let limit = AdmissionLimits.requests
+        let limit = ClientLimits.requests
         let promotion = ClientRequest.Body.memberPromote(MemberID(77), forwarded: false)
         cluster[i].post((0...limit).map { ClientRequest(callID: UInt64($0), body: promotion) })
         try cluster.step()

@@ -1,6 +1,7 @@
 import Base
 import ClusterSimulation
 import Foundation
+import MartletAdmission
 import MartletEtcdProto
 import MartletMemberCore
 import MartletMemberRuntime
@@ -128,7 +129,7 @@ import Testing
 
     /// Beyond their limit the event loops read no renewals, and the member refuses other requests.
     @Test func aBacklogCostsNoLease() throws {
-        let cluster = try started { $0.maxWaitingRequests = AdmissionLimits.renewalsPerLoop }
+        let cluster = try started { $0.maxWaitingRequests = ClientLimits.renewalsPerLoop }
         let leader = try #require(cluster.leader)
         for (id, key): (Int64, String) in [(1, "early"), (2, "unread"), (3, "left")] {
             try put(key, lease: try grant(id, 3, at: leader, cluster), at: leader, cluster)
@@ -136,7 +137,7 @@ import Testing
         try pass(.milliseconds(2_400), cluster)
         cluster.paused = Set(0..<3).subtracting([leader])
         let body: ClientRequest.Body = .lease(LeaseRequest(.keepAlive, of: LeaseID(1)))
-        let calls = (0...AdmissionLimits.renewalsPerLoop).map { ClientRequest(callID: 100 + UInt64($0), body: body) }
+        let calls = (0...ClientLimits.renewalsPerLoop).map { ClientRequest(callID: 100 + UInt64($0), body: body) }
         cluster[leader].post(calls)
         try pass(.milliseconds(1_200), cluster)
         #expect(cluster[leader].responses.isEmpty, "none is refused")

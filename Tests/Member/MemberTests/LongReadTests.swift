@@ -1,6 +1,7 @@
 import Base
 import ClusterSimulation
 import Foundation
+import MartletAdmission
 import MartletEtcdProto
 import MartletMemberCore
 import MartletMemberRuntime

@@ -286,6 +286,26 @@ extension Etcdserverpb_WatchResponse {
         #expect(watches.hub.watcherCount == 0)
     }
 
+    @Test func onlyUnreadAnswersKeepAStreamFromTakingRequests() throws {
+        var limits = WatchLimits()
+        (limits.unsentBytes, limits.queuedRequests) = (100, 3)
+        let watches = try TestWatches(limits: limits)
+        let stream = watches.hub.open()
+        for _ in 0..<3 {
+            #expect(watches.hub.takesRequests(stream))
+            watches.hub.receive(watch("k", from: 1), on: stream)
+            try watches.store.put("k", String(repeating: "v", count: 1000))
+            for _ in 0..<3 {
+                try watches.runMember()
+                try watches.runHub()
+            }
+        }
+        #expect(watches.take(stream).count { $0.created } == 3 && watches.hub.unsyncedCount > 0)
+        #expect(!watches.hub.takesRequests(stream))
+        watches.hub.drained(stream)
+        #expect(watches.hub.takesRequests(stream))
+    }
+
     /// A store with wrong data may have had more revisions than the one that replaces it: the next changes would have
     /// numbers that the watches have passed.
     @Test(arguments: [true, false]) func olderStoresEndSubscriptions(isOlder: Bool) throws {

@@ -1,5 +1,6 @@
 import Base
 import Foundation
+import MartletAdmission
 import MartletClientAPI
 import MartletConnections
 import MartletEtcdProto

@@ -1,6 +1,7 @@
 import Base
 import Foundation
 import HTTP2TestSupport
+import MartletAdmission
 import MartletConnections
 import MartletHTTP2
 import NIOCore
@@ -112,41 +113,21 @@ private let calm: UInt32 = 11
         #expect(CallResult(try connection.send(Call.unary(25, echo, [1])), stream: 25).grpc == "0")
     }
 
-    @Test func limitsUnfinishedRequests() throws {
+    @Test("An unfinished request counts with what has arrived, and a mere announcement does not", arguments: [0, 3000])
+    func limitsUnfinishedRequests(arrived: Int) throws {
         var configuration = HTTP2ServerConfiguration()
         configuration.memory = MemoryBudget(limit: 20_000)
         let connection = try RawConnection(configuration)
         _ = try connection.send(Frame.hello)
-        var frames: [ReceivedFrame] = []
-        for index in 0..<5 {
-            let stream = UInt32(2 * index + 1)
-            let body = Call.message([UInt8](repeating: 1, count: 3000), length: 3001)
-            frames += try connection.send(Frame.headers(stream, Call.fields(echo)) + Frame.data(stream, body))
-        }
-        let statuses = (0..<5).map { CallResult(frames, stream: UInt32(2 * $0 + 1)).grpc }
-        #expect(statuses == [nil, nil, nil, "8", "8"])
-        // The others are still good, and make room when they end.
-        #expect(CallResult(try connection.send(Frame.data(1, [1], end: true))).grpc == "0")
-        var late = try connection.send(Call.unary(11, echo, [UInt8](repeating: 2, count: 3000)))
-        // So small a budget has room for one call at a time, and two that never end are ahead of this one.
-        late += try connection.advance(MemoryShare.patience * 3)
-        #expect(CallResult(late, stream: 11).grpc == "0")
-    }
-
-    @Test("An unfinished request counts with its whole buffer, and a mere announcement with nothing")
-    func buffersCount() throws {
-        var configuration = HTTP2ServerConfiguration()
-        configuration.memory = MemoryBudget(limit: 20_000)
-        let connection = try RawConnection(configuration)
-        _ = try connection.send(Frame.hello)
-        let statuses = try [0, 0, 0, 3000, 3000, 3000].enumerated().map { index, arrived in
-            let stream = UInt32(2 * index + 1)
-            let body = Call.message(pattern(arrived), length: 8000)
+        let statuses = try stride(from: UInt32(1), to: 10, by: 2).map { stream in
+            let body = Call.message(pattern(arrived), length: 3001)
             let frames = try connection.send(Frame.headers(stream, Call.fields(echo)) + Frame.data(stream, body))
             return CallResult(frames, stream: stream).grpc
         }
-        #expect(statuses == [nil, nil, nil, nil, nil, "8"])
-        #expect(connection.service.refusals == [.requestMemory])
+        #expect(statuses == [nil, nil, nil] + (arrived == 0 ? [nil, nil] : ["8", "8"]))
+        #expect(connection.service.refusals == (arrived == 0 ? [] : [.requestMemory, .requestMemory]))
+        // The others are still good.
+        #expect(CallResult(try connection.send(Frame.data(1, pattern(3001 - arrived), end: true))).grpc == "0")
     }
 
     /// Each of these would have all that there is for the connections of a loop.
@@ -185,13 +166,13 @@ private let calm: UInt32 = 11
             taken.append(100 - Set(refused.map(\.stream)).count)
             greedy.append(connection)
         }
-        // Half of all for the first, half of what is left for the next, and so on.
-        #expect(zip(taken, [50, 25, 12, 6]).allSatisfy { abs($0 - $1) <= 2 }, "\(taken)")
+        // Each gets a part of what is left.
+        #expect(taken == taken.sorted(by: >) && taken[0] > 30 && taken.reduce(0, +) < 100, "\(taken)")
         #expect(CallResult(try polite.send(Call.unary(1, echo, [1, 2, 3]))).grpc == "0")
         // What one had is there for others when it has gone.
         try greedy[0].channel.close().wait()
         polite.loop.run()
-        let late = (0..<20).map { UInt32(2 * $0 + 201) }
+        let late = (0..<10).map { UInt32(2 * $0 + 201) }
         let frames = try late.flatMap { try greedy[3].send(greed.call($0)) }
         #expect(!frames.contains { $0.fields["grpc-status"] == "8" || $0.type == 3 && $0.payload.last == 7 })
     }
@@ -207,42 +188,28 @@ private let calm: UInt32 = 11
             try connection.send(Call.unary(UInt32(2 * index + 1), TestService.Method.size.path, [0, 0, 3, 0xe8]))
         }
         let refused = frames.count { $0.fields["grpc-status"] == "8" }
-        #expect(abs(refused - 50) <= 2, "\(refused)")
+        #expect(abs(refused - 45) <= 2, "\(refused)")
     }
 
-    @Test("When memory is short the client goes that has taken nothing for longest, however much it pings")
-    func pingsAreNoProgress() throws {
+    @Test("When memory runs out, the largest holder loses the streams that stand still, whatever else it does")
+    func progressIsThatOfTheStream() throws {
         var configuration = HTTP2ServerConfiguration()
-        configuration.memory = MemoryBudget(limit: 100_000)
+        configuration.memory = MemoryBudget(limit: 1_000_000)
         configuration.keepaliveMinTime = .zero
-        let polite = try RawConnection(configuration)
-        _ = try polite.send(Frame.hello)
-        let greedy = try (0..<3).map { _ in
-            polite.loop.advanceTime(by: .seconds(1))
-            let connection = try RawConnection(beside: polite)
-            _ = try connection.send(Frame.preface + Frame.settings([(4, 0)]))
-            for index in 0..<100 {
-                _ = try connection.send(
-                    Call.unary(UInt32(2 * index + 1), TestService.Method.size.path, [0, 0, 3, 0xe8]))
-            }
-            return connection
+        let reading = try RawConnection(configuration)
+        let (large, small) = (try RawConnection(beside: reading), try RawConnection(beside: reading))
+        for (connection, bytes) in [(reading, 400_000), (large, 300_000), (small, 100_000)] {
+            _ = try connection.send(Frame.preface + Frame.settings([(4, 100)]) + Frame.windowUpdate(0, 1 << 20))
+            _ = try connection.send(Call.unary(1, TestService.Method.size.path, size(bytes)))
         }
-        #expect(greedy.map(\.isOpen) == [true, true, true])
-        for index in 0..<10 {
-            polite.loop.advanceTime(by: .seconds(1))
-            for connection in greedy { _ = try connection.send(Frame.ping()) }
-            // The oldest takes some of an answer now and then, so it stays.
-            _ = try greedy[0].send(Frame.windowUpdate(UInt32(2 * index + 1), 100))
+        var frames: [ReceivedFrame] = []
+        for second in 1...10 as ClosedRange<UInt32> {
+            #expect(CallResult(try reading.send(Frame.windowUpdate(1, 20_000))).grpc == nil)
+            frames += try large.advance(.seconds(1)) + large.send(Frame.ping() + Call.unary(2 * second + 1, echo, [1]))
+            #expect(CallResult(frames, stream: 2 * second + 1).grpc == "0")
+            #expect(CallResult(frames).grpc == (second > 5 ? "14" : nil))
         }
-        #expect(greedy.map(\.isOpen) == [true, true, true])
-        // Somebody is looked for 100 ms after the last time at the earliest, of the process's own time.
-        var stream: UInt32 = 1
-        while greedy[1].isOpen, stream < 1000 {
-            Thread.sleep(forTimeInterval: 0.01)
-            #expect(CallResult(try polite.send(Call.unary(stream, echo, [1])), stream: stream).grpc == "0")
-            stream += 2
-        }
-        #expect(greedy.map(\.isOpen) == [true, false, true])
+        #expect(try small.received().isEmpty && reading.service.refusals == [.responseMemory])
     }
 
     /// A client that opens no window gets no more than the limit queued.
@@ -252,17 +219,17 @@ private let calm: UInt32 = 11
         let connection = try RawConnection(configuration)
         _ = try connection.send(Frame.preface + Frame.settings([(4, 0)]))
         var frames: [ReceivedFrame] = []
-        for index in 0..<12 {
+        for index in 0..<14 {
             frames += try connection.send(
                 Call.unary(UInt32(2 * index + 1), TestService.Method.size.path, [0, 0, 0x27, 0x10]))
         }
-        let statuses = (0..<12).map { CallResult(frames, stream: UInt32(2 * $0 + 1)).grpc }
-        #expect(statuses == Array(repeating: nil, count: 9) + ["8", "8", "8"])
+        let statuses = (0..<14).map { CallResult(frames, stream: UInt32(2 * $0 + 1)).grpc }
+        #expect(statuses == Array(repeating: nil, count: 11) + ["8", "8", "8"])
         // Resets make room again.
-        for index in 0..<9 { _ = try connection.send(Frame.reset(UInt32(2 * index + 1))) }
+        for index in 0..<12 { _ = try connection.send(Frame.reset(UInt32(2 * index + 1))) }
         _ = try connection.send(Frame.settings([(4, 65_535)]))
-        let late = try connection.send(Call.unary(25, TestService.Method.size.path, [0, 0, 0x27, 0x10]))
-        #expect(CallResult(late, stream: 25).body.count == 10_005)
+        let late = try connection.send(Call.unary(29, TestService.Method.size.path, [0, 0, 0x27, 0x10]))
+        #expect(CallResult(late, stream: 29).body.count == 10_005)
     }
 
     /// A response larger than the window goes out as the client opens it, byte for byte.

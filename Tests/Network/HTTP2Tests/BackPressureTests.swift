@@ -14,12 +14,13 @@ import Testing
         var configuration = HTTP2ServerConfiguration()
         configuration.memory = MemoryBudget(limit: Self.budget)
         (configuration.streamWindow, configuration.connectionWindow) = (65_535, 128 << 10)
+        configuration.maxMessageBytes = Self.budget / 16
         let client = InterleavingClient(try RawConnection(configuration))
         client.connection.service.remembersCalls = false
         return client
     }
 
-    @Test(arguments: UInt64(0)..<8) func everyBurstIsServedWithinTheLanes(seed: UInt64) throws {
+    @Test(arguments: UInt64(0)..<8) func everyBurstIsServedWithinTheShares(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let first = try client()
         let service = first.connection.service
@@ -37,7 +38,7 @@ import Testing
             if round > 100 { service.finishWork(random.next(below: 8)) }
         }
         #expect(clients.allSatisfy { $0.isDone && Set($0.statuses.values) == ["0"] }, "seed \(seed)")
-        #expect(most < Self.budget / 4 && service.refusals.isEmpty, "seed \(seed)")
+        #expect(most < Self.budget / 4 * 3 && service.refusals.isEmpty, "seed \(seed)")
         for client in clients { try client.exchange() }
         #expect(clients.allSatisfy { $0.initialWindow == 65_535 }, "seed \(seed)")
     }
@@ -46,7 +47,7 @@ import Testing
         let greedy = try client()
         for _ in 0..<100 { greedy.call(.work, bytes: 100_000) }
         for _ in 0..<50 { try greedy.exchange() }
-        #expect(greedy.initialWindow < 65_535 && greedy.connection.service.working.count < 5)
+        #expect(greedy.initialWindow < 65_535 && greedy.connection.service.working.count < 12)
         let small = greedy.call(.echo, bytes: 5000)
         let other = InterleavingClient(try RawConnection(beside: greedy.connection))
         other.call(.work, bytes: 100_000)
@@ -81,53 +82,81 @@ import Testing
         #expect(greedy.statuses == [chat: "0"])
     }
 
-    @Test func requestsThatNeverArriveGiveUpTheirRoom() throws {
+    @Test func requestsThatDoNotArriveKeepNobodyOut() throws {
         let honest = try client()
         let announcement = Frame.headers(1, Call.fields(TestService.Method.work.path))
-        let silent = try RawConnection(beside: honest.connection)
-        _ = try silent.send(Frame.hello + announcement + Frame.data(1, Call.message([], length: 600_000)))
+        let silent = try (0..<40).map { _ in try RawConnection(beside: honest.connection) }
+        for other in silent {
+            _ = try other.send(Frame.hello + announcement + Frame.data(1, Call.message([], length: 200_000)))
+        }
         honest.call(.work, bytes: 100_000)
-        for _ in 0..<10 { try honest.exchange() }
-        #expect(silent.service.working.isEmpty)
-        silent.loop.advanceTime(by: .milliseconds(300))
-        for _ in 0..<10 { try honest.exchange() }
-        #expect(silent.service.working.map(\.bytes) == [100_000])
+        for _ in 0..<3 { try honest.exchange() }
+        #expect(honest.connection.service.working.map(\.bytes) == [100_000])
         // A client that is merely slow still gets its call through.
-        for part in 0..<60 { _ = try silent.send(Frame.data(1, pattern(10_000), end: part == 59)) }
-        _ = try silent.advance(.milliseconds(3))
-        #expect(silent.service.working.map(\.bytes) == [100_000, 600_000])
+        _ = try silent[0].advance(.seconds(60))
+        for part in 0..<20 { _ = try silent[0].send(Frame.data(1, pattern(10_000), end: part == 19)) }
+        #expect(honest.connection.service.working.map(\.bytes) == [100_000, 200_000])
     }
 
-    /// The large lane has room for three of these requests at a time, so stall by stall they would take 1.8 s.
-    @Test func aProxyThatKeepsTheOrderOfFramesGetsAllItsWindows() throws {
+    @Test func callsThatWaitForALeaderKeepNoOtherConnectionWaiting() throws {
+        let quiet = try client()
+        let crowd = try (0..<8).map { _ in InterleavingClient(try RawConnection(beside: quiet.connection)) }
+        for client in crowd {
+            for _ in 0..<150 { client.call(.work, bytes: 10) }
+            try client.exchange()
+        }
+        quiet.call(.work, bytes: 10)
+        let status = quiet.call(.echo, bytes: 10)
+        try quiet.exchange()
+        #expect(quiet.statuses == [status: "0"] && quiet.connection.service.working.count < 8 * 150)
+    }
+
+    @Test(arguments: [8, 40]) func aProxyThatKeepsTheOrderOfFramesIsRefusedOnlyAboveItsShare(calls: Int) throws {
         let proxy = try client()
         proxy.keepsOrder = true
-        for _ in 0..<20 { proxy.call(.work, bytes: 80_000) }
-        let start = proxy.connection.loop.now
-        for _ in 0..<2000 where !proxy.isDone {
+        for _ in 0..<calls { proxy.call(.work, bytes: 80_000) }
+        for _ in 0..<200 where !proxy.isDone {
+            try proxy.exchange()
+            proxy.connection.service.finishWork()
+            proxy.connection.loop.advanceTime(by: .milliseconds(100))
+        }
+        #expect(proxy.isDone && Set(proxy.statuses.values) == (calls == 8 ? ["0"] : ["0", "8"]))
+        // The next burst does not stand still first.
+        for _ in 0..<calls { proxy.call(.work, bytes: 80_000) }
+        for _ in 0..<200 where !proxy.isDone {
             try proxy.exchange()
             proxy.connection.service.finishWork()
         }
-        #expect(proxy.isDone && Set(proxy.statuses.values) == ["0"])
-        #expect(proxy.connection.loop.now - start < .milliseconds(1400))
+        #expect(proxy.isDone)
+    }
+
+    @Test func aClientThatPausesAboveItsShareLosesNothing() throws {
+        let client = try client()
+        for _ in 0..<40 { client.call(.work, bytes: 80_000) }
+        for round in 0..<200 where !client.isDone {
+            try client.exchange()
+            client.connection.service.finishWork()
+            if round == 5 { client.connection.loop.advanceTime(by: .seconds(60)) }
+        }
+        #expect(client.isDone && Set(client.statuses.values) == ["0"])
     }
 
     @Test func waitingCallsEndByResetDeadlineAndClose() throws {
         let client = try client()
         let (connection, path) = (client.connection, TestService.Method.work.path)
-        let hundred = stride(from: UInt32(1), to: 200, by: 2).flatMap { Call.unary($0, path, [1]) }
-        _ = try connection.send(Frame.hello + hundred)
+        let calls = stride(from: UInt32(1), to: 400, by: 2).flatMap { Call.unary($0, path, [1]) }
+        _ = try connection.send(Frame.hello + calls)
         let admitted = connection.service.working.count
-        #expect((20..<50).contains(admitted))
-        _ = try connection.send(Call.unary(201, path, [1], [("grpc-timeout", "50m")]) + Frame.reset(199))
-        #expect(CallResult(try connection.advance(.milliseconds(50)), stream: 201).grpc == "4")
+        #expect((100..<150).contains(admitted))
+        _ = try connection.send(Call.unary(401, path, [1], [("grpc-timeout", "50m")]) + Frame.reset(399))
+        #expect(CallResult(try connection.advance(.milliseconds(50)), stream: 401).grpc == "4")
         #expect(connection.service.cancelled.isEmpty)
         try connection.channel.close().wait()
         connection.loop.advanceTime(by: .milliseconds(10))
         #expect(connection.service.cancelled.count == admitted)
         connection.service.finishWork()
         let next = try RawConnection(beside: connection)
-        _ = try next.send(Frame.hello + hundred)
+        _ = try next.send(Frame.hello + calls)
         #expect(next.service.working.count == admitted)
     }
 
@@ -142,6 +171,6 @@ import Testing
         }
         _ = try connection.send(calls)
         _ = try connection.advance(.milliseconds(100))
-        #expect((1...4).contains(connection.service.working.count))
+        #expect((1...10).contains(connection.service.working.count))
     }
 }

@@ -86,29 +86,23 @@ import Testing
         _ = try second.send(Frame.hello + Call.unary(1, TestService.Method.hold.path, [1]))
         let waiting = try #require(second.service.connection)
         #expect(!waiting.reserve(300_000, for: 1))
-        // Of those that cannot wait, one more fits.
-        let others = try (0..<2).map { _ in try RawConnection(beside: first) }
-        let statuses = try others.map {
-            CallResult(try $0.send(Frame.hello + Call.unary(1, sized, size(300_000)))).grpc
-        }
-        #expect(statuses == [nil, "8"])
-        // The first client now holds more than is free.
+        #expect(CallResult(try second.send(Call.unary(3, sized, size(300_000))), stream: 3).grpc == "8")
+        #expect(CallResult(try second.send(Call.unary(5, sized, size(5000))), stream: 5).grpc == "0")
         frames += try first.send(Call.unary(3, sized, size(1000)))
         frames += try first.send(Frame.windowUpdate(0, 1 << 20) + Frame.windowUpdate(1, 1 << 20))
         #expect(CallResult(frames).body == Call.message(pattern(300_000)) && CallResult(frames, stream: 3).grpc == "0")
-        _ = try others[0].send(Frame.reset(1))
         #expect(waiting.reserve(300_000, for: 1))
     }
 
     @Test func longResponsesThatCannotWaitMayExceedTheShare() throws {
         var configuration = HTTP2ServerConfiguration()
-        configuration.memory = MemoryBudget(limit: 200_000)
+        configuration.memory = MemoryBudget(limit: 400_000)
         let client = try RawConnection(configuration)
         _ = try client.send(Frame.preface + Frame.settings([(4, 0)]))
-        let statuses = try stride(from: UInt32(1), to: 20, by: 2).map { stream in
+        let statuses = try stride(from: UInt32(1), to: 40, by: 2).map { stream in
             CallResult(try client.send(Call.unary(stream, sized, size(20_000))), stream: stream).grpc
         }
-        #expect(statuses.dropLast(2).allSatisfy { $0 == nil } && statuses.last == "8")
+        #expect(statuses.prefix(13).allSatisfy { $0 == nil } && statuses.last == "8")
     }
 
     @Test func reservationsStopBeforeResponsesAreRefused() throws {
@@ -120,7 +114,7 @@ import Testing
         for stream in streams { _ = try client.send(Call.unary(UInt32(stream), TestService.Method.hold.path, [1])) }
         let connection = try #require(client.service.connection)
         let admitted = streams.filter { connection.reserve(1000, for: $0) }
-        #expect((40...45).contains(admitted.count))
+        #expect((24...26).contains(admitted.count))
         for stream in admitted { connection.respond(stream, message: pattern(1000)[...]) }
         // What cannot wait still has room.
         #expect(try client.send(Call.unary(201, sized, size(3000))).allSatisfy { $0.fields["grpc-status"] == nil })

@@ -4,7 +4,7 @@ enum LayerRules {
     /// Modules that say the same on every run: no clock, file, task, thread or lock, and no library.
     static let pure: Set<String> = [
         "ProtoJSON", "RaftCore", "RaftProto", "Backend", "MVCC", "Watch", "Leasing", "Integrity", "Auth", "Apply",
-        "MemberCore",
+        "MemberCore", "Admission",
     ]
 
     private static let standard: Set<String> = ["Swift"]
@@ -12,6 +12,7 @@ enum LayerRules {
 
     static let allowed: [String: Set<String>] = [
         "Base": ["CCRC32C", "Synchronization"],
+        "Admission": [],
         "Platform": ["Base", "Synchronization"],
         "PlatformLinux": [
             "Base", "Platform", "CCrypt", "CResolv", "CMalloc", "CFileSystem", "Glibc", "Synchronization",
@@ -35,14 +36,16 @@ enum LayerRules {
         "Auth": ["Base", "Platform", "Backend", "MVCC", "EtcdProto"],
         "Apply": ["Base", "RaftCore", "RaftProto", "Backend", "MVCC", "Leasing", "Auth", "Membership", "EtcdProto"],
         "MemberCore": [
-            "Base", "Platform", "RaftCore", "Backend", "MVCC", "Watch", "Leasing", "Integrity", "Auth", "Membership",
+            "Admission", "Base", "Platform", "RaftCore", "Backend", "MVCC", "Watch", "Leasing", "Integrity", "Auth",
+            "Membership",
             "Apply", "EtcdProto", "SwiftProtobuf",
         ],
         "MemberRuntime": [
-            "Base", "Platform", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt", "Backend", "MVCC", "Integrity",
+            "Admission", "Base", "Platform", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt", "Backend", "MVCC",
+            "Integrity",
             "Auth", "Membership", "Apply", "MemberCore", "EtcdProto", "Logging", "Synchronization",
         ],
-        "Connections": sockets.union(["Dispatch", "Glibc", "Logging", "Synchronization"]),
+        "Connections": sockets.union(["Admission", "Dispatch", "Glibc", "Logging", "Synchronization"]),
         "TLS": sockets.union([
             "Base", "Platform", "Connections", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "_CryptoExtras", "Dispatch",
             "Glibc", "Logging", "Synchronization",
@@ -51,19 +54,22 @@ enum LayerRules {
             "Base", "Platform", "RaftCore", "RaftProto", "Backend", "Integrity", "Membership", "MemberCore",
             "Connections", "TLS", "EtcdProto", "Logging", "Synchronization",
         ]),
-        "HTTP2": sockets.union(["Base", "Connections", "CNGHTTP2", "CZlib", "Logging", "Synchronization"]),
+        "HTTP2": sockets.union(["Admission", "Base", "Connections", "CNGHTTP2", "CZlib", "Logging", "Synchronization"]),
         "ClientAPI": sockets.union([
-            "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity", "Connections", "TLS",
+            "Admission", "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity",
+            "Connections", "TLS",
             "HTTP2", "EtcdProto", "ProtoJSON", "SwiftProtobuf", "NIOWebSocket", "Crypto", "_CryptoExtras", "SwiftASN1",
             "Logging", "Tracing", "FoundationEssentials", "Synchronization", "Usage", "PlatformLinux",
         ]),
         "OTLP": ["Base", "Connections", "HTTP2", "EtcdProto", "NIOCore", "Logging", "Tracing", "Synchronization"],
         "Proxy": sockets.union([
-            "Base", "EtcdProto", "Connections", "TLS", "HTTP2", "SwiftProtobuf", "Logging", "FoundationEssentials",
+            "Admission", "Base", "EtcdProto", "Connections", "TLS", "HTTP2", "SwiftProtobuf", "Logging",
+            "FoundationEssentials",
             "Glibc", "Synchronization",
         ]),
         "ServerCore": sockets.union([
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "MemberCore", "MemberRuntime", "Membership",
+            "Admission", "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "MemberCore", "MemberRuntime",
+            "Membership",
             "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "SwiftProtobuf", "Logging", "Tracing",
             "FoundationEssentials", "Synchronization", "CConsole",
         ]),
@@ -72,7 +78,8 @@ enum LayerRules {
             "ServerCore", "Logging", "ServiceLifecycle", "Synchronization",
         ],
         "martlet": [
-            "Base", "Platform", "PlatformLinux", "MemberCore", "HTTP2", "ServerCore", "Connections", "TLS", "Proxy",
+            "Admission", "Base", "Platform", "PlatformLinux", "MemberCore", "HTTP2", "ServerCore", "Connections", "TLS",
+            "Proxy",
             "NIOCore", "NIOPosix", "Logging", "CLibYAML",
             "Dispatch", "FoundationEssentials", "Glibc", "Synchronization",
         ],

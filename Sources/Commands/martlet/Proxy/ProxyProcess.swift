@@ -2,6 +2,7 @@ internal import Base
 internal import FoundationEssentials
 internal import Glibc
 internal import Logging
+internal import MartletAdmission
 internal import MartletConnections
 internal import MartletHTTP2
 internal import MartletPlatformLinux
@@ -132,7 +133,8 @@ struct ProxyProcess {
         if flags.number("max-concurrent-streams") > 0 {
             settings.server.maxConcurrentStreams = UInt32(flags.number("max-concurrent-streams"))
         }
-        let memory: Int = min(max(flags.number("client-memory-bytes"), 32 * settings.maxRequestBytes), 1 << 50)
+        let memory: Int = ClientLimits.budget(
+            flags.number("client-memory-bytes"), largestMessage: settings.maxRequestBytes)
         settings.server.memory = MemoryBudget(limit: memory)
         settings.server.keepaliveMinTime = time("grpc-keepalive-min-time") ?? .zero
         settings.server.keepaliveInterval = max(time("grpc-keepalive-interval") ?? never, .seconds(1))

@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import Platform
 
 /// The bytes of its clients' changes that a member has between proposal and application. Whatever is in the log is
@@ -24,7 +25,7 @@ struct ChangeWindow {
 
     init(size: Int) {
         precondition(size > 0, "no change would be proposed")
-        (self.size, smallRoom) = (size, min(size, MemberLimits.smallChangesBytes))
+        (self.size, smallRoom) = (size, min(size, ClientLimits.smallChangesBytes))
     }
 
     static func cost(of bytes: Int) -> Int { bytes + overhead }

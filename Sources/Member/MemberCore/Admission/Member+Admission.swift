@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletApply
 internal import MartletEtcdProto
 internal import MartletMembership
@@ -120,7 +121,7 @@ extension Member {
     var isWindowOpen: Bool { admission.window.isOpen && !isBackendBehind && !isApplyBehind }
 
     /// The window forgets changes that take long, so it alone would let the unapplied entries grow.
-    private var isApplyBehind: Bool { context.node.committed - context.node.applied > AdmissionLimits.unappliedEntries }
+    private var isApplyBehind: Bool { context.node.committed - context.node.applied > ClientLimits.unappliedEntries }
 
     /// Lets the changes go on that the window has room for. The member's state judges them again.
     func releaseChanges() {
@@ -168,7 +169,7 @@ extension Member {
 extension MemberContext {
     /// Counts a refusal.
     /// - Returns: the client's error.
-    func refusal(_ reason: RefusalReason) -> EtcdError {
+    func refusal(_ reason: RefusalCause) -> EtcdError {
         metrics.refusals[reason, default: 0] += 1
         return .tooManyRequests
     }

@@ -1,4 +1,5 @@
 package import Base
+internal import MartletAdmission
 internal import MartletApply
 package import MartletBackend
 public import MartletEtcdProto
@@ -30,7 +31,7 @@ struct IntegrityChecks {
     var hasEnteredQuarantine = false
 
     init(_ configuration: MemberConfiguration, now: Instant) {
-        hashes = StoreHashes(limit: AdmissionLimits.awaitedHashes, now: now)
+        hashes = StoreHashes(limit: ClientLimits.awaitedHashes, now: now)
         state = DataIntegrity(
             IntegrityConfiguration(
                 comparisonInterval: configuration.corruptionCheckInterval,

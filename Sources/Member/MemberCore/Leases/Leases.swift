@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletApply
 internal import MartletEtcdProto
 internal import MartletLeasing
@@ -78,7 +79,7 @@ struct Leases {
     /// - Parameter waitingReads: the requests that wait for a read index. From half of their limit on, an event loop
     ///   may leave further renewals unread.
     mutating func proposeDue(waitingReads: Int, _ context: MemberContext) {
-        if waitingReads > AdmissionLimits.renewalsPerLoop / 2 { lessor.renewalsAreDelayed(at: context.now) }
+        if waitingReads > ClientLimits.renewalsPerLoop / 2 { lessor.renewalsAreDelayed(at: context.now) }
         let due = lessor.takeDue(at: context.now)
         if due.isEmpty { return }
         assert(

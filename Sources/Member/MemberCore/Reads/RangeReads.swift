@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import Base
 internal import MartletApply
 internal import MartletEtcdProto
@@ -13,7 +14,7 @@ struct RangeReads {
     private let sliceUnits: Int
     private var cold: ColdRows
     private var queue = ReadQueue()
-    /// See `AdmissionLimits`.
+    /// See `ClientLimits`.
     private let unfinishedBytes: Int
     private let keptBytes: Int
     private var pinnedRevisions = RevisionPins()
@@ -27,8 +28,8 @@ struct RangeReads {
     init(_ configuration: MemberConfiguration, now: Instant) {
         precondition(configuration.readSlice > 0, "no read would make progress")
         sliceUnits = configuration.readSlice
-        unfinishedBytes = AdmissionLimits.unfinishedResponseBytes(of: configuration.clientMemoryBytes)
-        keptBytes = AdmissionLimits.keptRangeBytes(of: configuration.clientMemoryBytes)
+        unfinishedBytes = ClientLimits.Budget(bytes: configuration.clientMemoryBytes).unfinishedResponses
+        keptBytes = ClientLimits.Budget(bytes: configuration.clientMemoryBytes).keptRange
         plannedRows = configuration.plannedRangeRows
         nextSlice = now
         cold = ColdRows(now: now)

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
@@ -130,7 +131,7 @@ struct ReadQueue {
 
     /// Ends a read at its next slice. Most cancellations are of other calls, so old ones make room.
     mutating func cancel(_ address: RequestToken) {
-        if cancelled.count >= AdmissionLimits.requests { cancelled = [] }
+        if cancelled.count >= ClientLimits.requests { cancelled = [] }
         cancelled.insert(address)
     }
 

@@ -1,4 +1,5 @@
 package import Base
+internal import MartletAdmission
 internal import MartletApply
 package import MartletBackend
 package import MartletEtcdProto
@@ -157,7 +158,7 @@ struct BackendCommits {
     mutating func requestCopy(
         for address: RequestToken, toHash: Bool, _ context: MemberContext
     ) throws(EtcdError) {
-        guard copies.count + copiesUnderWay < AdmissionLimits.awaitedCopies else { throw context.refusal(.maintenance) }
+        guard copies.count + copiesUnderWay < ClientLimits.awaitedCopies else { throw context.refusal(.maintenance) }
         copies.append(
             BackendCopyOrder(
                 address: address, index: context.applier.backend.consistentIndex,
@@ -187,7 +188,7 @@ struct BackendCommits {
         copiesUnderWay += ready.count
         let backend = context.applier.backend
         assert(copies.allSatisfy { $0.index <= backend.consistentIndex }, "a copy waits for what is not applied")
-        assert(copies.count + copiesUnderWay <= AdmissionLimits.awaitedCopies, "more copies than clients may wait for")
+        assert(copies.count + copiesUnderWay <= ClientLimits.awaitedCopies, "more copies than clients may wait for")
         return ready
     }
 

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletApply
 package import MartletBackend
 internal import MartletEtcdProto
@@ -34,7 +35,7 @@ struct Defragmentation {
     var awaitsCommit: Bool { if case .awaitingCommit = stage { true } else { isRequested } }
 
     mutating func accept(_ address: RequestToken, _ context: MemberContext) throws(EtcdError) {
-        guard waiting.count < AdmissionLimits.awaitedCopies else { throw context.refusal(.maintenance) }
+        guard waiting.count < ClientLimits.awaitedCopies else { throw context.refusal(.maintenance) }
         waiting.append((address, context.applier.store.compactRevision))
     }
 

@@ -1,4 +1,5 @@
 public import Base
+public import MartletAdmission
 public import MartletBackend
 public import MartletIntegrity
 
@@ -45,7 +46,7 @@ public struct MemberStatistics: Sendable {
     public var proposalsPending = 0
     public var proposalsFailed: UInt64 = 0
     /// Requests that a limit has refused.
-    public var refusals: [RefusalReason: UInt64] = [:]
+    public var refusals: [RefusalCause: UInt64] = [:]
     /// How long changes have waited for the window, in seconds; those that did not wait are left out.
     public var changeWaits: Histogram = Histogram(from: 0.001, doubling: 14)
     public var leaderChanges: UInt64 = 0

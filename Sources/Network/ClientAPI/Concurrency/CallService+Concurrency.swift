@@ -32,13 +32,13 @@ extension CallService {
         }
         let end: @Sendable (Result<[UInt8]?, any Error>) -> Void = { result in
             eventLoop.execute {
-                if !method.waitsForOtherCalls { bound.value.service.endWork(message.count, on: bound.value.connection) }
+                if !method.waitsForOtherCalls { bound.value.connection.endWork(requestBytes: message.count) }
                 bound.value.service.observe(method, of: bound.value.origin, request: message, result)
                 bound.value.service.composedEnded(
                     key, method, since: start, result, throughGateway: throughGateway, on: bound.value.connection)
             }
         }
-        if !method.waitsForOtherCalls { beginWork(message.count, on: connection) }
+        if !method.waitsForOtherCalls { connection.beginWork(requestBytes: message.count) }
         composed[key] = Task.detached {
             do {
                 end(

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 package import MartletConnections
 package import MartletHTTP2
 package import NIOCore
@@ -45,7 +46,7 @@ extension ServerConnection: CallConnection {
 /// The limits of the calls of one event loop.
 package struct CallLimits: Sendable {
     /// The memory budget for requests that are in progress.
-    package var memory = MemoryBudget(limit: AdmissionLimits.defaultBudget)
+    package var memory = MemoryBudget(limit: ClientLimits.defaultBudget)
     /// Operations in one list of a transaction. etcd: `--max-txn-ops`.
     package var txnOperations = 128
     /// Slower calls are logged. etcd: `--warning-unary-request-duration`.

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletConnections
 internal import MartletEtcdProto
 internal import MartletMVCC
@@ -19,7 +20,7 @@ private let readers: NIOThreadPool = {
 extension CallService {
     /// The call remains pending meanwhile.
     func read(_ plan: RangePlan, for callID: UInt64) {
-        let limit: Int = AdmissionLimits.keptRangeBytes(of: limits.memory.limit)
+        let limit: Int = limits.memory.parts.keptRange
         let result: EventLoopFuture<[UInt8]?> = readers.runIfActive(eventLoop: eventLoop) { plan.read(limit: limit) }
         result.assumeIsolated().whenComplete { [self] result in
             if let message = try? result.get() {

@@ -4,9 +4,6 @@ internal import NIOCore
 
 // Reads whose response finds no room. It is dropped, and read again when there is room: only its request waits.
 extension CallService {
-    /// Bytes. Smaller responses are queued in any case.
-    static var smallResponse: Int { 4 << 10 }
-
     /// - Returns: false when the response is to be sent now.
     func postpone(_ call: Call, responseBytes: Int) -> Bool {
         guard call.mayBePostponed, !call.connection.reserve(responseBytes, for: call.stream) else { return false }
@@ -14,11 +11,11 @@ extension CallService {
         _ = call.connection.reserve(0, for: call.stream)
         let key: CallKey = CallKey(connection: call.connection.id, stream: call.stream)
         postponed[key] = call
-        beginWork(call.requestBytes, on: call.connection)
+        call.connection.beginWork(requestBytes: call.requestBytes)
         waitingOutput.wait(key, on: call.connection, bytes: responseBytes) { [unowned self] in
             // An earlier waiter's turn may have ended this call.
             guard postponed.removeValue(forKey: key) != nil else { return }
-            endWork(call.requestBytes, on: call.connection)
+            call.connection.endWork(requestBytes: call.requestBytes)
             let again: UnaryCall = UnaryCall(
                 stream: call.stream, method: call.method.rawValue, message: call.message, deadline: call.deadline,
                 metadata: call.metadata)
@@ -34,7 +31,7 @@ extension CallService {
     /// - Returns: false when it was not postponed.
     func cancelPostponed(_ key: CallKey) -> Bool {
         guard let call = postponed.removeValue(forKey: key) else { return false }
-        endWork(call.requestBytes, on: call.connection)
+        call.connection.endWork(requestBytes: call.requestBytes)
         let now: NIODeadline = .now()
         let isLate: Bool = call.deadline.map { $0 <= now } ?? false
         counters.finish(call.method, isLate ? .deadlineExceeded : .cancelled, after: now - call.start)

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
@@ -7,7 +8,7 @@ internal import NIOPosix
 // Responses that take long to compute, on threads that may block.
 extension CallService {
     func workOut(_ work: @escaping @Sendable () throws(EtcdError) -> [UInt8], for call: Call) {
-        guard workUnderWay < AdmissionLimits.fileHashesPerLoop else {
+        guard workUnderWay < ClientLimits.fileHashesPerLoop else {
             return finish(call, .failure(refusal(.maintenance)))
         }
         workUnderWay += 1

@@ -1,5 +1,6 @@
-package import Base
+internal import Base
 package import Logging
+package import MartletAdmission
 internal import MartletBackend
 internal import MartletConnections
 package import MartletEtcdProto
@@ -69,7 +70,6 @@ package final class CallService<Connection: CallConnection> {
     private let siblings: @Sendable () -> EventLoopFuture<CallCounters>
     private var sink: LoopSink?
     var pendingCalls: PendingCalls<Waiter> = PendingCalls()
-    private let memory: MemoryShare
     private var cancellations: Set<CallKey> = []
     /// The cancellations for calls that read many keys, or that may wait in the member.
     var cancellable: [CallKey: ClientRequest] = [:]
@@ -113,7 +113,6 @@ package final class CallService<Connection: CallConnection> {
         observation = limits.observesCalls ? CallObservation(audit: limits.audit) : nil
         self.logger = logger
         self.siblings = siblings
-        memory = MemoryShare(of: limits.memory)
         waitingOutput = WaitingOutput(eventLoop: eventLoop)
         counters = CallCounters(measuresCalls: limits.measuresCalls)
         txnCheck = TxnCheck(operationLimit: limits.txnOperations)
@@ -252,27 +251,15 @@ extension CallService {
 
     /// Assigns an ID to a call that goes to the member.
     func register(_ call: Call) -> UInt64 {
-        beginWork(call.requestBytes, on: call.connection)
+        call.connection.beginWork(requestBytes: call.requestBytes)
         return pendingCalls.insert(.call(call))
     }
 
-    /// Counts a call in progress with its client and in the budget. The member copies only the changes within its
-    /// `ChangeWindow`.
-    func beginWork(_ requestBytes: Int, on connection: Connection) {
-        memory.add(requestBytes + AdmissionLimits.callBytes)
-        connection.beginWork(requestBytes: requestBytes)
-    }
-
-    func endWork(_ requestBytes: Int, on connection: Connection) {
-        memory.add(-requestBytes - AdmissionLimits.callBytes)
-        connection.endWork(requestBytes: requestBytes)
-    }
-
-    package func refused(_ reason: RefusalReason) { counters.refusals[reason, default: 0] += 1 }
+    package func refused(_ reason: RefusalCause) { counters.refusals[reason, default: 0] += 1 }
 
     /// Counts a refusal.
     /// - Returns: the client's error.
-    func refusal(_ reason: RefusalReason) -> EtcdError {
+    func refusal(_ reason: RefusalCause) -> EtcdError {
         refused(reason)
         return .tooManyRequests
     }
@@ -426,7 +413,7 @@ extension CallService {
         case .inner(let receive): receive(response, bytes)
         case .call(let call):
             observe(call, response, bytes, now)
-            endWork(call.requestBytes, on: call.connection)
+            call.connection.endWork(requestBytes: call.requestBytes)
             forgetCancellation(call)
             if isCancelled(call, now) {
                 response.snapshot?.copy.close()
@@ -438,7 +425,9 @@ extension CallService {
                 if isDraining, error == .canceled { error = .stopped }
                 call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
                 counters.finish(call.method, error.code, after: now - call.start)
-            } else if response.range.count > Self.smallResponse, postpone(call, responseBytes: response.range.count) {
+            } else if response.range.count > ClientLimits.smallResponseBytes,
+                postpone(call, responseBytes: response.range.count)
+            {
                 return
             } else if let snapshot = response.snapshot {
                 stream(snapshot, to: call)
@@ -499,7 +488,7 @@ extension CallService {
         case .inner(let receive): receive(.init(callID: callID, range: 0..<0, error: error), [])
         case .call(let call):
             observe(call.method, of: call.origin, request: call.message, .failure(error))
-            endWork(call.requestBytes, on: call.connection)
+            call.connection.endWork(requestBytes: call.requestBytes)
             forgetCancellation(call)
             call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             counters.finish(call.method, error.code)

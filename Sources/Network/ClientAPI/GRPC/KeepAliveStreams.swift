@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
@@ -27,7 +28,7 @@ final class KeepAliveStream<Connection: CallConnection> {
     /// - Parameter all: the renewals in progress on the event loop.
     func begin(among all: Int) {
         underWay += 1
-        guard all >= AdmissionLimits.renewalsPerLoop, !isPaused else { return }
+        guard all >= ClientLimits.renewalsPerLoop, !isPaused else { return }
         isPaused = true
         connection.pauseReading(key.stream)
     }
@@ -36,7 +37,7 @@ final class KeepAliveStream<Connection: CallConnection> {
     /// - Returns: whether the call is over with it.
     func finish(among all: Int) -> Bool {
         underWay -= 1
-        if isPaused, underWay == 0 || all <= AdmissionLimits.renewalsPerLoop / 2 {
+        if isPaused, underWay == 0 || all <= ClientLimits.renewalsPerLoop / 2 {
             isPaused = false
             connection.resumeReading(key.stream)
         }

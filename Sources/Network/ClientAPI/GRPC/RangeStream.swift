@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import MartletMVCC
@@ -16,9 +17,6 @@ extension CallService {
         /// The size of the last part.
         var partBytes: Int
     }
-
-    /// Bytes that are reserved for a part at most: the first part of a unary range is far larger than the others.
-    private static var usualPartBytes: Int { 2 << 20 }
 
     /// Sends a message that the member has read.
     /// - Parameter next: what follows; nil for the last message.
@@ -69,7 +67,7 @@ extension CallService {
     /// - Returns: false when the call is of another kind.
     func continueRange(_ key: CallKey) -> Bool {
         guard let stream = rangeStreams[key] else { return false }
-        let bytes = min(stream.partBytes, Self.usualPartBytes)
+        let bytes = min(stream.partBytes, ClientLimits.rangePartBytes)
         if stream.call.connection.reserve(bytes, for: key.stream) {
             rangeStreams[key] = nil
             readPart(stream)

@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import MartletHTTP2
 internal import NIOCore
 
@@ -34,8 +35,7 @@ final class WaitingOutput<Connection: CallConnection> {
     private func schedule() {
         guard !isScheduled else { return }
         isScheduled = true
-        // A crowd that waits for a client which does not read takes a fixed part of the loop's time.
-        let delay: TimeAmount = .milliseconds(5) + .microseconds(10 * Int64(order.count))
+        let delay: TimeAmount = .nanoseconds(ClientLimits.retryDelay(waiters: order.count))
         eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in self?.resumeThoseWithRoom() }
     }
 

@@ -1,5 +1,6 @@
 internal import Base
 internal import Logging
+internal import MartletAdmission
 internal import MartletConnections
 internal import MartletEtcdProto
 internal import MartletHTTP2
@@ -18,18 +19,18 @@ final class Gateway: CallConnection {
         /// values between them.
         var bodyBytes: Int { 8 * messageBytes }
         /// The budget for unfinished requests, and for responses that clients do not read.
-        var memory = MemoryBudget(limit: AdmissionLimits.defaultBudget)
+        var memory = MemoryBudget(limit: ClientLimits.defaultBudget)
     }
 
     /// How long a large response pauses for other connections.
     private static let pause = TimeAmount.milliseconds(1)
 
     let id: UInt32 = 0
-    /// Each call counts as a client of its own, as a connection over HTTP/1.1 has one at a time. So there is no work to
-    /// add up.
+    /// Each call counts as a client of its own, as a connection over HTTP/1.1 has one at a time.
     func client(of stream: StreamID) -> UInt32 { UInt32(stream) }
-    func beginWork(requestBytes: Int) {}
-    func endWork(requestBytes: Int) {}
+    /// No request in JSON waits for credit.
+    func beginWork(requestBytes: Int) { memory.add(Holdings(unasked: requestBytes + ClientLimits.callBytes)) }
+    func endWork(requestBytes: Int) { memory.add(Holdings(unasked: -requestBytes - ClientLimits.callBytes)) }
     var remoteAddress: SocketAddress? { nil }
     func remoteAddress(of stream: StreamID) -> SocketAddress? { calls[stream]?.remoteAddress }
     let eventLoop: any EventLoop
@@ -46,8 +47,8 @@ final class Gateway: CallConnection {
     /// Calls that have something to write.
     private var writers: [GatewayCall] = []
     private var drained: [GatewayCall] = []
-    /// Calls whose clients do not read their responses, and since when.
-    private var blocked: [StreamID: (call: GatewayCall, since: NIODeadline)] = [:]
+    /// All calls, from their first byte to their last.
+    var holders: [StreamID: GatewayCall] = [:]
     private var isScheduled = false
     /// The server shuts down.
     private(set) var isDraining = false
@@ -66,39 +67,14 @@ final class Gateway: CallConnection {
         self.eventLoop = eventLoop
         self.service = service
         self.limits = limits
-        memory = MemoryShare(of: limits.memory)
-        let bound = NIOLoopBound(WeakGateway(gateway: self), eventLoop: eventLoop)
-        memory.whenShort { [eventLoop] in eventLoop.execute { bound.value.gateway?.disconnectIdlest() } }
-    }
-
-    private struct WeakGateway {
-        weak var gateway: Gateway?
-    }
-
-    /// Records whether a call waits for its client.
-    /// - Parameter hasMoved: the client has read something since the last record.
-    func note(_ call: GatewayCall, isBlocked: Bool, hasMoved: Bool) {
-        if !isBlocked {
-            blocked[call.stream] = nil
-        } else if hasMoved || blocked[call.stream] == nil {
-            blocked[call.stream] = (call, eventLoop.now)
+        memory = MemoryShare(of: limits.memory, on: eventLoop)
+        memory.findStalled = { [weak self] level in
+            guard let self, level.scarce(of: level.held) > 0 else { return [] }
+            return holders.values.map { call in (call.stalledBytes(level), { call.evict() }) }
         }
     }
 
-    /// If memory is short, disconnects the client that has not read its response for the longest time.
-    private func disconnectIdlest() {
-        guard memory.isShort, let (call, since) = blocked.values.min(by: { $0.since < $1.since }),
-            eventLoop.now - since >= MemoryShare.patience
-        else { return }
-        call.disconnect()
-    }
-
-    /// Whether a call may hold `bytes`, which are counted already. If not, the refusal is counted.
-    func hasRoom(for bytes: Int, upTo limit: Int = .max, else reason: RefusalReason) -> Bool {
-        if bytes <= limit, memory.hasRoom(for: memory.charge(forResponse: bytes)) { return true }
-        service.refused(reason)
-        return false
-    }
+    func refused(_ cause: RefusalCause) { service.refused(cause) }
 
     /// The number of calls in progress.
     var openCalls: Int { calls.count }

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletConnections
 internal import MartletEtcdProto
 internal import MartletHTTP2
@@ -73,17 +74,17 @@ final class GatewayCall {
     private var awaitsDrained = false
     private var isOver = false
 
-    /// The call's part of the gateway's memory: text of its request, messages of its response.
-    private var heldBytes = 0 {
-        didSet {
-            let memory: MemoryShare = gateway.memory
-            memory.add(memory.charge(forResponse: heldBytes) - memory.charge(forResponse: oldValue))
-        }
+    /// The call is a client of its own, with one stream.
+    private var account: ClientAccount {
+        didSet { gateway.memory.add(account.held - exchange(&counted, with: account.held)) }
     }
-    /// The part of `heldBytes` that is kept free for the next messages.
-    private var reservedBytes = 0 {
-        didSet { heldBytes += reservedBytes - oldValue }
+    private var counted: Holdings = Holdings()
+    /// Bytes in memory: text of its request, and messages of its response.
+    private var held: (input: Int, output: Int) = (0, 0) {
+        didSet { count(moved: held.output == 0 ? max(0, held.input - oldValue.input) : 0) }
     }
+    /// The text of the last write, while the connection has not taken it.
+    private var unsentBytes: Int = 0
 
     init(
         _ stream: StreamID, _ route: GatewayRoute, _ metadata: CallMetadata, deadline: NIODeadline?, framing: Framing,
@@ -98,10 +99,28 @@ final class GatewayCall {
         self.gateway = gateway
         self.response = response
         remoteAddress = response.channel?.remoteAddress
+        account = ClientAccount(gateway.limits.memory.parts, largestMessage: gateway.limits.messageBytes)
+        account.open(0)
     }
+
+    private var now: Int64 { Int64(gateway.eventLoop.now.uptimeNanoseconds) }
+
+    private func count(moved: Int) {
+        account.update(0, input: held.input, output: held.output + unsentBytes, moved: moved, at: now)
+    }
+
+    /// Counts output, or else its refusal.
+    private func queue(_ bytes: Int) -> Bool {
+        let hasRoom: Bool = account.queue(bytes, in: 0, gateway.memory.level)
+        if hasRoom { held.output += bytes } else { gateway.refused(.responseMemory) }
+        return hasRoom
+    }
+
+    func stalledBytes(_ level: MemoryLevel) -> Int { account.stalled(level, at: now).bytes }
 
     /// To be called once, before anything else.
     func open(as method: Method) {
+        gateway.holders[stream] = self
         if let deadline {
             timer = gateway.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) { self.refuse(.deadlinePassed) }
         }
@@ -119,8 +138,10 @@ final class GatewayCall {
         gateway.cancel(stream)
     }
 
-    /// Ends the connection of a client that does not read its response.
-    func disconnect() {
+    /// Ends a call whose client does not finish its request, or does not read its response.
+    func evict() {
+        gateway.refused(hasBegun ? .responseMemory : .requestMemory)
+        guard hasBegun else { return refuse(.tooManyHeldBytes) }
         response.abort()
         cancel()
     }
@@ -134,7 +155,7 @@ final class GatewayCall {
 
     private func close() {
         isOver = true
-        gateway.note(self, isBlocked: false, hasMoved: false)
+        gateway.holders[stream] = nil
         timer?.cancel()
         timer = nil
         body = ByteBuffer()
@@ -142,8 +163,8 @@ final class GatewayCall {
         current = nil
         waiting = []
         pieces = []
-        reservedBytes = 0
-        heldBytes = 0
+        held = (0, 0)
+        account.close(0)
     }
 }
 
@@ -153,12 +174,15 @@ extension GatewayCall {
     /// Takes the next bytes of the body.
     func receive(_ bytes: ByteBuffer) {
         guard !isOver, !hasRequestEnded else { return }
-        heldBytes += bytes.readableBytes
+        held.input += bytes.readableBytes
         let limit = gateway.limits.bodyBytes
         guard (messages?.count ?? body.readableBytes) + bytes.readableBytes <= limit else {
             return refuse(GRPCStatus(.resourceExhausted, "martlet: a message of more than \(limit) bytes of JSON"))
         }
-        guard gateway.hasRoom(for: heldBytes, else: .requestMemory) else { return refuse(.tooManyHeldBytes) }
+        if account.isExcessive(0, gateway.memory.level) {
+            gateway.refused(.requestMemory)
+            return refuse(.tooManyHeldBytes)
+        }
         if messages != nil {
             messages?.append(bytes)
             readMessages()
@@ -178,7 +202,7 @@ extension GatewayCall {
             guard let method = route.method else { preconditionFailure("opened without a method: \(route.rpc)") }
             let message = try parse(body)
             body = ByteBuffer()
-            heldBytes = 0
+            held.input = 0
             isHandedOver = true
             gateway.submit(
                 UnaryCall(
@@ -193,7 +217,7 @@ extension GatewayCall {
     private func readMessages() {
         do throws(GRPCStatus) {
             while !isPaused, let text = try nextMessage() {
-                heldBytes -= text.readableBytes
+                held.input = messages?.count ?? 0
                 gateway.receive(.message(stream, try parse(text)))
             }
             guard hasRequestEnded, !isPaused, let rest = messages else { return }
@@ -248,25 +272,18 @@ extension GatewayCall {
     /// See ``ServerConnection/reserve(_:for:)``.
     func reserve(_ bytes: Int) -> Bool {
         // The pieces of a message stay until the last one has come, so waiting would free nothing.
-        guard !isOver, pieces.isEmpty else { return true }
-        let share: Int = gateway.memory.charge(forResponse: heldBytes - reservedBytes + bytes)
-        let more: Int = share - gateway.memory.charge(forResponse: heldBytes)
-        guard more <= 0 || gateway.memory.hasRoomToSpare(for: share, adding: more) else { return false }
-        hold(bytes)
-        return true
+        isOver || !pieces.isEmpty || account.reserve(bytes, for: 0, gateway.memory.level)
     }
 
     /// See ``ServerConnection/hold(_:for:)``.
     func hold(_ bytes: Int) {
-        if !isOver { reservedBytes = bytes }
+        if !isOver { account.hold(bytes, for: 0) }
     }
 
     /// The service's next message. It is written with the gateway's next iteration.
     func send(_ message: ArraySlice<UInt8>) {
         guard !isOver, outcome == nil else { return }
-        reservedBytes = 0
-        heldBytes += message.count
-        guard gateway.hasRoom(for: heldBytes, else: .responseMemory) else { return refuse(.tooManyQueuedBytes) }
+        guard queue(message.count) else { return refuse(.tooManyQueuedBytes) }
         if current == nil { current = message } else { waiting.append(message) }
         awaitsDrained = true
     }
@@ -275,10 +292,11 @@ extension GatewayCall {
     /// - Returns: false when the call is over.
     func collect(_ piece: ArraySlice<UInt8>) -> Bool {
         guard !isOver, outcome == nil else { return false }
-        reservedBytes = 0
-        heldBytes += piece.count
-        // The rest is not in memory yet, so here a refusal does keep the process within its bounds.
-        guard gateway.hasRoom(for: heldBytes, upTo: gateway.limits.memory.limit, else: .responseMemory) else {
+        // The pieces count as one response. Its rest is not in memory yet, so a refusal does bound the process.
+        let bytes: Int = pieces.count + piece.count
+        held.output = 0
+        if bytes > gateway.limits.memory.parts.bytes { gateway.refused(.responseMemory) }
+        guard bytes <= gateway.limits.memory.parts.bytes, queue(bytes) else {
             refuse(.tooManyQueuedBytes)
             return false
         }
@@ -293,12 +311,11 @@ extension GatewayCall {
         let message = message ?? (status.code == GRPCStatus.ok ? takePieces() : nil)
         timer?.cancel()
         timer = nil
-        reservedBytes = 0
         outcome = status
         if let message {
-            heldBytes += message.count
             // A small one is written at once.
-            guard message.count < Self.pieceBytes || gateway.hasRoom(for: heldBytes, else: .responseMemory) else {
+            if message.count < Self.pieceBytes { hold(max(1, message.count)) }
+            guard queue(message.count) else {
                 outcome = .tooManyQueuedBytes
                 return write()
             }
@@ -313,7 +330,8 @@ extension GatewayCall {
 
     private func takePieces() -> ArraySlice<UInt8>? {
         defer { pieces = [] }
-        heldBytes -= pieces.count
+        held.output -= pieces.count
+        hold(pieces.count)
         return pieces.isEmpty ? nil : pieces[...]
     }
 
@@ -332,15 +350,16 @@ extension GatewayCall {
                 return close()
             }
         }
+        if !isOver, current != nil || outcome == nil { response.flush() }
         if isOver { return }
-        gateway.note(self, isBlocked: current != nil && !response.isWritable, hasMoved: written > 0)
+        unsentBytes = response.isWritable ? 0 : written > 0 ? written : unsentBytes
+        count(moved: written)
+        if written > 0 { account.grantOutput(of: 0) }
         if current != nil {
-            response.flush()
             if response.isWritable { gateway.scheduleLater(self) }
         } else if let outcome {
             end(outcome)
         } else {
-            response.flush()
             guard awaitsDrained, response.isWritable else { return }
             awaitsDrained = false
             gateway.report(drained: self)
@@ -365,7 +384,7 @@ extension GatewayCall {
         if try gateway.printer.write(message.span, to: &gateway.text, limit: limit) {
             if isStream { gateway.text.append(contentsOf: "}\(framing.suffix)".utf8) }
             printer = nil
-            heldBytes -= message.count
+            held.output -= message.count
             current = waiting.popFirst()
         } else {
             printer = gateway.printer

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletHTTP2
 internal import MartletMemberCore
 internal import MartletTLS
@@ -118,7 +119,7 @@ final class HTTP2Services: GRPCService {
     func connectionOpened(_ connection: ServerConnection) { grpc.connectionOpened(connection) }
     func connectionClosed(_ connection: ServerConnection) { grpc.connectionClosed(connection) }
     func drain() { grpc.drain() }
-    func refused(_ reason: RefusalReason) { grpc.refused(reason) }
+    func refused(_ reason: RefusalCause) { grpc.refused(reason) }
 
     func resolve(_ path: [UInt8]) -> MethodResolution {
         path.elementsEqual("/\(KeyUsage.method)".utf8) && routes.gateway != nil

@@ -1,4 +1,5 @@
 package import Base
+package import MartletAdmission
 package import MartletEtcdProto
 package import NIOCore
 
@@ -33,7 +34,7 @@ package struct CallCounters: Sendable {
     /// Responses to bounded reads that were too old when they were to be sent.
     package var boundedReadsLate: UInt64 = 0
     /// Calls that a limit has refused before they reached the member.
-    package var refusals: [RefusalReason: UInt64] = [:]
+    package var refusals: [RefusalCause: UInt64] = [:]
     /// Current gauges; see ``CallService/metrics``.
     package var watches = Watches()
     /// Calls by the client's version of the API, in order of first use.

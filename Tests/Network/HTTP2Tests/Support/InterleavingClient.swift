@@ -40,6 +40,7 @@ final class InterleavingClient {
             if frame.type == 3, statuses[frame.stream] == nil { statuses[frame.stream] = "reset" }
             if frame.type == 8, frame.stream == 0 { connectionWindow += number(frame.payload[...]) }
             if frame.type == 8 { credit[frame.stream, default: 0] += number(frame.payload[...]) }
+            if frame.type == 6, frame.flags == 0 { output += Frame.raw(type: 6, flags: 1, stream: 0, frame.payload) }
             guard frame.type == 4, frame.flags == 0 else { continue }
             for at in stride(from: 0, to: frame.payload.count, by: 6) where frame.payload[at + 1] == 4 {
                 initialWindow = number(frame.payload[at + 2..<at + 6])

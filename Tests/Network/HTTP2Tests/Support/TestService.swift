@@ -1,4 +1,5 @@
 import Base
+import MartletAdmission
 import MartletHTTP2
 import NIOCore
 import NIOHTTP1
@@ -171,9 +172,9 @@ final class TestService: GRPCService {
     }
 
     private(set) var working: [(stream: StreamID, connection: ServerConnection, bytes: Int)] = []
-    private(set) var refusals: [RefusalReason] = []
+    private(set) var refusals: [RefusalCause] = []
 
-    func refused(_ reason: RefusalReason) { refusals.append(reason) }
+    func refused(_ reason: RefusalCause) { refusals.append(reason) }
 
     /// Answers the oldest calls of `work`.
     func finishWork(_ count: Int = .max) {

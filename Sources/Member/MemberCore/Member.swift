@@ -138,7 +138,9 @@ package final class Member {
         case .installed(let installed): adopt(installed)
         case .replaced(let result):
             if let installed = integrity.databaseReplaced(result, context) { adopt(fetched: installed) }
-        case .rowsFetched: ranges.rowsFetched()
+        case .rowsFetched:
+            ranges.rowsFetched()
+            reserve?.rowsFetched()
         case .statistics(let reply): output.statistics.append((reply, statistics()))
         case .leave: transfers.prepareStop(context)
         case .failed(let error):
@@ -223,11 +225,12 @@ package final class Member {
             compaction.removeHistory(
                 behind: &ranges, isUrgent: defragmentation.isRequested || space.isScarce(context), context)
         }
-        reserve?.survey(context)
+        let survey: SurveyFetch? = reserve?.survey(context)
         integrity.computeHashes(context)
         refuseClientsInQuarantine()
         ranges.readSlice(context)
-        output.fetch = ranges.takeFetch(context)
+        output.fetch = ranges.takeFetch(with: survey, context)
+        if output.fetch?.survey != nil { reserve?.rows = .requested }
         if context.quarantine != nil {
             integrity.transferLeadership(context)
             integrity.resynchronise(snapshots, context)
@@ -269,7 +272,7 @@ package final class Member {
         let hasWork =
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests
             || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
-            || !admission.awaitingWindow.isEmpty && isWindowOpen || context.applier.store.hasRowsToSurvey
+            || !admission.awaitingWindow.isEmpty && isWindowOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }
         var next = min(ticks.timer, commits.nextCommit(after: context.now) ?? ticks.timer)
         for due in [messages.due, compaction.due(context), ranges.due, rounds.nextDeadline, integrity.hashes.due] {

@@ -205,6 +205,7 @@ extension MemberConfiguration {
         #if DEBUG
             applier.fault = fault?.inApplier
         #endif
+        try survey(applier.store)
         return applier
     }
 }

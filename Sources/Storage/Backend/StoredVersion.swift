@@ -70,6 +70,11 @@ public struct StoredVersion: Sendable {
         buckets[BackendBucket.key.rawValue]?.load(groups.map { $0.map { RowKey($0).encoded } }, limit: limit)
     }
 
+    /// The contents of the rows from `start` on, until `body` returns false.
+    package func forEachRow(from start: Revision, _ body: (Span<UInt8>) -> Bool) throws(BackendError) {
+        try forEach(in: .key, from: RowKey(start).encoded) { _, value in body(value) }
+    }
+
     /// The items of a bucket from `start` on, in key order, until `body` returns false.
     func forEach(
         in bucket: BackendBucket, from start: [UInt8], _ body: (Span<UInt8>, Span<UInt8>) throws(BackendError) -> Bool

@@ -2,21 +2,76 @@ internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
+/// The rows in the backend's file that the next slice of a survey reads.
+package struct SurveyFetch: Sendable {
+    fileprivate static let replacedRows: Int = 64
+
+    fileprivate let version: StoredVersion
+    fileprivate let next: Revision?
+    fileprivate let limit: Int
+    fileprivate let replaced: [Revision]
+
+    /// Brings them into memory, and blocks for that. The survey itself reports rows that cannot be read.
+    package func perform() {
+        for row in replaced { try? version.forEachRow(from: row) { _ in false } }
+        guard let next else { return }
+        var left: Int = limit
+        try? version.forEachRow(from: next) { value in
+            guard left > 0 else { return false }
+            left -= 1 + value.count >> 10
+            return (try? StoredKeyValue.keyRange(in: value)) != nil
+        }
+    }
+}
+
 // The ``SpaceLedger`` reads the rows behind the changes, so that a change itself does nothing for it.
 extension KeyValueStore {
     /// What a row takes in its page besides its contents: its revision and the page's entry for it.
     private static let rowOverhead: Int = 33
 
     /// Whether there is a ledger, and it lacks rows.
-    package var hasRowsToSurvey: Bool { ledger.map { !$0.isComplete || $0.next.main <= currentRevision } ?? false }
+    package var hasRowsToSurvey: Bool {
+        ledger.map { !$0.isComplete || $0.next.main <= currentRevision || !$0.unmeasured.isEmpty } ?? false
+    }
+
+    /// What the next slice would wait for, if the disk had to bring it.
+    package func rowsToFetch(limit: Int) -> SurveyFetch? {
+        guard hasRowsToSurvey, let ledger, isStored(ledger.next) || !ledger.unmeasured.isEmpty else { return nil }
+        return SurveyFetch(
+            version: backend.committedVersion, next: isStored(ledger.next) ? ledger.next : nil, limit: limit,
+            replaced: ledger.unmeasured.prefix(SurveyFetch.replacedRows).compactMap(\.former))
+    }
 
     /// Adds the next rows to the ledger. It reads their keys, not their values.
-    /// - Parameter limit: a row counts 1, and 1 more for each KiB up to 8 in all.
-    package func surveyRows(limit: Int) throws(StoreError) {
+    /// - Parameters:
+    ///   - limit: a row counts 1, and in the file 1 more for each KiB.
+    ///   - isFetched: whether ``rowsToFetch(limit:)`` are in memory. If not, it reads nothing that needs the disk.
+    package func surveyRows(limit: Int, isFetched: Bool = true) throws(StoreError) {
         precondition(changes == 0, "a survey inside a transaction")
         guard var ledger = self.ledger.take() else { return }
         defer { self.ledger = ledger }
-        var uncompacted: [(revision: Int64, former: Revision?, tombstone: Int)] = []
+        ledger.start = ledger.start ?? currentRevision
+        let fetched: Int = isFetched ? min(ledger.unmeasured.count, SurveyFetch.replacedRows) : 0
+        if isFetched || !isStored(ledger.next) { try addRows(limit: limit, to: &ledger) }
+        for number in 0..<limit {
+            guard let (revision, former, tombstone) = ledger.unmeasured.first else { return ledger.unmeasured = [] }
+            var replaced: Int = 0
+            if let former, revision > compactRevision {
+                guard number < fetched || !isStored(former) || backend.committedVersion.isResident(former) else {
+                    return
+                }
+                replaced = try measure(former) { $0.count + Self.rowOverhead } ?? 0
+            }
+            if revision >= compactRevision { ledger.addRow(at: revision, replacing: replaced, tombstone: tombstone) }
+            ledger.unmeasured.removeFirst()
+        }
+    }
+
+    private func isStored(_ row: Revision) -> Bool {
+        row.main <= currentRevision && backend.firstBufferedRow.map { row < $0 } ?? true
+    }
+
+    private func addRows(limit: Int, to ledger: inout SpaceLedger) throws(StoreError) {
         var (left, next): (Int, Revision?) = (limit, nil)
         let (index, compacted): (KeyIndex, Int64) = (index, compactRevision)
         do throws(BackendError) {
@@ -25,27 +80,30 @@ extension KeyValueStore {
                     next = row.revision
                     return false
                 }
-                // A long row has a page of its own, which may not be in memory.
-                left -= 1 + min(value.count >> 10, 7)
+                left -= isStored(row.revision) ? 1 + value.count >> 10 : 1
                 let (prefix, bytes): ([UInt8], Int) = try Self.charge(row, value)
-                ledger.add(bytes, to: prefix)
                 let main: Int64 = row.revision.main
+                // A row whose predecessors are compacted has only taken their place: a key that is rewritten is old.
+                ledger.add(bytes, to: prefix, since: main > compacted ? main : min(main, Self.creation(of: value)))
                 guard main >= compacted else { return true }
                 let former: RowKey? = main > compacted ? try index.newest(of: row, value, through: main - 1) : nil
-                uncompacted.append(
+                ledger.unmeasured.append(
                     (main, former?.isTombstone == false ? former?.revision : nil, row.isTombstone ? bytes : 0))
                 return true
             }
         } catch {
             throw .backend(error)
         }
-        for (revision, former, tombstone) in uncompacted {
-            var replaced: Int = 0
-            if let former, let lengths = try measure(former) { replaced = lengths.row + Self.rowOverhead }
-            ledger.addRow(at: revision, replacing: replaced, tombstone: tombstone)
-        }
         ledger.next = next ?? Revision(main: currentRevision + 1, sub: 0)
         if next == nil { ledger.complete() }
+    }
+
+    /// A row's `create_revision`, which follows its key; 0 for a tombstone. The end of a long row may not be in memory.
+    private static func creation(of row: Span<UInt8>) -> Int64 {
+        var cursor = WireCursor(0..<row.count)
+        _ = try? cursor.next(in: row)
+        guard case (2, .varint(let revision))? = try? cursor.next(in: row) else { return 0 }
+        return Int64(clamping: revision)
     }
 
     package var leaseCount: Int { leases.records.count }
@@ -53,7 +111,7 @@ extension KeyValueStore {
     /// The length of a key's present value; nil if the key does not exist.
     package func valueLength(of key: RawSpan) throws(StoreError) -> Int? {
         guard let record = index.record(of: key), !record.isTombstone else { return nil }
-        return try measure(record.modified)?.value
+        return try measure(record.modified) { row throws(WireError) in try StoredKeyValue(decoding: row).value.count }
     }
 
     /// The account of a row, and what the row counts there.
@@ -66,14 +124,16 @@ extension KeyValueStore {
         }
     }
 
-    /// The lengths of a row and of its value, without a copy; nil for a row that a compaction has removed.
-    private func measure(_ revision: Revision) throws(StoreError) -> (row: Int, value: Int)? {
-        var found: (row: Int, value: Int)?
+    /// A length in a row, without a copy; nil for a row that a compaction has removed.
+    private func measure(_ revision: Revision, _ length: (Span<UInt8>) throws(WireError) -> Int) throws(StoreError)
+        -> Int?
+    {
+        var found: Int?
         do throws(BackendError) {
             try backend.forEachRow(from: revision, through: revision.main) {
                 (row, value) throws(BackendError) -> Bool in
                 guard row.revision == revision else { return false }
-                do throws(WireError) { found = (value.count, try StoredKeyValue(decoding: value).value.count) } catch {
+                do throws(WireError) { found = try length(value) } catch {
                     throw .malformedRow(bucket: "key", key: row.encoded, reason: "\(error)")
                 }
                 return false

@@ -27,7 +27,7 @@ public final class KeyValueStore {
     /// Changes in the open transaction; the next one gets this as its sub revision.
     var changes: Int64 = 0
     var compaction = CompactionState()
-    /// Nil unless the owner wants to know who holds the space. See ``surveyRows(limit:)``.
+    /// Nil unless the owner wants to know who holds the space. See ``surveyRows(limit:isFetched:)``.
     package var ledger: SpaceLedger?
     public internal(set) var counters = StoreCounters()
     /// Reusable memory for rows that are decoded.

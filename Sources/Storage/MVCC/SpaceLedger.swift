@@ -1,7 +1,7 @@
 internal import Base
 
 /// Who holds the bytes of a store's rows, and how many of them a compaction would free. It is derived from the rows
-/// (``KeyValueStore/surveyRows(limit:)``) and stored nowhere, so every member and every start arrives at the same sums.
+/// (``KeyValueStore/surveyRows(limit:isFetched:)``) and stored nowhere, so all members arrive at the same sums.
 package struct SpaceLedger: Sendable {
     /// The rows of one prefix, with their history.
     package struct Account: Sendable, Equatable {
@@ -32,6 +32,12 @@ package struct SpaceLedger: Sendable {
     private var history: [(revision: Int64, bytes: Int)] = []
     /// The tombstones of the newest revision, which only a compaction at a later one frees.
     private var tombstones: (revision: Int64, bytes: Int) = (0, 0)
+    /// By when their rows were added, as a rounded distance from `start`, the bytes of each prefix.
+    private var additions: [Int64: [[UInt8]?: Int]] = [:]
+    /// The store's revision when the survey began.
+    var start: Int64?
+    /// Rows whose predecessors are not in `history` yet, in their order.
+    var unmeasured: ArraySlice<(revision: Int64, former: Revision?, tombstone: Int)> = []
     private let stepBytes: Int
     /// The first row that is not counted yet.
     var next: Revision = .zero
@@ -74,14 +80,26 @@ package struct SpaceLedger: Sendable {
         return (own.key, own.value.bytes)
     }
 
-    /// Lets the growth of all accounts count from the quota. Nobody knows who has written what lies above it already,
-    /// as after a start, so each account is charged by its size. O(accounts).
+    /// Lets the growth of all accounts count from the quota. What lies above it already, as after a start, is charged
+    /// to those who have added the newest bytes. O(accounts).
     /// - Parameters:
     ///   - excess: the bytes in use above the quota.
     ///   - used: all bytes in use.
     package mutating func mark(above excess: Int, of used: Int) {
-        let share: Double = Double(excess) / Double(max(used, 1))
-        changeAll { $0.lowest = $0.bytes - Int(Double($0.bytes) * share) }
+        changeAll { $0.lowest = $0.bytes }
+        var left: Double = Double(bytes) * Double(excess) / Double(max(used, 1))
+        for (_, added) in additions.sorted(by: { $0.key > $1.key }) where left > 0 {
+            let sum = Double(added.values.reduce(0, +))
+            for (prefix, count) in added {
+                func charge(_ account: inout Account) {
+                    account.lowest = max(0, account.lowest - Int(Double(count) * min(1, left / sum)))
+                    account.surveyed = min(account.surveyed, account.lowest)
+                }
+                if prefix == nil { charge(&others) }
+                if let prefix, let place = accounts.index(forKey: prefix) { charge(&accounts.values[place]) }
+            }
+            left -= sum
+        }
         isMarked = true
     }
 
@@ -96,12 +114,24 @@ package struct SpaceLedger: Sendable {
         for place in accounts.values.indices { change(&accounts.values[place]) }
     }
 
+    /// Counts a row whose bytes have been in the store since `revision`.
+    mutating func add(_ count: Int, to prefix: [UInt8], since revision: Int64) {
+        add(count, to: prefix)
+        // Five significant bits keep the table small, however many revisions there are.
+        let distance: Int64 = revision - (start ?? 0)
+        let dropped: Int = max(0, 59 - distance.magnitude.leadingZeroBitCount)
+        let name: [UInt8]? = accounts[prefix] == nil ? nil : prefix
+        additions[(distance >> dropped) << dropped, default: [:]][name, default: 0] += count
+    }
+
     /// - Parameter change: the bytes of a row, negative for one that is removed.
     mutating func add(_ change: Int, to prefix: [UInt8]) {
         bytes += change
         if let place = accounts.index(forKey: prefix) {
             accounts.values[place].add(change)
-            if accounts.values[place].bytes == 0 { accounts.remove(at: place) }
+            guard accounts.values[place].bytes == 0 else { return }
+            accounts.remove(at: place)
+            for step in additions.values.indices { additions.values[step][prefix] = nil }
         } else if others.bytes == 0, accounts.count < Self.accountLimit {
             // No account is opened while the shared one has rows: some of them may belong to this prefix.
             accounts[prefix] = Account(bytes: change)

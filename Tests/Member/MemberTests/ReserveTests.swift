@@ -92,6 +92,23 @@ import Testing
         #expect(try takes(KV.put("/r/pods/new", Self.large), cluster))
     }
 
+    @Test(arguments: [false, true]) func restartsChargeThoseWhoHaveGrown(podsAreRewritten: Bool) throws {
+        let cluster = try cluster(3)
+        let value = String(repeating: "v", count: 10_000)
+        for number in 0..<17 { try put("/r/pods/\(number)", Self.large, at: 0, cluster) }
+        try fill(cluster, value: value) { "/r/reports/\($0)" }
+        for number in 0..<6 where podsAreRewritten {
+            try put("/r/pods/\(number)", Self.large, at: 0, cluster)
+            try cluster.pass(.seconds(14))
+        }
+        for i in 0..<3 {
+            try restart(i, cluster)
+            #expect(try fill(cluster, at: i, value: value) { "/r/reports/more\(i)-\($0)" } <= 3)
+            #expect(cluster[i].core.statistics().reserve.filling?.name == "/r/reports/")
+        }
+        for i in 0..<3 { #expect(try takes(KV.put("/r/pods/new\(i)", value), at: i, cluster)) }
+    }
+
     /// Neither growth in small steps nor many lasting connections take the part of leases, or that of the repair.
     @Test(arguments: [0, 64, 1024]) func aFloodOfUpdatesStopsAtItsShare(step: Int) throws {
         let cluster = try cluster()

@@ -80,4 +80,18 @@ import Testing
         let ledger = try surveyed(real.store)
         #expect(ledger.filling == (Array("old/".utf8), ledger.bytes))
     }
+
+    @Test func rowsInTheFileWaitForTheirFetch() throws {
+        let real = try TestStore()
+        try real.put("/r/a/stored", "v")
+        try real.commit()
+        real.store.ledger = SpaceLedger(stepBytes: 0)
+        try real.store.surveyRows(limit: 9, isFetched: false)
+        #expect(real.store.ledger?.bytes == 0)
+        try #require(real.store.rowsToFetch(limit: 9)).perform()
+        let stored = try surveyed(real.store).bytes
+        try real.put("/r/a/buffered", "v")
+        try real.store.surveyRows(limit: 9, isFetched: false)
+        #expect(try #require(real.store.ledger).bytes > stored && real.store.rowsToFetch(limit: 9) == nil)
+    }
 }

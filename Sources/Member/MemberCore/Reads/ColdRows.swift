@@ -11,9 +11,13 @@ package struct RowFetch: Sendable {
 
     fileprivate let version: StoredVersion
     fileprivate let reads: [[Revision]]
+    let survey: SurveyFetch?
 
     /// Blocks. ``MemberEvent/rowsFetched`` has to follow.
-    package func perform() { version.load(reads, limit: Self.bytesOfEachRead) }
+    package func perform() {
+        version.load(reads, limit: Self.bytesOfEachRead)
+        survey?.perform()
+    }
 }
 
 /// Finds the reads whose rows are not in memory, so that the member's iteration need not wait for the disk:
@@ -54,14 +58,17 @@ struct ColdRows {
         return isMissing
     }
 
-    /// - Returns: nil while another fetch is under way, or no read waits for one.
-    mutating func beginFetch(for queue: inout ReadQueue, _ context: MemberContext) -> RowFetch? {
+    /// - Returns: nil while another fetch is under way, or nothing waits for one.
+    mutating func beginFetch(for queue: inout ReadQueue, and survey: SurveyFetch?, _ context: MemberContext)
+        -> RowFetch?
+    {
         if fetch != nil { return nil }
         let reads: [AwaitedRead] = queue.advance(from: .missing, to: .requested)
-        if reads.isEmpty { return nil }
+        if reads.isEmpty, survey == nil { return nil }
         fetch = (context.now, WALStallDetector.slow)
         return RowFetch(
-            version: context.applier.backend.committedVersion, reads: reads.map { Self.rows(of: $0, context) })
+            version: context.applier.backend.committedVersion, reads: reads.map { Self.rows(of: $0, context) },
+            survey: survey)
     }
 
     mutating func endFetch(for queue: inout ReadQueue) {

@@ -1,5 +1,5 @@
-internal import MartletAdmission
 internal import Base
+internal import MartletAdmission
 internal import MartletApply
 internal import MartletEtcdProto
 internal import MartletMVCC
@@ -257,8 +257,8 @@ struct RangeReads {
     }
 
     /// The rows that reads wait for, unless others are being fetched.
-    mutating func takeFetch(_ context: MemberContext) -> RowFetch? {
-        queue.isEmpty ? nil : cold.beginFetch(for: &queue, context)
+    mutating func takeFetch(with survey: SurveyFetch?, _ context: MemberContext) -> RowFetch? {
+        queue.isEmpty && survey == nil ? nil : cold.beginFetch(for: &queue, and: survey, context)
     }
 
     mutating func rowsFetched() { cold.endFetch(for: &queue) }

@@ -2,7 +2,7 @@ internal import Base
 internal import MartletApply
 internal import MartletBackend
 internal import MartletEtcdProto
-internal import MartletMVCC
+package import MartletMVCC
 internal import Platform
 
 /// `--quota-policy=reserve`: near the quota the member finds out who holds the space, and the leader compacts early.
@@ -14,7 +14,7 @@ struct QuotaReserve {
     private static let compactionGoal: Int = 75
     /// The reserve counts as left only below this, so that a store that hovers at its quota renews no shares.
     private static let roomAgain: Int = 95
-    /// Some milliseconds of work; see `KeyValueStore.surveyRows(limit:)`.
+    /// Some milliseconds of work; see `KeyValueStore.surveyRows(limit:isFetched:)`.
     private static let surveySlice: Int = 2000
     private static let logInterval: Duration = .seconds(60)
 
@@ -30,6 +30,8 @@ struct QuotaReserve {
     private var nextRefusalLine: Instant
     /// The prefix that the log has named last, and when it may name another one.
     private var named: (prefix: [UInt8]?, until: Instant)?
+    /// Whether the rows of the survey's next slice are in memory.
+    var rows: AwaitedRead.Rows = .unchecked
 
     /// Nil without a reserve.
     init?(_ configuration: MemberConfiguration, now: Instant) {
@@ -65,10 +67,9 @@ struct QuotaReserve {
             let change: ReserveShares.Change = try Self.change(by: put, in: message, context)
             if put.ignoresValue { cost += change.length }
             let prefix: [UInt8] = SpaceLedger.prefix(of: message.span.bytes.extracting(put.key))
-            // Until the ledger is complete anybody may be the runaway, so nobody gets a new key.
-            let growth: Int =
-                store.ledger.flatMap { $0.isMarked ? $0.account(of: prefix).growth : nil }
-                ?? (change.growth == nil ? size : 0)
+            // Until the ledger is complete anybody may be the runaway, so the client of a new key has to ask again.
+            guard store.ledger?.isMarked == true || change.growth != nil else { throw .retryElsewhere }
+            let growth: Int = store.ledger.flatMap { $0.isMarked ? $0.account(of: prefix).growth : nil } ?? 0
             let verdict: ReserveShares.Verdict = shares.judge(change, held: growth + cost, used: used)
             held = max(held, growth)
             if verdict > worst { (worst, culprit) = (verdict, prefix) }
@@ -114,18 +115,29 @@ struct QuotaReserve {
 
     // MARK: Ledger
 
+    fileprivate func beginLedger(of store: KeyValueStore) {
+        guard store.ledger == nil, store.bytesForQuota >= percent(Int(MemberLimits.scarceQuotaPercent)) else { return }
+        store.ledger = SpaceLedger(stepBytes: min(quota, size) / 1024)
+    }
+
     /// Called in each iteration.
-    mutating func survey(_ context: MemberContext) {
+    /// - Returns: the rows that another thread has to bring into memory for the next slice.
+    mutating func survey(_ context: MemberContext) -> SurveyFetch? {
         let store: KeyValueStore = context.applier.store
-        if store.ledger == nil {
-            guard store.bytesForQuota >= percent(Int(MemberLimits.scarceQuotaPercent)) else { return }
-            store.ledger = SpaceLedger(stepBytes: min(quota, size) / 1024)
-        }
-        guard store.hasRowsToSurvey else { return }
-        do throws(StoreError) { try store.surveyRows(limit: Self.surveySlice) } catch {
+        beginLedger(of: store)
+        guard store.hasRowsToSurvey else { return nil }
+        do throws(StoreError) { try store.surveyRows(limit: Self.surveySlice, isFetched: rows == .fetched) } catch {
             _ = context.clientError(error)
         }
+        guard rows != .requested else { return nil }
+        let fetch: SurveyFetch? = store.rowsToFetch(limit: Self.surveySlice)
+        rows = fetch == nil ? .unchecked : .missing
+        return fetch
     }
+
+    mutating func rowsFetched() { if rows == .requested { rows = .fetched } }
+
+    func hasWork(_ context: MemberContext) -> Bool { rows == .unchecked && context.applier.store.hasRowsToSurvey }
 
     /// Called once a tick.
     mutating func tick(_ context: MemberContext) {
@@ -188,5 +200,14 @@ struct QuotaReserve {
                 "revision": "\(found.revision)", "current-rev": "\(store.currentRevision)",
                 "history-bytes": "\(found.bytes)", "live-bytes": "\(used)", "quota-bytes": "\(quota)",
             ])
+    }
+}
+
+extension MemberConfiguration {
+    /// Adds up a store that is nearly full before the member uses it, so that its first decision is as good as its
+    /// later ones. Blocks.
+    package func survey(_ store: KeyValueStore) throws(StoreError) {
+        QuotaReserve(self, now: Instant(nanoseconds: 0))?.beginLedger(of: store)
+        while store.hasRowsToSurvey { try store.surveyRows(limit: MemberLimits.readsPerIteration) }
     }
 }

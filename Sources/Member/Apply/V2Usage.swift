@@ -8,6 +8,8 @@ package struct V2Usage: Sendable {
     package private(set) var lastEntry: LogIndex = .zero
     /// Whether clients have stored v2 keys or users. The tree `/0` has only the membership.
     package private(set) var hasKeys: Bool
+    /// Whether they did so before this member first served, which can then still refuse to.
+    package var precedesMember: Bool = false
 
     /// - Parameters:
     ///   - hasKeys: whether the snapshot has v2 keys.

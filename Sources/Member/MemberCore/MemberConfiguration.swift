@@ -1,5 +1,5 @@
-internal import MartletAdmission
 public import Base
+internal import MartletAdmission
 internal import MartletLeasing
 internal import MartletMVCC
 public import MartletMembership
@@ -109,6 +109,8 @@ public struct MemberConfiguration: Sendable {
     /// `--raise-cluster-version`: whether an existing cluster is upgraded to Martlet's own version, after which older
     /// programs cannot read its data.
     public var raisesClusterVersion = false
+    /// The operator has given up the keys of the v2 API.
+    package var dropsV2Keys: Bool = false
     /// Without `--manual-nospace-disarm`: whether the member clears its own NOSPACE alarm when there is space again.
     public var clearsNoSpaceAlarm = true
     /// `--feature-gates LeaseCheckpoint`: the leader replicates the remaining time to live of long leases.
@@ -169,6 +171,18 @@ public struct MemberConfiguration: Sendable {
 
     /// The bytes in use at which the NOSPACE alarm is raised; nil for no limit.
     package var alarmBytes: Int64? { quotaBytes.map { $0 + reserveBytes } }
+
+    /// Why a member does not take over from etcd in a cluster with v2 keys. etcd 3.6 refuses, too.
+    /// - Returns: nil if they may go.
+    package func refusalOfV2Keys(at clusterVersion: SemanticVersion?) -> MemberError? {
+        guard !dropsV2Keys, clusterVersion ?? ServerVersion.undecided < ServerVersion.withoutV2Requests else {
+            return nil
+        }
+        return MemberError(
+            .dataDirectory,
+            "clients have stored keys of the v2 API, which Martlet would drop; run etcd on this directory until you "
+                + "have copied them to v3, and then start with --v2-deprecation=write-only-drop-data")
+    }
 
     /// Election timeout in ticks.
     public var electionTicks: Int {

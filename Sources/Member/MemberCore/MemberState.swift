@@ -67,7 +67,7 @@ public struct MemberState: Sendable, Equatable {
         // Other members compare hashes before they serve, and forward requests to a leader that is about to stop.
         if request.isFromPeer {
             // A leader lets leases expire in every state, so it must renew them in every state.
-            if case .lease(let lease) = request.body, lease.kind == .keepAlive { return .serve }
+            if request.body.isRenewal { return .serve }
             return contains(.quarantined) ? Condition.quarantined.admission(of: kind, requiresLeader: false) : .serve
         }
         // As in etcd, a learner's refusal goes before that for a missing leader.
@@ -94,7 +94,7 @@ public struct MemberState: Sendable, Equatable {
     private static func sendAway(_ body: ClientRequest.Body, for reason: EtcdError) -> Admission {
         switch body {
         // The leader renews it, and its client may know no other member.
-        case .lease(let lease) where lease.kind == .keepAlive: .serve
+        case .lease where body.isRenewal: .serve
         case .range, .rangeStream, .rangePart, .probe, .watch, .snapshot: .refuse(reason)
         default: .refuse(.retryElsewhere)
         }

@@ -36,6 +36,11 @@ extension Bootstrapper {
         var start = try startPoint(backend, valid)
         try checkForHole(beside: backend)
         var (log, contents) = try openLog(at: start.snapshot)
+        if backend.file.isCommittedByEtcd, let refusal = configuration.refusalOfV2Keys(at: backend.version.cluster),
+            V2Usage(hasKeys: start.hasV2Keys, applied: contents.entries[...]).hasKeys
+        {
+            throw refusal
+        }
         try prepare(backend.file)
         start = try continueShortLog(log, &contents, start, backend.file) ?? start
         let applier = try openStore(
@@ -44,6 +49,7 @@ extension Bootstrapper {
         compareMembership(of: applier, start, contents)
         applier.v2 = V2Usage(
             hasKeys: start.hasV2Keys, applied: contents.entries.prefix { $0.index <= applier.backend.consistentIndex })
+        applier.v2.precedesMember = applier.v2.hasKeys && applier.cluster.local?.isStarted != true
         var hardState = try check(contents, start.snapshot, applier)
         let isBlank = contents.entries.isEmpty && start.snapshot.index == .zero && hardState.isEmpty
         if configuration.forcesNewCluster, !isBlank {

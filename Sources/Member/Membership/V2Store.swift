@@ -76,7 +76,9 @@ extension RaftCluster {
     /// Whether the payload of a raft snapshot has keys that clients of the v2 API have stored.
     package static func hasClientKeys(inV2StoreSnapshot bytes: [UInt8]) -> Bool {
         let trees = (try? JSON.parse(bytes))?["Root"]?["Children"]?.members ?? []
-        return trees.contains { $0.name != "0" && $0.value["Children"]?.members?.isEmpty == false }
+        // Empty directories stay behind deleted keys and users.
+        func hasLeaf(_ node: JSON) -> Bool { node["Children"]?.members?.contains { hasLeaf($0.value) } ?? true }
+        return trees.contains { $0.name != "0" && hasLeaf($0.value) }
     }
 
     private static func leafDocument(_ node: JSON?) throws(MembershipError) -> JSON {

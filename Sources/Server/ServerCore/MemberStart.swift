@@ -1,6 +1,6 @@
-internal import MartletAdmission
 internal import Base
 internal import Logging
+internal import MartletAdmission
 public import MartletClientAPI
 internal import MartletConnections
 package import MartletMemberCore
@@ -211,6 +211,7 @@ extension ServerConfiguration {
         if authTokenTTL > 0 { member.tokenTimeToLive = .seconds(authTokenTTL.asLimit) }
         member.forcesNewCluster = forceNewCluster
         member.raisesClusterVersion = raiseClusterVersion
+        member.dropsV2Keys = !["not-yet", "write-only"].contains(v2Deprecation)
         member.downgradeCheckInterval = downgradeCheckTime > .zero ? downgradeCheckTime : nil
         member.writesLogDirectly = !bufferedWAL
         member.hasReserve = quotaPolicy == "reserve"

@@ -17,6 +17,9 @@ public struct BackendSchema: Sendable, Equatable {
 }
 
 extension BackendFile {
+    /// Whether the last commit is not Martlet's.
+    package var isCommittedByEtcd: Bool { (try? database.beginRead(named: "writer"))?.isCommittedByBbolt ?? true }
+
     /// Reads the schema of the file; missing values are nil. Does not write.
     public func schema() throws(BackendError) -> BackendSchema {
         try readOnly { transaction throws(BoltError) in

@@ -54,3 +54,8 @@ public final class ReadTransaction: Sendable {
     /// The names of the top-level buckets, ascending.
     public func bucketNames() throws(BoltError) -> [[UInt8]] { try rootBucket.bucketNames() }
 }
+
+extension ReadTransaction {
+    /// Only this library writes a meta page's addition.
+    package var isCommittedByBbolt: Bool { version.meta.addition == nil }
+}

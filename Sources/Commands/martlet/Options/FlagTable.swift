@@ -43,10 +43,7 @@ package enum FlagTable {
 
     /// etcd 3.7's log messages for deprecated flags.
     package static let deprecations = [
-        "max-snapshots": "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
-        "v2-deprecation":
-            "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring "
-            + "user input.",
+        "max-snapshots": "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."
     ]
 
     private static let member = FlagSection(
@@ -197,10 +194,10 @@ package enum FlagTable {
             .text(
                 "auto-compaction-mode", "periodic", \.autoCompactionMode,
                 "Unit of --auto-compaction-retention: time (periodic) or revisions (revision)."),
-            .withoutEffect(
-                .choice(["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
-                "v2-deprecation",
-                "write-only", "State of the removal of the v2 store."),
+            .text(
+                "v2-deprecation", "write-only", \.v2Deprecation,
+                kind: .choice(["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
+                "With write-only-drop-data, v2 keys may be lost."),
         ])
 
     private static let auth = FlagSection(

@@ -26,6 +26,11 @@ extension VersionAgreement {
         assert(
             loweringSince.map { $0 <= context.appliedIndex } ?? true,
             "an entry that is not applied has lowered the cluster version")
+        if context.applier.v2.precedesMember,
+            let refusal = context.configuration.refusalOfV2Keys(at: context.applier.cluster.version)
+        {
+            return context.fail(refusal)
+        }
         guard context.now >= nextStorageCheck else { return }
         nextStorageCheck = context.now + Self.storageCheckInterval
         noteV2Entries(context)
@@ -82,8 +87,8 @@ extension VersionAgreement {
     /// etcd 3.7 replays the log from the last snapshot on, and panics at an entry of the v2 API. A snapshot drops v2
     /// keys, though, so none is taken early while there are some and the cluster can still go back to them.
     private mutating func noteV2Entries(_ context: MemberContext) {
-        let canGoBack = (context.applier.cluster.version ?? ServerVersion.undecided) < ServerVersion.withoutV2Requests
-        v2Entry = context.applier.v2.hasKeys && canGoBack ? .zero : context.applier.v2.lastEntry
+        let isKept: Bool = context.configuration.refusalOfV2Keys(at: context.applier.cluster.version) != nil
+        v2Entry = context.applier.v2.hasKeys && isKept ? .zero : context.applier.v2.lastEntry
         guard context.applier.v2.hasKeys, !exchange(&hasWarnedOfV2Keys, with: true) else { return }
         context.log(
             .warn, "the cluster has keys of the v2 API, which this member's next snapshot drops",

@@ -98,6 +98,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var unsafeNoFsync = false
     package var forceNewCluster = false
     package var raiseClusterVersion = false
+    package var v2Deprecation: String = "write-only"
     /// As in etcd, zero and negative values disable the check.
     package var downgradeCheckTime: Duration = .seconds(5)
     /// `alarm` or `reserve`.

@@ -113,12 +113,15 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
             await shop.kill()
             shop.etcd = newer
         },
-        DirectoryKind("with keys of the v2 API", [.v34, .v35]) { shop in
-            try await shop.start([0], ["--enable-v2", "--snapshot-count", "20"])
-            let etcdctl = try shop.have(Programs.etcdctl("3.5", for: "keys of the v2 API"))
-            for i in 0..<30 { try await shop.run(etcdctl, shop.endpoint + ["set", "/dir/\(i)", "v2"], api: "2") }
-            try await shop.write()
-            await shop.stop()
+        DirectoryKind("with keys of the v2 API", [.v34, .v35], .safer("--v2-deprecation=write-only-drop-data")) {
+            try await writeV2Keys($0, ["--snapshot-count", "20"])
+        },
+        DirectoryKind("with keys of the v2 API in its log", [.v35], .safer("keys of the v2 API")) {
+            try await writeV2Keys($0, [])
+        },
+        DirectoryKind("with keys of the v2 API that may go", [.v35], .better("it refuses the flag beside v2 keys")) {
+            try await writeV2Keys($0, ["--snapshot-count", "20"])
+            $0.members[0].arguments.append("--v2-deprecation=write-only-drop-data")
         },
         DirectoryKind("forced to be a cluster of its own") { shop in
             try await shop.start()
@@ -139,6 +142,14 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
             shop.members[0].arguments.append("--force-new-cluster")
         },
     ]
+
+    private static func writeV2Keys(_ shop: DirectoryWorkshop, _ arguments: [String]) async throws {
+        try await shop.start([0], ["--enable-v2"] + arguments)
+        let etcdctl = try shop.have(Programs.etcdctl("3.5", for: "keys of the v2 API"))
+        for i in 0..<30 { try await shop.run(etcdctl, shop.endpoint + ["set", "/dir/\(i)", "v2"], api: "2") }
+        try await shop.write()
+        await shop.stop()
+    }
 
     // MARK: Members that come and go
 

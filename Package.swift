@@ -99,18 +99,22 @@ var targets: [Target] = [
     layer(
         "MartletMemberCore", at: "Sources/Member/MemberCore",
         [
-            "MartletAdmission", "Base", "Platform", "RaftCore", "MartletBackend", "MartletMVCC", "MartletWatch", "MartletLeasing",
+            "MartletAdmission", "Base", "Platform", "RaftCore", "MartletBackend", "MartletMVCC", "MartletWatch",
+            "MartletLeasing",
             "MartletIntegrity", "MartletAuth", "MartletMembership",
             "MartletApply", "MartletEtcdProto", protobuf,
         ]),
     layer(
         "MartletMemberRuntime", at: "Sources/Member/MemberRuntime",
         [
-            "MartletAdmission", "Base", "Platform", "RaftCore", "MartletRaftProto", "MartletWAL", "MartletSnapshotStore", "MartletBolt",
+            "MartletAdmission", "Base", "Platform", "RaftCore", "MartletRaftProto", "MartletWAL",
+            "MartletSnapshotStore", "MartletBolt",
             "MartletBackend", "MartletMVCC", "MartletIntegrity",
             "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore", "MartletEtcdProto", logging,
         ]),
-    layer("MartletConnections", at: "Sources/Network/Connections", ["MartletAdmission", nioCore, nioPosix, nioHTTP1, logging]),
+    layer(
+        "MartletConnections", at: "Sources/Network/Connections",
+        ["MartletAdmission", nioCore, nioPosix, nioHTTP1, logging]),
     layer(
         "MartletTLS", at: "Sources/Network/TLS",
         [
@@ -132,11 +136,15 @@ var targets: [Target] = [
         providers: [.apt(["zlib1g-dev"]), .brew(["zlib"])]),
     layer(
         "MartletHTTP2", at: "Sources/Network/HTTP2",
-        ["MartletAdmission", "Base", "MartletConnections", "CMartletNGHTTP2", "CMartletZlib", nioCore, nioPosix, nioHTTP1, logging]),
+        [
+            "MartletAdmission", "Base", "MartletConnections", "CMartletNGHTTP2", "CMartletZlib", nioCore, nioPosix,
+            nioHTTP1, logging,
+        ]),
     layer(
         "MartletClientAPI", at: "Sources/Network/ClientAPI",
         [
-            "MartletAdmission", "Base", "Platform", "MartletAuth", "MartletMemberCore", "MartletBackend", "MartletMVCC", "MartletWatch",
+            "MartletAdmission", "Base", "Platform", "MartletAuth", "MartletMemberCore", "MartletBackend", "MartletMVCC",
+            "MartletWatch",
             "MartletIntegrity", "MartletConnections", "MartletTLS",
             "MartletHTTP2", "MartletEtcdProto", "MartletProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore,
             nioPosix, nioHTTP1,
@@ -151,7 +159,8 @@ var targets: [Target] = [
     layer(
         "MartletProxy", at: "Sources/Network/Proxy",
         [
-            "MartletAdmission", "Base", "MartletEtcdProto", "MartletConnections", "MartletTLS", "MartletHTTP2", protobuf, nioCore, nioPosix,
+            "MartletAdmission", "Base", "MartletEtcdProto", "MartletConnections", "MartletTLS", "MartletHTTP2",
+            protobuf, nioCore, nioPosix,
             nioHTTP1, logging,
         ]),
     // C has `#embed`, which takes no time; SwiftPM's embedded resources are array literals.
@@ -162,7 +171,8 @@ var targets: [Target] = [
     layer(
         "MartletServerCore", at: "Sources/Server/ServerCore",
         [
-            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletIntegrity", "MartletMembership",
+            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletIntegrity",
+            "MartletMembership",
             "MartletMemberCore", "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletPeerTransport",
             "MartletHTTP2", "MartletClientAPI", "MartletOTLP", "CMartletConsole", protobuf, nioCore, nioPosix, logging,
         ]),
@@ -175,7 +185,8 @@ var targets: [Target] = [
     .executableTarget(
         name: "martlet",
         dependencies: [
-            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletHTTP2", "MartletServerCore",
+            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletHTTP2",
+            "MartletServerCore",
             "MartletConnections", "MartletTLS", "MartletProxy", "CMartletLibYAML", nioCore, nioPosix, logging,
         ], path: "Sources/Commands/martlet", swiftSettings: strict),
     .executableTarget(
@@ -383,7 +394,8 @@ var targets: [Target] = [
     tests(
         "MemberTests", in: "Member",
         [
-            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletWAL", "MartletBackend",
+            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletWAL",
+            "MartletBackend",
             "MartletMVCC", "MartletWatch",
             "MartletIntegrity", "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore",
             "MartletMemberRuntime", "MartletEtcdProto", "StoreTestSupport",
@@ -405,18 +417,21 @@ var targets: [Target] = [
         "TLSTests", in: "Network",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletProxy", "MartletTLS", "TestSupport", nioCore, nioPosix,
+            nioEmbedded,
             logging,
         ]),
     tests(
         "HTTP2Tests", in: "Network",
         [
-            "MartletAdmission", "Base", "MartletConnections", "MartletHTTP2", "HTTP2TestSupport", "TestSupport", nioCore, nioPosix,
+            "MartletAdmission", "Base", "MartletConnections", "MartletHTTP2", "HTTP2TestSupport", "TestSupport",
+            nioCore, nioPosix,
             nioEmbedded, nioHTTP1,
         ]),
     tests(
         "ClientAPITests", in: "Network",
         [
-            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletBackend", "MartletMVCC", "MartletWatch",
+            "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletBackend", "MartletMVCC",
+            "MartletWatch",
             "MartletIntegrity", "MartletAuth", "MartletMemberCore",
             "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletHTTP2", "MartletClientAPI",
             "MartletEtcdProto", "StoreTestSupport",

@@ -1,8 +1,9 @@
-internal import MartletAdmission
 internal import Base
 public import Logging
+internal import MartletAdmission
 public import MartletConnections
 internal import MartletHTTP2
+internal import MartletMemberCore
 package import MartletTLS
 public import NIOCore
 internal import NIOPosix
@@ -72,6 +73,7 @@ public final class ClientServer: Sendable {
 
     private let reusesPorts: Bool
     private let group: any EventLoopGroup
+    private let member: any MemberHandle
     private let limit: ConnectionLimit
     private let clientEndpoints: HTTPEndpoints
     private let metricsEndpoints: HTTPEndpoints
@@ -94,6 +96,7 @@ public final class ClientServer: Sendable {
         let limit = limit ?? ConnectionLimit(maximum: .max)
         self.limit = limit
         self.group = group
+        self.member = member
         reusesPorts = configuration.reusesPorts
         let record = HealthRecord()
         let access = AccessControl(
@@ -146,12 +149,13 @@ public final class ClientServer: Sendable {
     package func serveClients(
         at address: ListenAddress, tls: ServerTLS? = nil, acceptsPlain: Bool = false, servesHTTP: Bool = true
     ) async throws(ListenError) -> SocketAddress? {
-        let security: GRPCServer.Security =
-            if let tls {
-                acceptsPlain ? .tlsOrPlain { try tls.install(on: $0) } : .tls { try tls.install(on: $0) }
-            } else {
-                .plain
+        let secure: @Sendable (any Channel) throws -> Void = { [member] channel in
+            if !member.currentState.hasCaughtUp {
+                try channel.pipeline.syncOperations.addHandler(HandshakeDelay { member.currentState.hasCaughtUp })
             }
+            try tls?.install(on: channel)
+        }
+        let security: GRPCServer.Security = tls == nil ? .plain : acceptsPlain ? .tlsOrPlain(secure) : .tls(secure)
         do {
             switch address {
             case .tcp(let host, let port):

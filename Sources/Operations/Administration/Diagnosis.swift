@@ -122,6 +122,11 @@ extension Examination {
         if subject.isLearner {
             add(.note, "learner", "is a learner, and does not vote", "`martletctl member promote \(id)`.")
         }
+        if status.errors.contains(where: { $0.contains("has not caught up") }) {
+            add(
+                .warning, "start", "has not caught up since its start, and gives its clients no connection",
+                "It needs a leader. If the others have one, check the network to its peers.")
+        }
         if status.leader == 0, hasQuorum {
             add(.error, "leader", "knows no leader, though others do", "Check the network to its peers.")
         }

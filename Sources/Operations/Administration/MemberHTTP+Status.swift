@@ -23,8 +23,12 @@ extension MemberHTTP {
             defer { _ = connection.close() }
             guard await call("/grpc.health.v1.Health/Check", on: connection) == Self.notServing else { throw error }
             guard let answer = await call("/etcdserverpb.Maintenance/Status", on: connection) else {
+                // Unlike the status, this page needs no log-in.
+                let page: Response? = try? await get("/health?serializable=true", within: Duration(Self.secondTry))
+                let reason: String? = page.flatMap { try? JSON.parse(Array($0.body))["reason"]?.string }
+                let cause: String = reason.flatMap { $0.isEmpty ? nil : $0 } ?? "\(error)"
                 throw ClientError(
-                    error.code, "the member runs, but has not caught up since its start or is degraded: \(error)")
+                    error.code, "the member runs, but has not caught up since its start or is degraded: \(cause)")
             }
             return try Etcdserverpb_StatusResponse(serializedBytes: answer)
         }
@@ -33,7 +37,8 @@ extension MemberHTTP {
     private func connect() async throws -> GRPCClientConnection {
         var configuration = ClientConfiguration()
         configuration.connectTimeout = Self.secondTry
-        configuration.secure = try security(settings.tls ?? .init(), offering: ["h2"])
+        // The member prefers HTTP/2, but holds back the handshake of a client that offers nothing else.
+        configuration.secure = try security(settings.tls ?? .init(), offering: ["h2", "http/1.1"])
         let group = MultiThreadedEventLoopGroup.singleton
         let connection =
             url.isUnixSocket

@@ -105,7 +105,7 @@ extension Drill {
         case .steppingClock: "clock drift"
         case .replacedCertificates: "reloaded TLS files"
         case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .pausing, .pausingLinks, .unevenDisk, .unevenLinks,
-            .nearlyFullDisk, .restored:
+            .nearlyFullDisk, .restored, .slowClients:
             nil
         }
     }
@@ -123,7 +123,7 @@ extension Drill {
         case .slowDisk: try #require(faulty.stall).begin(sick.options, milliseconds: Int(row.delay / .milliseconds(1)))
         case .hangingDisk: try #require(faulty.stall).begin(sick.options)
         case .nearlyFullDisk: for member in row.sick { try await leaveLittleSpace(at: member) }
-        case .pausing, .pausingLinks, .unevenDisk, .unevenLinks: break
+        case .pausing, .pausingLinks, .unevenDisk, .unevenLinks, .slowClients: break
         case .pausingDisk, .fullDisk, .fullDataDisk, .starved, .steppingClock, .replacedCertificates, .restored: break
         }
     }
@@ -159,6 +159,7 @@ extension Drill {
             try await Task.sleep(for: DrillRow.unevenDelay(in: round))
             try await faulty.network.heal()
         case .steppingClock: try clock.set(sick.options, ahead: round / 12 % 2 == 0 ? 3_600 : -3_600)
+        case .slowClients: try await sendSlowly()
         case .replacedCertificates: try await replaceCertificates(round)
         case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .pausing, .pausingLinks,
             .nearlyFullDisk, .restored:
@@ -179,7 +180,7 @@ extension Drill {
         case .fullDisk, .fullDataDisk: try disk.free()
         case .nearlyFullDisk: for member in row.sick { try await resizeDisk(of: member, toLeave: 256 << 20) }
         case .steppingClock: try clock.set(sick.options, ahead: 0)
-        case .starved, .pausing, .pausingLinks, .unevenLinks, .replacedCertificates, .restored: break
+        case .starved, .pausing, .pausingLinks, .unevenLinks, .replacedCertificates, .restored, .slowClients: break
         }
     }
 

@@ -53,9 +53,11 @@ struct Drill {
         let arguments =
             ["--listen-metrics-urls", metricsURL, "--bcrypt-cost", "4"]
             + (row.isEtcd ? [] : ["--client-crl-file", list])
+        let budget: [String] = row.fault == .slowClients ? ["--client-memory-bytes=\(128 << 20)"] : []
         var figures: Figures?
         try await withDisks(row.isCompared ? 3 : 1) { disks in
-            try await FaultyCluster.with([program, program, program], arguments, security: security) { members in
+            try await FaultyCluster.with([program, program, program], arguments + budget, security: security) {
+                members in
                 if row.fault == .fullDataDisk { members[victim].arguments += ["--wal-dir", directory + "/wal"] }
                 if row.isCompared || [.fullDisk, .fullDataDisk].contains(row.fault) {
                     for i in disks.indices { members[i].dataDirectory = disks[i].directory + "/data" }

@@ -15,6 +15,7 @@ struct DrillRow {
         case unevenDisk = "uneven disk", unevenLinks = "uneven links"
         /// Less than a segment of the log is free.
         case nearlyFullDisk = "nearly full disk"
+        case slowClients = "slow clients"
         case starved, steppingClock = "stepping clock", replacedCertificates = "replaced certificates", restored
     }
 
@@ -124,7 +125,8 @@ struct DrillRow {
 
     /// Each part and fault once. The clock of a program in Go cannot be stepped from outside.
     static let ofEtcd: [DrillRow] = all.reduce(into: []) { rows, row in
-        guard row.fault != .steppingClock, !rows.contains(where: { ($0.part, $0.fault) == (row.part, row.fault) })
+        guard row.fault != .steppingClock, row.fault != .slowClients,
+            !rows.contains(where: { ($0.part, $0.fault) == (row.part, row.fault) })
         else { return }
         rows.append(DrillRow(part: row.part, fault: row.fault, outcome: .nothing, seconds: 30, isEtcd: true))
     }
@@ -136,6 +138,7 @@ struct DrillRow {
         DrillRow(part: .leader, fault: .silent, outcome: .truthful),
         DrillRow(part: .follower, fault: .silent, outcome: .truthful),
         DrillRow(part: .follower, fault: .slowLink, outcome: .truthful),
+        DrillRow(part: .leader, fault: .slowClients, outcome: .served, seconds: 20),
         DrillRow(part: .leader, fault: .slowDisk, outcome: .served),
         DrillRow(part: .follower, fault: .slowDisk, outcome: .served),
         DrillRow(part: .leader, fault: .hangingDisk, outcome: .served, seconds: 60),

@@ -2,7 +2,7 @@ package import Base
 package import MartletMVCC
 
 /// Finds the members whose data differ, given their responses. Which responses are comparable is as in etcd:
-/// docs/formats/backend.md, "Hashes"; the consequences are in docs/operating/corruption.md.
+/// docs/formats/backend.md, "Hashes"; the consequences are in docs/operating/degraded-members.md.
 package enum CorruptionCheck {
     /// A member that differs.
     package struct Finding: Sendable, Equatable {

@@ -2,7 +2,7 @@ package import Base
 package import MartletMVCC
 package import Platform
 
-// The checks are etcd's; what follows from them: docs/operating/corruption.md.
+// The checks are etcd's; what follows from them: docs/operating/degraded-members.md.
 extension DataIntegrity {
     /// Whether ``update(_:)`` has anything to do. O(1): called in each iteration.
     package func needsUpdate(at now: Instant, isQuarantined: Bool, isAlarmRaised: Bool) -> Bool {

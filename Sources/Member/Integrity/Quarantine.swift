@@ -35,7 +35,7 @@ package struct Quarantine: Sendable, Equatable {
     package var mark: [UInt8] { Array("\(evidence.rawValue):\(reason)".utf8) }
 }
 
-// Quarantine of a member whose data differ: docs/operating/corruption.md.
+// Quarantine of a member whose data differ: docs/operating/degraded-members.md.
 extension DataIntegrity {
     /// The member's store has a mark, at the start or after the store has been replaced.
     package func restoreQuarantine(_ stored: Quarantine, _ step: inout IntegrityStep) {

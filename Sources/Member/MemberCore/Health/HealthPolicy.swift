@@ -5,7 +5,7 @@ internal import RaftCore
 
 /// What a member does about its own sickness: it refuses clients, and hands over its leadership. Either needs proof
 /// that a quorum of the others does better, so members that share a fault do neither. A pure state machine, fed once a
-/// tick: docs/operating/sick-members.md.
+/// tick: docs/operating/degraded-members.md.
 struct HealthPolicy {
     /// How far the log or the backend is behind.
     struct Backlog {

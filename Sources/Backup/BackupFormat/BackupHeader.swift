@@ -18,7 +18,7 @@ package struct BackupDamage: Error, CustomStringConvertible {
 }
 
 /// What `AuthStatus` answers: it differs after each change of users or roles.
-package struct UsersVersion: Equatable, Sendable {
+package struct UsersVersion: Comparable, Sendable {
     package var revision: UInt64
     package var isEnabled: Bool
 
@@ -26,13 +26,20 @@ package struct UsersVersion: Equatable, Sendable {
         self.revision = revision
         self.isEnabled = isEnabled
     }
+
+    /// False for etcd 3.4, and in the changes and marks of 0.3.0.
+    package var isKnown: Bool { revision > 0 }
+    /// `auth enable` is the only change that does not raise the auth revision.
+    var ordinal: UInt64 { revision << 1 | (isEnabled ? 1 : 0) }
+
+    package static func < (left: Self, right: Self) -> Bool { left.ordinal < right.ordinal }
 }
 
 /// The beginning of each file: a skippable frame of zstd, in version 1 a gzip header. Format: docs/formats/backup.md.
 package struct BackupHeader: Equatable, Sendable {
-    /// That of a snapshot is padded to this length, so that it can be written behind the content.
+    /// A snapshot's header is padded to this length, so that it can be filled in after the content is written.
     package static let snapshotBytes: Int = 256
-    /// Enough to tell its length.
+    /// This many bytes of a file show the header's length.
     static let leastBytes: Int = 16
     private static let version: UInt8 = 3
     private static let skippable: [UInt8] = [0x5B, 0x2A, 0x4D, 0x18]
@@ -49,7 +56,8 @@ package struct BackupHeader: Equatable, Sendable {
     /// At its end.
     package var position: BackupPosition
     package var contentBytes: Int64
-    package var users: UsersVersion = UsersVersion()
+    /// Links the file to the last file of changes, if marks or steps lie between them; otherwise 0.
+    package var changesBefore: UInt64 = 0
     /// The chain checksum before it; nil before version 3.
     package var chainBefore: UInt64?
     /// Of a step: the time that the clock would have shown.
@@ -64,13 +72,15 @@ package struct BackupHeader: Equatable, Sendable {
 
     package var encoded: [UInt8] {
         var fields: [UInt8] = Self.mark + [chainBefore == nil ? 2 : Self.version]
+        let users = position.users
         let numbers: [UInt64] = [
             kind.rawValue, UInt64(history), position.clusterID, UInt64(firstRevision), UInt64(position.revision),
             UInt64(position.time), UInt64(contentBytes), position.raftIndex, users.revision, users.isEnabled ? 1 : 0, 0,
             UInt64(position.runTime), UInt64(position.steps), UInt64(position.lacksLeasesAt), 0, chainBefore ?? 0,
-            position.chain, UInt64(steppedFrom), UInt64(position.recipients),
+            position.chain, UInt64(steppedFrom), UInt64(position.recipients), changesBefore,
+            UInt64(position.outageTime), UInt64(position.outageRevision),
         ]
-        for (field, number) in zip(1..., numbers) where number != 0 {
+        for (field, number) in zip(1..., numbers + position.origin.fields) where number != 0 {
             Wire.appendVarintField(field, number, to: &fields)
         }
         if kind == .snapshot {
@@ -126,6 +136,10 @@ package struct BackupHeader: Equatable, Sendable {
         (position.runTime, position.lacksLeasesAt) = (try message.signed(12), try message.signed(14))
         (position.steps, position.chain) = (Int(clamping: try message.unsigned(13)), try message.unsigned(17))
         position.recipients = UInt32(truncatingIfNeeded: try message.unsigned(19))
+        position.users = UsersVersion(revision: try message.unsigned(9), isEnabled: try message.bool(10))
+        let later = try (21...24).map { Int64(clamping: try message.unsigned($0)) }
+        (position.outageTime, position.outageRevision) = (later[0], later[1])
+        position.origin = BackupOrigin(history: later[2], revision: later[3], raftIndex: try message.unsigned(25))
         let checksums: [UInt8] = try message.byteString(11)
         guard let kind = BackupName.Kind(rawValue: try message.unsigned(1)), checksums.count % 4 == 0,
             (0..<timeLimit).contains(position.time), (0..<timeLimit).contains(position.runTime),
@@ -137,7 +151,8 @@ package struct BackupHeader: Equatable, Sendable {
         var header: BackupHeader = BackupHeader(
             kind, history: try message.signed(2), from: try message.signed(4), to: position,
             contentBytes: try message.signed(7))
-        header.users = UsersVersion(revision: try message.unsigned(9), isEnabled: try message.bool(10))
+        header.changesBefore = try message.unsigned(20)
+        if kind != .changes { header.position.beforeMarks = header.changesBefore }
         header.steppedFrom = try message.signed(18)
         if version >= 3 { header.chainBefore = try message.unsigned(16) }
         return header

@@ -1,10 +1,28 @@
 // What needs the files of a line, and not only their names.
 extension BackupLine {
-    /// From the header of the last file. Nil if that cannot be read.
-    package var lastPosition: BackupPosition? { try? (chain.last ?? snapshots.last).map(open)?.header.position }
+    /// From the header of the last file, or else from the heartbeat or the file before. Nil if none can be read.
+    package func lastPosition() throws -> BackupPosition? {
+        try (chain.last ?? snapshots.last).flatMap(header)?.position ?? heartbeats.last?.position
+            ?? chain.dropLast().last.flatMap(header)?.position
+    }
+
+    /// Nil if the file is missing or damaged.
+    package func header(_ name: BackupName) throws -> BackupHeader? {
+        do { return try open(name).header } catch is BackupDamage { return nil }
+    }
+
+    /// Nil if the mark is missing, damaged or empty.
+    package func state(in mark: BackupName) throws -> MarkedState? {
+        do { return mark.kind == .mark ? try MarkedState(reading: open(mark)) : nil } catch is BackupDamage {
+            return nil
+        }
+    }
 
     /// Opens a file, and checks that it is what its name and its place say.
     package func open(_ name: BackupName) throws -> BackupFile {
+        if location.skipsEncrypted, storedPath(of: name).hasSuffix(BackupName.encrypted) {
+            throw BackupDamage(path: path(of: name), reason: "it is encrypted", isDenied: true)
+        }
         let file: BackupFile = try BackupFile(
             location.store.open(storedPath(of: name)), path: path(of: name), identities: location.identities)
         guard file.header.history == start else { throw file.damage("it belongs to another history") }
@@ -27,7 +45,7 @@ extension BackupLine {
                 guard let other = rest.first, other != name else { throw damage }
                 continue
             }
-            // All that files without links can show.
+            // Formats 1 and 2 have no links, so only their checksums can show a fork.
             guard previous?.agrees(with: file.header.position) != false else {
                 throw file.damage("it does not continue the file before it")
             }
@@ -36,19 +54,13 @@ extension BackupLine {
         }
     }
 
-    /// As it is now: a running backup merges files.
-    package func listedAgain() throws -> BackupLine {
-        try location.lines().last { try isLinked ? $0.passes(self) : $0.start == start && !$0.isLinked } ?? self
-    }
-
-    /// Whether it goes through the end of another line.
-    package func passes(_ other: BackupLine) throws -> Bool {
-        guard start == other.start, let last = other.chain.last, let end = last.link?.after else { return false }
-        if chain.last(where: { $0.link?.after == end }) != nil { return true }
-        guard last.kind == .changes, chain.file(holding: last.revision)?.revision ?? 0 > last.revision else {
-            return false
-        }
-        return try position(at: last.revision)?.chain == end
+    /// The same line from a new listing, since a running backup may have merged its files.
+    private func listedAgain() throws -> BackupLine {
+        let last = chain.last { $0.kind == .changes }
+        return try location.lines().last { line in
+            guard line.start == start, let last else { return false }
+            return try line.position(at: last.revision)?.chain == last.link?.after ?? 0
+        } ?? self
     }
 
     /// Where it stood when a revision had arrived. Nil if it lacks that, or the file cannot be read.
@@ -69,7 +81,7 @@ extension BackupLine {
             }
             return position
         } catch is BackupDamage {
-            return nil
+            return heartbeats.last { $0.position.revision == revision }?.position
         }
     }
 }

@@ -8,7 +8,13 @@ extension BackupLine {
         package init(time: Int64, period: Int) { (self.time, self.period) = (time, period) }
     }
 
-    private func period(of snapshot: BackupName) -> Int { steps.count { $0.number <= snapshot.steps } }
+    private func period(of file: BackupName) -> Int {
+        if file.kind == .snapshot || file.kind == .step { return steps.count { $0.number <= file.steps } }
+        guard file.kind == .mark, steps.contains(where: { $0.revision == file.revision }) else {
+            return steps.count { $0.revision < file.revision }
+        }
+        return chain.prefix { $0 != file }.count { $0.kind == .step }
+    }
 
     /// The clock's first reading that the names show.
     package var firstTime: Int64 {
@@ -28,8 +34,13 @@ extension BackupLine {
         return times.compactMap(\.self).max() ?? 0
     }
 
-    /// `endTime` as if the clock had never been set back, which must not make the files look older.
-    package var latestTime: Int64 { max(start, steps.reduce(endTime) { $0 + max(0, $1.from - $1.to) }) }
+    /// The last time at which the cluster is known to have had the line's last state.
+    package var confirmedTime: Int64 {
+        heartbeats.filter { $0.position.chain == chain.last?.link?.after }.map(\.confirmed).reduce(endTime, max)
+    }
+
+    /// The last time at which the backup is known to have reached its cluster.
+    package var lastContact: Int64 { max(start, endTime, heartbeats.last?.confirmed ?? 0) }
 
     /// Those at which the clock has shown `time`: more than one if it was set back. The last period has no end.
     package func moments(at time: Int64) -> [Moment] {
@@ -39,33 +50,40 @@ extension BackupLine {
         }.map { Moment(time: time, period: $0) }
     }
 
-    package func had(_ snapshot: BackupName, at moment: Moment) -> Bool {
-        (period(of: snapshot), snapshot.time) <= (moment.period, moment.time)
+    package func had(_ file: BackupName, at moment: Moment) -> Bool {
+        (period(of: file), file.time) <= (moment.period, moment.time)
     }
 
-    /// - Parameter time: of the revision's arrival.
-    package func had(revision: Int64, of time: Int64, at moment: Moment) -> Bool {
-        (steps.count { $0.revision < revision }, time) <= (moment.period, moment.time)
-    }
-
-    /// The chain as it was at a moment. A file of changes that had arrived in part is read, and gets that part's end.
-    package func arrived(by moment: Moment) throws -> [BackupName] {
-        var (files, period): ([BackupName], Int) = ([], 0)
-        for file in chain {
-            if file.kind == .step { period += 1 }
-            if (period, file.time) <= (moment.period, moment.time) {
-                files.append(file)
-                continue
-            }
-            guard file.kind == .changes, file.firstRevision < file.revision else { break }
-            var part: BackupName?
-            try StoredChanges.read(open(file)) { section in
-                guard let last = section.revisions.last(where: { $0.time <= moment.time }) else { return }
-                part = BackupName(.changes, file.firstRevision...last.revision, time: last.time, link: file.link)
-            }
-            if let part { files.append(part) }
-            break
+    /// The last revision that had arrived at a moment, and the time of the last arrival.
+    /// - Returns: `isCertain` if the backup was following the cluster then; `damage` if the next file is unusable.
+    package func state(at moment: Moment) throws -> (
+        revision: Int64, time: Int64, isCertain: Bool, damage: BackupDamage?
+    ) {
+        if moment.period == steps.count, endTime <= moment.time {
+            return (lastRevision, endTime, moment.time <= confirmedTime, nil)
         }
-        return files
+        let known = [snapshots, isLinked ? chain : []].compactMap { $0.last { had($0, at: moment) } }
+        var (revision, time) = (known.map(\.revision).max() ?? 0, known.map(\.time).max() ?? moment.time)
+        var (line, isCertain) = (self, true)
+        do {
+            try line.forEachFile(after: revision) { file in
+                var last = (revision, time)
+                try StoredChanges.read(file) { section in
+                    for stored in section.revisions where stored.revision > revision {
+                        let period = steps.count { $0.revision < stored.revision }
+                        if (period, stored.time) <= (moment.period, moment.time) {
+                            last = (stored.revision, stored.time)
+                        }
+                    }
+                }
+                (revision, time) = last
+                let end = file.header.position
+                isCertain = revision >= end.outageRevision || moment.time <= end.outageTime
+                return revision == end.revision
+            }
+        } catch let damage as BackupDamage {
+            return (revision, time, false, damage)
+        }
+        return (revision, time, isCertain, nil)
     }
 }

@@ -1,8 +1,8 @@
 internal import Base
 
-/// Files of one history that continue each other, as their names show it. A history has several lines where its
-/// directory was copied and both copies went on, and where files are missing. The files of versions 1 and 2 have no
-/// links, and are one line that may have gaps.
+/// An unbroken sequence of files of one history, like a timeline of PostgreSQL. A history has several lines where
+/// changes are missing, and where a clone of its directory has forked it. The files of formats 1 and 2 have no links,
+/// and are one line that may have gaps.
 package struct BackupLine: Sendable {
     /// The start of its history.
     package let start: Int64
@@ -12,11 +12,13 @@ package struct BackupLine: Sendable {
     /// Oldest first.
     package let snapshots: [BackupName]
     package let steps: [ClockStep]
-    /// Files of changes that a merged one repeats, oldest first.
-    package private(set) var superseded: [BackupName] = []
-    /// Runs of files that end inside a merged file of the chain, the newest first. A copy that removes nothing has one
-    /// for each time that it was made. Only reading shows that such a run is parts of that file, and no fork.
-    package private(set) var offshoots: [[BackupName]]
+    /// Files of changes that a merged one repeats.
+    package let superseded: [BackupName]
+    /// The heartbeats of its history, oldest first. Each clone of the directory leaves one.
+    package private(set) var heartbeats: [Heartbeat] = []
+    /// The files of the chain before which a mark or a step is missing.
+    package private(set) var afterLostMarks: [BackupName] = []
+    package private(set) var lacksClockStep: Bool = false
     /// What `--history` takes: the name of the history, and of the line if the history has several to restore.
     package private(set) var name: String
     /// The history's paths in the store; more than one for a file that is there in several forms.
@@ -30,30 +32,39 @@ package struct BackupLine: Sendable {
     /// Whether it can be restored or not.
     package var lastRevision: Int64 { max(chain.last?.revision ?? 0, snapshots.last?.revision ?? 0) }
     /// In an order in which they may be removed: an interruption leaves no snapshot whose changes are missing.
-    package var files: [BackupName] {
-        let changes = chain.filter { $0.kind != .snapshot }
-        return snapshots + superseded + Array(offshoots.joined()) + changes + stepFiles
-    }
+    package var files: [BackupName] { snapshots + superseded + chain.filter { $0.kind != .snapshot } + stepFiles }
     package var allPaths: [String] { files.flatMap(storedPaths) }
 
+    /// From the names alone: all offshoots count as parts of their merged files.
+    package static func all(_ paths: some Sequence<String>, at location: BackupLocation) -> [BackupLine] {
+        all(paths, at: location) { _, _ in true }
+    }
+
     /// By history, and then by their last revisions. Other paths are ignored.
-    /// - Parameter isPart: gets the history and the last file of each offshoot. False makes a line of that.
+    /// - Parameter isPart: gets a line with only an offshoot's merged file, and the offshoot's last file.
     package static func all(
         _ paths: some Sequence<String>, at location: BackupLocation,
-        presuming isPart: (Int64, BackupName) -> Bool = { _, _ in true }
-    ) -> [BackupLine] {
+        presuming isPart: (BackupLine, BackupName) throws -> Bool
+    ) rethrows -> [BackupLine] {
         var histories: [Int64: [BackupName: [String]]] = [:]
+        var beats: [Heartbeat] = []
         for path in paths {
-            guard let (start, file) = BackupName.parse(path: path) else { continue }
-            histories[start, default: [:]][file, default: []].append(path)
+            if let (start, file) = BackupName.parse(path: path) {
+                histories[start, default: [:]][file, default: []].append(path)
+            } else if let beat = Heartbeat(path: path) {
+                beats.append(beat)
+            }
         }
+        beats.sort { $0.time < $1.time }
         var lines: [BackupLine] = []
         for (start, found) in histories {
             let files: [BackupName] = Array(found.keys)
-            lines += LinkedFiles(files).lines { isPart(start, $0) }.map { BackupLine(start, $0, found, at: location) }
+            func line(_ parts: Parts) -> BackupLine { BackupLine(start, parts, found, at: location) }
+            lines += try LinkedFiles(files).lines { try isPart(line(Parts(chain: [$1])), $0) }.map(line)
             let older: [BackupName] = files.filter { $0.link == nil }
-            if !older.isEmpty { lines.append(BackupLine(start, unlinked(older), found, at: location)) }
+            if !older.isEmpty { lines.append(line(unlinked(older))) }
         }
+        for (index, line) in lines.enumerated() { lines[index].heartbeats = beats.filter { $0.history == line.start } }
         return named(
             lines.sorted {
                 ($0.start, $0.lastRevision, $0.chain.last?.time ?? 0, $0.chain.last?.link?.after ?? 0)
@@ -65,7 +76,7 @@ package struct BackupLine: Sendable {
 
     private init(_ start: Int64, _ parts: Parts, _ paths: [BackupName: [String]], at location: BackupLocation) {
         (self.start, self.location, self.paths, chain) = (start, location, paths, parts.chain)
-        (name, offshoots) = (BackupName.history(start), parts.offshoots)
+        name = BackupName.history(start)
         snapshots = parts.others.filter { $0.kind == .snapshot }.sorted { $0.precedes($1) }
         superseded = parts.others.filter { $0.kind == .changes }
         stepFiles = parts.others.filter { $0.kind == .step }
@@ -109,12 +120,8 @@ package struct BackupLine: Sendable {
         return result
     }
 
-    /// Whether its first file is the one with which a history of this cluster begins.
-    package func isWhole(of cluster: UInt64) -> Bool {
-        guard let first = chain.first else { return false }
-        let before: Int64 = first.kind == .changes ? first.firstRevision - 1 : first.revision
-        return first.link?.before == ChainLink.extend(0, by: UInt64(start), cluster, UInt64(before))
-    }
+    /// Whether a heartbeat was written at the end of one of its files.
+    package func has(_ beat: Heartbeat) -> Bool { chain.contains { $0.link?.after == beat.position.chain } }
 
     package func isSame(as other: BackupLine) -> Bool { start == other.start && chain == other.chain }
 
@@ -126,47 +133,31 @@ package struct BackupLine: Sendable {
         return parts[0] == history && after != nil && chain.contains { $0.link?.after == after }
     }
 
-    /// Reads the merged files of the chosen offshoots. Those that are its parts become `superseded`.
-    /// - Parameter all: reads those of the others, too, as far as they can be read.
-    /// - Returns: the last files of forks, and of chosen offshoots whose merged files cannot be read.
-    mutating func readOffshoots(all: Bool, where isChosen: (_ age: Int, [BackupName]) -> Bool) throws -> [BackupName] {
-        var (forks, unread): ([BackupName], [[BackupName]]) = ([], [])
-        for (age, files) in offshoots.enumerated() {
-            let matters: Bool = isChosen(age, files)
-            guard let last = files.last, all || matters else {
-                unread.append(files)
-                continue
+    /// Joins lines between which only marks or steps are missing, so that the loss of these costs no keys.
+    static func joining(_ lines: [BackupLine]) throws -> [BackupLine] {
+        var joined: [BackupLine] = []
+        for var line in lines {
+            for (index, old) in joined.enumerated() where old.start == line.start && old.isLinked {
+                guard let first = line.chain.first, first.revisionBefore == old.lastRevision,
+                    !old.chain.contains(first), let next = try line.header(first),
+                    let end = try old.chain.last.flatMap(old.header)?.position
+                else { continue }
+                // Files of 0.3.0 lack the link, but a short one repeats the checksums of the revisions before it.
+                let overlaps = next.position.checksums.count > first.revision - end.revision
+                guard next.changesBefore == end.changesChain || (overlaps && end.agrees(with: next.position)) else {
+                    continue
+                }
+                let others = old.snapshots + old.superseded + line.snapshots + line.superseded
+                line = BackupLine(
+                    old.start, Parts(chain: old.chain + line.chain, others: others), old.paths, at: old.location)
+                (line.heartbeats, line.afterLostMarks) = (old.heartbeats, old.afterLostMarks + [first])
+                line.lacksClockStep = old.lacksClockStep || next.position.steps != end.steps
+                joined.remove(at: index)
+                break
             }
-            let found: UInt64? = try position(at: last.revision)?.chain
-            if found == last.link?.after {
-                superseded += files
-            } else if found != nil || matters {
-                forks.append(last)
-            } else {
-                unread.append(files)
-            }
+            joined.append(line)
         }
-        offshoots = unread
-        superseded.sort { $0.revision < $1.revision }
-        return forks
-    }
-
-    /// Without the lines that end inside another's merged file: they are parts of that, whose last ones are missing.
-    package static func folding(_ lines: [BackupLine]) throws -> [BackupLine] {
-        var kept: [BackupLine] = lines
-        var index: Int = 0
-        while index < kept.count {
-            let line: BackupLine = kept[index]
-            guard let whole = try kept.indices.first(where: { try $0 != index && kept[$0].passes(line) }) else {
-                index += 1
-                continue
-            }
-            let known: Set<BackupName> = Set(kept[whole].files)
-            kept[whole].superseded += line.chain.filter { $0.kind == .changes && !known.contains($0) }
-            kept[whole].offshoots += line.offshoots
-            kept.remove(at: index)
-        }
-        return kept.count == lines.count ? lines : named(kept)
+        return joined.count == lines.count ? lines : named(joined)
     }
 
     /// The files of changes that continue `revision` without a gap.
@@ -184,9 +175,7 @@ package struct BackupLine: Sendable {
 
     /// Names what is missing before its first file behind a revision.
     package func gap(after revision: Int64) -> BackupDamage {
-        let next: Int64 =
-            chain.first { $0.firstRevision > revision }.map { $0.kind == .changes ? $0.firstRevision - 1 : $0.revision }
-            ?? lastRevision
+        let next: Int64 = chain.first { $0.firstRevision > revision }?.revisionBefore ?? lastRevision
         guard next > revision else {
             return BackupDamage(path: path, reason: "a mark, a step or changes are missing at revision \(revision)")
         }

@@ -11,7 +11,7 @@ package struct ClockStep: Hashable, Sendable, CustomStringConvertible {
 
     package var description: String {
         "the backup's clock stepped from \(RFC3339.text(milliseconds: from)) to \(RFC3339.text(milliseconds: to)) "
-            + "behind revision \(revision)"
+            + "after revision \(revision)"
     }
 }
 
@@ -80,6 +80,8 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
     package var step: ClockStep? {
         kind == .step ? ClockStep(number: steps, revision: revision, from: steppedFrom, to: time) : nil
     }
+
+    package var revisionBefore: Int64 { kind == .changes ? firstRevision - 1 : revision }
 
     package func holds(_ wanted: Int64) -> Bool { kind == .changes && firstRevision <= wanted && wanted <= revision }
 

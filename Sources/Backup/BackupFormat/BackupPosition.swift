@@ -1,4 +1,23 @@
-/// How far a history has come, and what shows that a cluster continues it.
+/// Where a cluster stood when a directory first recorded it. Later histories of the same cluster inherit it.
+package struct BackupOrigin: Equatable, Sendable {
+    /// The first of these histories; 0 in files of 0.3.0 and earlier.
+    package let history: Int64
+    package let revision: Int64
+    package let raftIndex: UInt64
+
+    package init(history: Int64 = 0, revision: Int64 = 0, raftIndex: UInt64 = 0) {
+        (self.history, self.revision, self.raftIndex) = (history, revision, raftIndex)
+    }
+
+    var fields: [UInt64] { [UInt64(history), UInt64(revision), raftIndex] }
+
+    /// A bootstrap takes at least three raft entries and each revision one more, so only a restore leaves fewer.
+    package var isRestored: Bool { UInt64(revision) + 2 > raftIndex }
+
+    package func isRestored(since old: Self) -> Bool { isRestored && !old.isRestored && revision > old.revision }
+}
+
+/// The state of a history at the end of one of its files.
 package struct BackupPosition: Equatable, Sendable {
     package var clusterID: UInt64 = 0
     package var revision: Int64 = 1
@@ -6,7 +25,7 @@ package struct BackupPosition: Equatable, Sendable {
     package var time: Int64 = 0
     /// Milliseconds for which backups have run in the directory, by a clock that does not step; 0 in version 1.
     package var runTime: Int64 = 0
-    /// The last revision that was written without the time of a lease that may have been alive.
+    /// The last revision that was stored without the TTL of one of its leases, because the cluster did not answer.
     package var lacksLeasesAt: Int64 = 0
     /// An index that the cluster has committed.
     package var raftIndex: UInt64 = 0
@@ -18,12 +37,23 @@ package struct BackupPosition: Equatable, Sendable {
     package var steps: Int = 0
     /// A checksum of the recipients that the history's copy is encrypted for; 0 for none.
     package var recipients: UInt32 = 0
+    /// The cluster's auth revision, when it was last asked.
+    package var users: UsersVersion = UsersVersion()
+    package var origin: BackupOrigin = BackupOrigin()
+    /// The last outage of the backup: the writes up to `outageRevision` were made at unknown times after `outageTime`.
+    package var outageTime: Int64 = 0
+    package var outageRevision: Int64 = 0
+    /// After marks and steps, the chain checksum before the first of them; otherwise 0.
+    var beforeMarks: UInt64 = 0
+
+    /// The chain checksum after the last revision.
+    var changesChain: UInt64 { beforeMarks == 0 ? chain : beforeMarks }
 
     package init() {}
 
     /// - Parameter time: when the revision arrived.
     package mutating func advance(to revision: Int64, checksum: UInt32, at time: Int64) {
-        (self.revision, self.time) = (revision, time)
+        (self.revision, self.time, beforeMarks) = (revision, time, 0)
         if checksums.count >= ChangeBatch.overlap { checksums.removeFirst() }
         checksums.append(checksum)
         chain = ChainLink.extend(chain, by: UInt64(revision), UInt64(time), UInt64(checksum))

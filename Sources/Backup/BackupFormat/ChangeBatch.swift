@@ -48,6 +48,7 @@ package struct ChangeBatch: Sendable {
     package private(set) var kind: BackupName.Kind = .changes
     package let firstRevision: Int64
     package let chainBefore: UInt64
+    private let beforeMarks: UInt64
     package private(set) var steppedFrom: Int64 = 0
     package var position: BackupPosition
     package private(set) var leases: Set<Int64> = []
@@ -56,7 +57,7 @@ package struct ChangeBatch: Sendable {
     private var marked: [UInt8] = []
 
     package init(after position: BackupPosition) {
-        (firstRevision, chainBefore) = (position.revision + 1, position.chain)
+        (firstRevision, chainBefore, beforeMarks) = (position.revision + 1, position.chain, position.beforeMarks)
         self.position = position
     }
 
@@ -67,12 +68,14 @@ package struct ChangeBatch: Sendable {
         at time: Int64
     ) {
         self.init(after: position)
+        self.position.beforeMarks = position.changesChain
         (kind, self.position.time, marked) = (.mark, time, state?.encoded ?? [])
         self.position.chain = ChainLink.extend(chainBefore, bySnapshotEnding: snapshot.tail, of: snapshot.time)
     }
 
     package init(stepFrom from: Int64, to: Int64, after position: BackupPosition) {
         self.init(after: position)
+        self.position.beforeMarks = position.changesChain
         (kind, steppedFrom, self.position.time) = (.step, from, to)
         self.position.steps += 1
         self.position.chain = ChainLink.extend(chainBefore, by: UInt64(from), UInt64(to))
@@ -83,6 +86,7 @@ package struct ChangeBatch: Sendable {
             kind, history: history, from: min(firstRevision, position.revision), to: position,
             contentBytes: Int64(contentBytes))
         (header.chainBefore, header.steppedFrom) = (chainBefore, steppedFrom)
+        header.changesBefore = kind == .changes ? beforeMarks : position.beforeMarks
         return header
     }
 

@@ -20,54 +20,43 @@ package protocol FileStore: Sendable {
 
 /// A backup to read from.
 package struct BackupLocation: Sendable {
-    /// So many offshoots of a line are always read. Only a copy that removes nothing has more.
+    /// This many offshoots of a history are always read; see `LinkedFiles`.
     private static let newestOffshoots: Int = 32
 
     package let store: any FileStore
     package let identities: [AgeIdentity]
+    /// A running backup has no decryption key. For it an encrypted file is unreadable, and no error.
+    package var skipsEncrypted: Bool = false
 
     package init(_ store: any FileStore, identities: [AgeIdentity] = []) {
         (self.store, self.identities) = (store, identities)
     }
 
     /// By history, and then by their last revisions.
-    /// - Parameters:
-    ///   - verifying: reads all offshoots. Older ones whose merged files cannot be read stay offshoots.
-    ///   - matters: whether an offshoot has to be read, although it is not among the newest of its line.
-    package func lines(verifying: Bool = false, reading matters: ([BackupName]) -> Bool = { _ in false }) throws
-        -> [BackupLine]
-    {
-        var paths: [String] = try store.list()
-        var lines: [BackupLine] = BackupLine.all(paths, at: self)
-        let hasGap: Bool =
-            zip(lines, lines.dropFirst()).contains { $0.start == $1.start }
-            || lines.contains { line in
-                zip(line.chain, line.chain.dropFirst()).contains { $0.revision + 1 < $1.firstRevision }
+    /// - Parameter matters: whether the offshoots in a merged file have to be read, even if they are old.
+    package func lines(reading matters: (BackupName) -> Bool = { _ in false }) throws -> [BackupLine] {
+        func link(_ paths: [String]) throws -> [BackupLine] {
+            var counts: [Int64: Int] = [:]
+            return try BackupLine.all(paths, at: self) { merged, last in
+                counts[merged.start, default: 0] += 1
+                guard counts[merged.start, default: 0] <= Self.newestOffshoots || matters(merged.chain[0]) else {
+                    return true
+                }
+                return try merged.position(at: last.revision)?.chain == last.link?.after
             }
-        if hasGap {
-            paths = try secondListing(after: paths, lines)
-            lines = BackupLine.all(paths, at: self)
         }
-        var forks: [Int64: Set<BackupName>] = [:]
-        while true {
-            let known: [Int64: Set<BackupName>] = forks
-            for index in lines.indices {
-                // Those that have become lines still count, or a history that cannot be read gets more in each round.
-                let newest: Int = Self.newestOffshoots - (known[lines[index].start]?.count ?? 0)
-                let found: [BackupName] = try lines[index].readOffshoots(all: verifying) { $0 < newest || matters($1) }
-                if !found.isEmpty { forks[lines[index].start, default: []].formUnion(found) }
-            }
-            if forks == known { return try BackupLine.folding(lines) }
-            lines = BackupLine.all(paths, at: self) { forks[$0]?.contains($1) != true }
-        }
+        let paths = try store.list()
+        let lines = try link(paths)
+        let mayHaveGap = Set(lines.map(\.start)).count < lines.count || lines.last?.isLinked == false
+        return mayHaveGap ? try BackupLine.joining(link(secondListing(after: paths, lines))) : lines
     }
 
-    /// A listing may miss a file that is added meanwhile, and see a later one. So may the second, behind the first.
+    /// Listings are not atomic, so a gap may be a file that was being added. Lists again, up to the same revisions.
     private func secondListing(after listed: [String], _ lines: [BackupLine]) throws -> [String] {
         let known: Set<String> = Set(listed)
         let ends: [Int64: Int64] = Dictionary(lines.map { ($0.start, $0.lastRevision) }, uniquingKeysWith: max)
         return try store.list().filter { path in
-            if known.contains(path) { return true }
+            if known.contains(path) || Heartbeat(path: path) != nil { return true }
             guard let (history, file) = BackupName.parse(path: path), let end = ends[history] else { return false }
             return file.kind != .snapshot && file.firstRevision <= end
         }

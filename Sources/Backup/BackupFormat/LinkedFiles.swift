@@ -5,8 +5,6 @@ struct LinkedFiles {
         var chain: [BackupName] = []
         /// Snapshots, and files of changes that a merged one repeats.
         var others: [BackupName] = []
-        /// See `BackupLine.offshoots`.
-        var offshoots: [[BackupName]] = []
     }
 
     /// By the end of its link, the file that a chain takes.
@@ -37,13 +35,15 @@ struct LinkedFiles {
         (file.kind == .snapshot ? 1 : 0, file.firstRevision, file.time, file.link?.before ?? 0)
     }
 
-    /// - Parameter isPart: whether the offshoot that ends with a file may be taken for parts of its merged file.
-    func lines(presuming isPart: (BackupName) -> Bool) -> [Parts] {
+    /// An offshoot is a run of files that ends inside a merged file. A copy that removes nothing leaves many; only the
+    /// merged file's content tells them from forks.
+    /// - Parameter isPart: gets an offshoot's last file and the merged file. False makes a line of the offshoot.
+    func lines(presuming isPart: (BackupName, BackupName) throws -> Bool) rethrows -> [Parts] {
         var lines: [Parts] = []
         var taken: Set<UInt64> = []
         for (number, end) in ends.enumerated() {
-            if let (index, files) = offshoot(ending: end, of: lines, taken), isPart(end) {
-                lines[index].offshoots.append(files)
+            if let (index, whole, files) = offshoot(ending: end, of: lines, taken), try isPart(end, whole) {
+                lines[index].others += files
                 continue
             }
             let (parts, passed): (Parts, Set<UInt64>) = line(ending: end)
@@ -79,7 +79,9 @@ struct LinkedFiles {
     }
 
     /// The files of changes that lead to `end` and are in no line, if a merged file spans their revisions and times.
-    private func offshoot(ending end: BackupName, of lines: [Parts], _ taken: Set<UInt64>) -> (Int, [BackupName])? {
+    private func offshoot(ending end: BackupName, of lines: [Parts], _ taken: Set<UInt64>) -> (
+        Int, BackupName, [BackupName]
+    )? {
         guard end.kind == .changes else { return nil }
         for (index, line) in lines.enumerated() {
             guard let whole = line.chain.file(holding: end.revision), whole.revision > end.revision,
@@ -97,7 +99,7 @@ struct LinkedFiles {
             let fits: Bool =
                 first.firstRevision == whole.firstRevision
                 ? first.link?.before == whole.link?.before : first.link.map { leading[$0.before] == nil } == true
-            if fits { return (index, files.reversed()) }
+            if fits { return (index, whole, files.reversed()) }
         }
         return nil
     }

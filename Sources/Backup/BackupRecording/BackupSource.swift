@@ -1,5 +1,5 @@
 internal import FoundationEssentials
-internal import MartletBackupFormat
+package import MartletBackupFormat
 internal import MartletClient
 internal import MartletEtcdProto
 internal import SwiftProtobuf
@@ -10,6 +10,8 @@ package struct ClusterHead: Sendable {
     package let revision: Int64
     /// At least every index that was committed before the question.
     let raftIndex: UInt64
+    /// Nil if the cluster was not asked, or did not answer.
+    package var users: UsersVersion?
 
     package init(clusterID: UInt64, revision: Int64, raftIndex: UInt64) {
         (self.clusterID, self.revision, self.raftIndex) = (clusterID, revision, raftIndex)
@@ -71,9 +73,9 @@ struct BackupSource: Sendable {
     }
 
     /// Nil from etcd 3.4, which lacks the call.
-    func users() async throws -> UsersVersion? {
+    func users(within limit: Duration? = nil) async throws -> UsersVersion? {
         do {
-            let status: Etcdserverpb_AuthStatusResponse = try await client.call(
+            let status: Etcdserverpb_AuthStatusResponse = try await (limit.map(client.withTimeout) ?? client).call(
                 "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .repeatable)
             return UsersVersion(revision: status.authRevision, isEnabled: status.enabled)
         } catch let error as ClientError where error.message.contains("unknown method") {

@@ -10,6 +10,8 @@ package final class BackupStatus: Sendable {
         var verifiedAt: ContinuousClock.Instant?
         /// When a snapshot was last stored only because the users had changed.
         var usersSnapshotAt: ContinuousClock.Instant?
+        /// The last scrub has found no state that cannot be restored. False before the first one.
+        var isIntact: Bool = false
         var revision: Int64 = 0
         var failures: Int = 0
         var isTakingSnapshot: Bool = false
@@ -49,13 +51,14 @@ package final class BackupStatus: Sendable {
         }
         // Both the trial restore and the reading back of the copy.
         let verifiedAt: ContinuousClock.Instant? = figures.verifiedAt.flatMap { local in
+            guard figures.isIntact else { return nil }
             guard let remote = figures.remote else { return local }
             return remote.hasStranger ? nil : remote.verifiedAt.map { min($0, local) }
         }
         var families: [(name: String, type: String, help: String, value: String)] = [
             ("age_seconds", "gauge", "Time since the backup last had all changes.", age(figures.completeAt)),
             ("snapshot_age_seconds", "gauge", "Age of the newest snapshot.", age(figures.snapshotAt)),
-            ("verified_age_seconds", "gauge", "Time since the newest state was verified.", age(verifiedAt)),
+            ("verified_age_seconds", "gauge", "Time since a check last found no fault.", age(verifiedAt)),
             ("revision", "gauge", "The newest revision that can be restored.", "\(figures.revision)"),
             ("failures_total", "counter", "Failed connections, writes, snapshots and checks.", "\(figures.failures)"),
         ]

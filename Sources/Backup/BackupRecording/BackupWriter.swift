@@ -31,13 +31,17 @@ package final class BackupWriter: Sendable {
     /// Nil until it is first needed.
     private let recent: Mutex<RecentFiles?> = Mutex(nil)
     private let disk: LinuxDisk = LinuxDisk()
+    private let beats: Mutex<[Heartbeat]>
 
+    /// The last one of each history, also if the disk did not take it.
+    package var heartbeats: [Heartbeat] { beats.withLock { $0 } }
     package var location: BackupLocation { BackupLocation(directory: directory) }
 
     /// Creates a missing directory.
     package init(_ directory: String) throws {
         self.directory = directory
         lock = Mutex(try Self.lock(directory))
+        beats = Mutex(try DirectoryStore(directory).list().compactMap(Heartbeat.init).sorted { $0.time < $1.time })
         for part in Part.allCases { discard(part) }
     }
 
@@ -49,6 +53,26 @@ package final class BackupWriter: Sendable {
             throw OperationError(error.reason == .locked ? "another backup is running in \(directory)" : "\(error)")
         }
         return lock
+    }
+
+    /// Replaces the heartbeat of the current history, and makes those of earlier histories final.
+    package func renew(_ beat: Heartbeat) throws {
+        let before = heartbeats
+        var next = try before.filter {
+            try $0.history != beat.history && disk.exists("\(directory)/\(BackupName.history($0.history))")
+        }
+        // Not the present time: if this directory is a clone, the original's later heartbeats must prevail.
+        for (index, old) in next.enumerated() where !old.isFinal {
+            (next[index].isFinal, next[index].time) = (true, old.time + 1)
+        }
+        next.append(beat)
+        beats.withLock { $0 = next }
+        // A rename also works on a full disk.
+        for new in next where try !disk.exists("\(directory)/\(new.path)") {
+            let old = before.last { $0.history == new.history } ?? new
+            if (try? disk.rename("\(directory)/\(old.path)", to: "\(directory)/\(new.path)")) != nil { continue }
+            try location.store.write(new.content, size: 1, to: new.path)
+        }
     }
 
     /// See `RecentFiles`.
@@ -130,7 +154,7 @@ package final class BackupWriter: Sendable {
     package func nextHistory(at time: Int64) throws -> Int64 {
         _ = try prepare(.changes)
         let taken: [Int64] =
-            try disk.list(directory).compactMap(BackupName.history(of:)) + location.lines().map(\.endTime)
+            try disk.list(directory).compactMap(BackupName.history(of:)) + location.lines().map(\.lastContact)
         return taken.reduce(time) { max($0, $1 + 1) }
     }
 

@@ -1,6 +1,6 @@
 package import MartletBackupFormat
 
-/// Makes one file of the changes of each minute, but not across a mark or a step.
+/// Makes one file of the changes of each minute, but not across a mark, a clock step or an outage.
 package struct ChangeMerger: Sendable {
     /// Milliseconds of run time.
     private static let span: Int64 = 60_000
@@ -34,7 +34,7 @@ package struct ChangeMerger: Sendable {
         return damaged
     }
 
-    /// A merged file that is damaged goes instead of its parts, if they are all there: it would hide them.
+    /// Removes the parts of merged files. If a merged file is damaged and its parts are complete, removes it instead.
     private func removeParts(in line: BackupLine, _ writer: BackupWriter, _ interrupt: () throws -> Void) throws
         -> [BackupDamage]
     {
@@ -71,7 +71,8 @@ package struct ChangeMerger: Sendable {
             let minute: Int64 = header.position.runTime / Self.span
             if minute >= end || header.position.recipients != recipients { break }
             if let last = groups.last?.last?.position, last.runTime / Self.span == minute,
-                last.chain == header.chainBefore
+                last.chain == header.chainBefore, last.users == header.position.users,
+                last.outageRevision == header.position.outageRevision
             {
                 groups[groups.count - 1].append(header)
             } else {
@@ -86,6 +87,7 @@ package struct ChangeMerger: Sendable {
     ) throws {
         guard group.count > 1, var merged = group.last else { return }
         (merged.firstRevision, merged.chainBefore) = (group[0].firstRevision, group[0].chainBefore)
+        merged.changesBefore = group[0].changesBefore
         merged.contentBytes = group.reduce(0) { $0 &+ $1.contentBytes }
         try writer.write(.merged, merged) { append in
             for part in group.compactMap(\.name) {

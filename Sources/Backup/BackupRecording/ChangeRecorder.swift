@@ -1,4 +1,5 @@
 internal import Base
+internal import Dispatch
 internal import FoundationEssentials
 internal import MartletBackupFormat
 internal import MartletBolt
@@ -20,6 +21,8 @@ actor ChangeRecorder {
     private static let sealedLimit: Int = 2
     /// How long the last changes wait for their leases when the watch has ended.
     private static let lastPatience: Duration = .seconds(2)
+    /// How long changes wait for the auth revision. Without an answer they get the last known one.
+    static let usersTimeout: Duration = .seconds(1)
 
     /// Nil if the next connection begins a new history.
     private var recording: Recording?
@@ -29,7 +32,7 @@ actor ChangeRecorder {
     private var sufficient: BackupName?
     /// The last mark behind `sufficient` that has other users than that.
     private var usersMark: Set<ChainLink> = []
-    /// The cluster's, when it was last asked. Only snapshots hold them.
+    /// The cluster's auth revision, when it was last asked.
     private var users: UsersVersion?
     /// Older releases of etcd skip deletions at the compaction revision, and would do so again.
     private var hasBrokenAtOnce: Bool = false
@@ -39,6 +42,12 @@ actor ChangeRecorder {
     private var leases: LeaseMemory = LeaseMemory()
     /// The oldest revision of the cluster that is not durable yet, and when the cluster was asked.
     private var awaited: (revision: Int64, instant: ContinuousClock.Instant)?
+    /// The cluster's oldest answer whose revision is not durable yet, and the last one whose revision is.
+    private var probed: (revision: Int64, time: Int64, witnessed: Int64)?
+    private var confirmed: (time: Int64, witnessed: Int64) = (0, 0)
+    private var usersAskedAt: ContinuousClock.Instant = .now
+    /// Whether the cluster is known to differ from the directory's last history.
+    private var hasDiverged: Bool = false
     private let writer: BackupWriter
     private let clock: BackupClock
     private let status: BackupStatus
@@ -56,6 +65,9 @@ actor ChangeRecorder {
                 return
             }
             recording = Recording(continuing: end)
+            for beat in writer.heartbeats where beat.history == end.history {
+                confirmed = (beat.confirmed, beat.witnessed)
+            }
             guard let snapshot = end.snapshot else { return }
             (newest, sufficient) = (snapshot, snapshot.name)
             let now: BackupClock.Reading = clock.read()
@@ -74,7 +86,7 @@ actor ChangeRecorder {
     var history: Int64? { recording?.history }
     var durable: BackupPosition { recording?.durable ?? BackupPosition() }
 
-    /// What a copy needs to have all that is durable, and no mark without its snapshot.
+    /// The state that the remote copy must reach to be as complete as the local directory.
     var reach: CopyState.Reach? {
         guard let history, let snapshot = newest?.name ?? sufficient else { return nil }
         return CopyState.Reach(
@@ -82,7 +94,7 @@ actor ChangeRecorder {
             marks: snapshot == sufficient ? usersMark : [])
     }
 
-    /// The one from which the end of the history restores whole.
+    /// The newest snapshot, unless later changes lack the TTL of a lease and so need another one.
     var snapshot: BackupHeader? { newest.flatMap { $0.position.revision >= durable.lacksLeasesAt ? $0 : nil } }
 
     /// Prepares for a new watch.
@@ -98,18 +110,32 @@ actor ChangeRecorder {
             let lead: Int64 = hasBrokenAtOnce ? 0 : Int64(ChangeBatch.overlap)
             let revision: Int64 = max(1, head.revision - lead, min(compacted, head.revision))
             let start: Int64 = try writer.nextHistory(at: clock.read().time)
-            recording = Recording(history: start, of: head, after: revision, recipients: recipients)
+            let previous = hasDiverged ? nil : try writer.location.lines().last
+            recording = try Recording(
+                history: start, of: head, after: revision, recipients: recipients, previous: previous)
             stream = ChangeStream(after: revision)
         }
-        recording?.rewind()
-        (awaited, leases) = (nil, LeaseMemory())
+        recording?.rewind(for: head, confirmed: confirmed.time)
+        (awaited, probed, leases) = (nil, nil, LeaseMemory())
         return stream.next
     }
 
     func endHistory(_ cause: HistoryBreak) {
         hasBrokenAtOnce = recording?.hasFiles != true
         if !hasBrokenAtOnce { status.log("beginning a new history: \(cause.reason)") }
-        (recording, newest, sufficient, usersMark) = (nil, nil, nil, [])
+        if !hasBrokenAtOnce { hasDiverged = cause.hasDiverged }
+        beat(isFinal: true)
+        (recording, newest, sufficient, usersMark, confirmed) = (nil, nil, nil, [], (0, 0))
+    }
+
+    /// Renews the heartbeat. A failure does not stop the recording.
+    func beat(isFinal: Bool = false) {
+        guard let recording, recording.hasFiles else { return }
+        var beat = Heartbeat(history: recording.history, at: durable, time: clock.read().time)
+        (beat.isFinal, beat.confirmed, beat.witnessed) = (isFinal, confirmed.time, confirmed.witnessed)
+        beat.position.users = recording.users
+        do { try writer.renew(beat) } catch { status.failed("cannot write the heartbeat: \(error)") }
+        copy?.heartbeats.signal()
     }
 
     /// The revision that the watch has to deliver next; one that it repeats, perhaps.
@@ -155,14 +181,21 @@ actor ChangeRecorder {
     func observe(_ head: ClusterHead, at instant: ContinuousClock.Instant) {
         guard stream.isProven else { return }
         recording?.observe(raftIndex: head.raftIndex)
+        let asked = max(0, clock.read().time - Int64((.now - instant) / .milliseconds(1)) - 2)
+        probed = probed ?? (head.revision, asked, status.figures.remote?.newestForeign ?? 0)
         awaited = awaited ?? (head.revision, instant)
         report()
     }
 
-    func observe(_ users: UsersVersion?) { self.users = users }
+    func observe(_ users: UsersVersion?) {
+        guard let users, stream.isProven else { return }
+        (self.users, usersAskedAt) = (users, .now)
+        let now = stamp().time
+        recording?.observe(users, at: now)
+    }
 
     func published(_ header: BackupHeader) {
-        if snapshot?.users != header.users { (sufficient, usersMark) = (header.name, []) }
+        if snapshot?.position.users != header.position.users { (sufficient, usersMark) = (header.name, []) }
         (newest, hasBegun) = (header, true)
         let age: Int64 = clock.runTime() - header.position.runTime
         status.update { $0.snapshotAt = .now - .milliseconds(age) }
@@ -171,7 +204,7 @@ actor ChangeRecorder {
 
     /// A mark has other users than the newest snapshot, and its own snapshot is not stored.
     func marked(_ users: UsersVersion, at link: ChainLink) {
-        newest?.users = users
+        newest?.position.users = users
         (sufficient, usersMark) = (newest?.name, [link])
         report()
     }
@@ -198,6 +231,10 @@ actor ChangeRecorder {
 
     /// Makes all that has been received durable, with the times of its leases.
     func flush(asking source: BackupSource) async throws {
+        if recording?.openBytes ?? 0 > 0 || .now - usersAskedAt > SnapshotSchedule.usersInterval + Self.usersTimeout {
+            usersAskedAt = .now
+            observe(try? await source.users(within: Self.usersTimeout))
+        }
         seal()
         try await writeSealed(asking: source)
     }
@@ -225,6 +262,7 @@ actor ChangeRecorder {
 
     /// The same when the watch has ended. The cluster may be gone, so changes are written even without their leases.
     func flushLast(asking source: BackupSource) async throws {
+        observe(await Task { try? await source.users(within: Self.usersTimeout) }.value)
         seal()
         var sealed: [Recording.Pending] = recording?.sealed ?? []
         let wanted: Set<Int64> = Set(sealed.filter { $0.timesToLive == nil }.flatMap(\.batch.leases))
@@ -253,20 +291,24 @@ actor ChangeRecorder {
         recording?.seal()
     }
 
-    /// A batch whose leases are not known yet holds back those behind it; whoever asks for them writes all.
+    /// Writes the sealed batches in order, up to the first one that still waits for the TTLs of its leases.
     private func write() throws {
         while try recording?.writeNext(with: writer) != nil {
             if newest != nil { hasBegun = true }
+            if writer.heartbeats.last?.history != history { beat() }
             copy?.wake()
         }
         report()
     }
 
-    /// Changes without a snapshot restore nothing.
+    /// Updates the metrics. Changes count only once there is a snapshot to restore them onto.
     private func report() {
+        if let answer = probed, answer.revision <= durable.revision {
+            (confirmed, probed) = ((answer.time, answer.witnessed), nil)
+        }
         guard snapshot != nil, let history, let sufficient else { return }
         let reached: (revision: Int64, instant: ContinuousClock.Instant)? = awaited.flatMap {
-            $0.revision <= durable.revision && users ?? snapshot?.users == snapshot?.users ? $0 : nil
+            $0.revision <= durable.revision && (users == nil || users == snapshot?.position.users) ? $0 : nil
         }
         if reached != nil { awaited = nil }
         status.update { [revision = durable.revision, usersMark] in

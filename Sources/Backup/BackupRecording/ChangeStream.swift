@@ -6,6 +6,8 @@ internal import SwiftProtobuf
 /// Why a cluster does not continue a history, or cannot be shown to.
 package struct HistoryBreak: Error {
     let reason: String
+    /// The cluster has lost writes of the history, or is another cluster.
+    package var hasDiverged: Bool = true
 }
 
 /// Makes whole revisions of a watch's responses, and proves that they continue a history: the watch begins before the
@@ -27,14 +29,16 @@ package struct ChangeStream {
             throw HistoryBreak(
                 reason: "the cluster is \(String(head.clusterID, radix: 16)), not \(String(end.clusterID, radix: 16))")
         }
-        guard head.revision >= end.revision, head.raftIndex >= end.raftIndex else {
+        guard head.revision >= end.revision, head.raftIndex >= end.raftIndex, head.users ?? end.users >= end.users
+        else {
             throw HistoryBreak(reason: "the cluster has gone back, as after a restore")
         }
         // Older releases of etcd remove deletions at the compaction revision itself, so that one proves nothing.
         expected = end.checksums.suffix(Int(clamping: max(0, end.revision - compacted)))
         // All histories begin with the same empty store.
         guard !expected.isEmpty || (end.revision == 1 && compacted <= 1) else {
-            throw HistoryBreak(reason: "the cluster has compacted revision \(end.revision), the backup's last")
+            throw HistoryBreak(
+                reason: "the cluster has compacted revision \(end.revision), the backup's last", hasDiverged: false)
         }
         next = end.revision + 1 - Int64(expected.count)
     }
@@ -50,7 +54,9 @@ package struct ChangeStream {
                 try close(emit)
                 // Every revision has a change.
                 guard entry.modRevision == next else {
-                    throw HistoryBreak(reason: "the member has sent revision \(entry.modRevision) instead of \(next)")
+                    throw HistoryBreak(
+                        reason: "the member has sent revision \(entry.modRevision) instead of \(next)",
+                        hasDiverged: false)
                 }
                 open = RevisionChanges(next)
             }

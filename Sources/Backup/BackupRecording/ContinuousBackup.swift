@@ -60,8 +60,7 @@ package struct ContinuousBackup: Sendable {
         let recipients: UInt32 = destination?.recipientsChecksum ?? 0
         recorder = try ChangeRecorder(writer, clock, status, copy: copy, recipients: recipients)
         housekeeping = Housekeeping(
-            keep: settings.retention, snapshotInterval: settings.snapshotInterval, writer: writer, clock: clock,
-            status: status, copy: copy, recipients: recipients)
+            settings: settings, writer: writer, clock: clock, status: status, copy: copy, recipients: recipients)
         snapshots = SnapshotSchedule(settings: settings, writer: writer, recorder: recorder, status: status)
     }
 
@@ -72,14 +71,25 @@ package struct ContinuousBackup: Sendable {
     package func run(_ client: EtcdClient, unlimited: EtcdClient) async throws {
         copy?.start()
         async let _: Void = housekeeping.run()
+        let beating = Task {
+            repeat {
+                await recorder.beat()
+            } while (try? await Task.sleep(for: .milliseconds(Heartbeat.interval))) != nil
+        }
+        defer { beating.cancel() }
         try await followMembers(client, unlimited: unlimited)
-        await Task { await awaitCopy() }.value
+        beating.cancel()
+        await Task {
+            await beating.value
+            if let wanted = await recorder.reach { await awaitCopy { status.figures.remote?.reach?.includes(wanted) } }
+            await recorder.beat(isFinal: true)
+            await awaitCopy { copy?.hasHeartbeats }
+        }.value
     }
 
-    private func awaitCopy() async {
+    private func awaitCopy(until isDone: () -> Bool?) async {
         let end: ContinuousClock.Instant = .now + Self.copyPatience
-        guard let wanted = await recorder.reach, copy != nil else { return }
-        while status.figures.remote?.reach?.includes(wanted) != true {
+        while copy != nil, isDone() != true {
             guard .now < end else { return status.log("warning: the copy lacks files; the next start sends them") }
             try? await Task.sleep(for: .milliseconds(20))
         }
@@ -143,8 +153,9 @@ package struct ContinuousBackup: Sendable {
 
     /// A snapshot is published only while the watch lives, so the two come from the same process and history.
     private func record(from source: BackupSource, compacted: Int64, _ mode: WatchMode, hasOthers: Bool) async throws {
-        let head: ClusterHead = try await source.head()
-        let first: Int64 = try await recorder.begin(at: head, compacted: compacted)
+        var start: ClusterHead = try await source.head()
+        start.users = try? await source.users(within: ChangeRecorder.usersTimeout)
+        let (head, first) = (start, try await recorder.begin(at: start, compacted: compacted))
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await watch(source, from: first, mode) }
             group.addTask { try await snapshots.run(with: source, from: head.revision, mayLeave: hasOthers) }

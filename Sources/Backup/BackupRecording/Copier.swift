@@ -107,7 +107,28 @@ package final class Copier: Sendable {
         return !paths.isEmpty
     }
 
-    /// The newest one, once the chain has reached its mark.
+    /// The heartbeats that the store lacks.
+    func unsent(_ beats: [Heartbeat]) -> [Heartbeat] {
+        let sent = guarded.withLock { $0.heartbeats }.values
+        return beats.filter { new in
+            !sent.contains { ($0.history, $0.time, $0.isFinal) == (new.history, new.time, new.isFinal) }
+        }
+    }
+
+    /// Uploads heartbeats, and removes the ones that they replace.
+    package func sendHeartbeats(_ beats: [Heartbeat]) throws {
+        for var beat in unsent(beats) {
+            let (reach, sent) = guarded.withLock { ($0.reach, $0.heartbeats) }
+            beat.stored = reach.flatMap { $0.history == beat.history ? $0.revision : nil } ?? 0
+            change(beat.path) { $0.willSend(beat.path) }
+            try destination.store.write(beat.content, size: 1, to: beat.path)
+            defer { change(beat.path) { $0.didSend(beat.path, size: 1, checksum: 0) } }
+            // Readers take the newest heartbeat, so a store that allows no removal does no harm.
+            try? remove(Array(sent.filter { $0.value.history == beat.history }.keys.sorted().prefix(Self.stride)))
+        }
+    }
+
+    /// Uploads the newest snapshot, once the store has the changes up to its mark.
     package func sendSnapshot(_ local: [BackupLine]) throws {
         guard let snapshot = guarded.withLock({ $0.unsentSnapshot(of: local) }) else { return }
         let coming: Set<String> = Set(guarded.withLock { $0.continuation(of: local) })
@@ -142,7 +163,7 @@ package final class Copier: Sendable {
         }
     }
 
-    /// Those that have not failed in their order, and then the others in turn.
+    /// Orders paths for a retry: first those that have not failed, then the one whose failure is oldest.
     private func byLastFailure(_ paths: some Collection<String>) -> [String] {
         let failed: [String: ContinuousClock.Instant] = failures.withLock { $0 }
         let again: [(ContinuousClock.Instant, String)] = paths.compactMap { path in failed[path].map { ($0, path) } }
@@ -238,7 +259,6 @@ package final class Copier: Sendable {
         guarded.withLock { state in
             body(&state)
             if let receipt = state.receipts[object] { try? receipts.append(receipt, for: object) }
-            onReach(state.reach)
         }
     }
 }

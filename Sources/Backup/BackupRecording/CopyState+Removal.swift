@@ -1,28 +1,19 @@
 package import MartletBackupFormat
 
-// A backup removes only objects that it has sent, and expired branches of its history that the cluster has overtaken.
-// The store must hold their replacement: a merged file, a later snapshot, or all that stands in for a thinned one.
+// A backup removes only objects that it has sent, and only if the store has their replacement: a merged file, a later
+// snapshot, or the files that stand in for a thinned snapshot.
 extension CopyState {
     /// The objects to remove, in order. It reads the marks of snapshots that the directory lacks.
     /// - Parameter local: all lines of the directory.
     package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
         var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
         let gone: [String] = (objects ?? [:]).keys.filter { !kept.contains($0) && receipts[$0] != nil }.sorted()
-        if gone.isEmpty, forks.isEmpty { return [] }
+        if gone.allSatisfy({ Heartbeat(path: $0) != nil }) { return [] }
         let own: [BackupLine] = BackupLine.all((objects ?? [:]).keys.filter { receipts[$0] != nil }, at: location)
         let accepted: Retention.Base? = base.flatMap { stored(upTo: $0, among: own) }
         var paths: [String] = accepted?.expired(among: own) ?? []
         paths += gone.filter { isThinned($0, local) } + gone.filter { isRepeated($0, local) }
-        for line in forks {
-            // Another directory has sent this branch, and revisions compare only within one history.
-            guard let accepted, line.start == accepted.history, line.lastRevision <= accepted.snapshot.revision,
-                line.latestTime < accepted.snapshot.time
-            else {
-                kept.formUnion((line.snapshots + line.chain).flatMap(line.storedPaths))
-                continue
-            }
-            paths += line.allPaths.filter { receipts[$0] == nil && objects?[$0] != nil }
-        }
+        kept.formUnion(forks.flatMap { ($0.snapshots + $0.chain).flatMap($0.storedPaths) })
         return paths.filter { kept.insert($0).inserted }
     }
 
@@ -45,7 +36,7 @@ extension CopyState {
                     line.files(from: snapshot, toMark: snapshot.link) != nil,
                     found.map({ $0.history < line.start || $0.snapshot.precedes(snapshot) }) ?? true
                 else { continue }
-                found = Retention.Base(history: line.start, snapshot: snapshot)
+                found = Retention.Base(history: line.start, snapshot: snapshot, origin: base.origin)
             }
         }
         return found

@@ -23,18 +23,13 @@ package struct CopyState: Sendable {
     /// How far a history can be restored.
     package struct Reach: Equatable, Sendable {
         package let history: Int64
-        package var revision: Int64
+        package let revision: Int64
         package let snapshot: BackupName
-        /// The chain checksum at the end.
-        package var chain: UInt64?
         /// The links of marks behind the snapshot, which may have later users.
         package var marks: Set<ChainLink>
 
-        package init(
-            history: Int64, revision: Int64, snapshot: BackupName, chain: UInt64? = nil, marks: Set<ChainLink> = []
-        ) {
-            (self.history, self.revision, self.snapshot) = (history, revision, snapshot)
-            (self.chain, self.marks) = (chain, marks)
+        package init(history: Int64, revision: Int64, snapshot: BackupName, marks: Set<ChainLink> = []) {
+            (self.history, self.revision, self.snapshot, self.marks) = (history, revision, snapshot, marks)
         }
 
         package func includes(_ other: Reach) -> Bool {
@@ -45,8 +40,8 @@ package struct CopyState: Sendable {
 
     /// Beside what the newest state needs, a round reads back so many other objects, and on average so many bytes.
     private static let turn: (objects: Int, bytes: Int64) = (64, 8 << 20)
-    /// For so many milliseconds a snapshot that has been read back, with the changes, vouches for the newest state.
-    private static let snapshotTrust: Int64 = 24 * 3_600_000
+    /// A snapshot above `turn.bytes` is read back only once in this many rounds, since each download is billed.
+    private static let snapshotRounds: Int = 48
 
     package private(set) var receipts: [String: Receipt]
     /// The sizes of the store's objects; nil before its first listing.
@@ -57,23 +52,30 @@ package struct CopyState: Sendable {
     private(set) var recent: [String: BackupName] = [:]
     /// The history of `recent`; nil if that has to be found anew.
     private var recentHistory: Int64?
-    /// Whether `reach` is what `recent` gives.
+    /// False when `recent` has changed since `reach` was computed from it.
     private var isSurveyed: Bool = false
-    /// At the last listing, the lines of this directory's histories that end with another one's file.
+    /// At the last listing, the lines that end with a file of another backup.
+    package private(set) var foreign: [BackupLine] = []
+    /// The foreign lines that begin with files of this directory: a clone has forked its history.
     private(set) var forks: [BackupLine] = []
-    /// Those that were sent since a listing began.
+    /// The heartbeats in the store that this directory has sent, by path.
+    private(set) var heartbeats: [String: Heartbeat] = [:]
+    /// The sizes of the objects uploaded during the current listing, which may not show them.
     private var fresh: [String: Int64] = [:]
-    /// Those whose files were found damaged since a listing began.
+    /// The objects whose local files are damaged. They are not uploaded before the next listing.
     private var withheld: Set<String> = []
+    /// The changes and marks that were uploaded since the last round of reading back.
+    private var unread: Set<String> = []
     private var round: Int = 0
     /// The bytes that rounds may still read in turn. A large snapshot makes it negative for many rounds.
     private var credit: Int64 = 0
-    let location: BackupLocation
+    private(set) var location: BackupLocation
     /// What an object's path has behind that of its file.
     package let suffix: String
 
     package init(of store: any FileStore, isEncrypted: Bool, receipts: [String: Receipt]) {
         (location, suffix, self.receipts) = (BackupLocation(store), isEncrypted ? BackupName.encrypted : "", receipts)
+        location.skipsEncrypted = true
     }
 
     /// Whether the store has an object of this directory, as far as it is known.
@@ -109,11 +111,26 @@ package struct CopyState: Sendable {
         objects = now
         // A removed object keeps its receipt while it is listed.
         receipts = receipts.filter { now[$0.key] != nil || local[String($0.key.dropLast(suffix.count))] != nil }
-        (forks, recentHistory) = (foreignLines(forksOnly: true), nil)
+        recentHistory = nil
+        heartbeats = receipts.keys.filter(has).reduce(into: [:]) { $0[$1] = Heartbeat(path: $1) }
+        findForeignLines(among: Array(now.keys))
         return faulty.sorted()
     }
 
-    /// The store may have it even if the upload fails.
+    private mutating func findForeignLines(among paths: [String]) {
+        let others = Set(paths.filter { receipts[$0] == nil }.map(BackupName.history(of:)))
+        let own = Set(receipts.keys.map(BackupName.history(of:)))
+        // Without reading it, another backup's offshoot in an own history has to count as a fork.
+        let lines = BackupLine.all(paths.filter { others.contains(BackupName.history(of: $0)) }, at: location) {
+            !own.contains($0.start) || receipts["\($0.history)/\($1)\(suffix)"] != nil
+        }
+        foreign = lines.filter { line in
+            (line.chain.last ?? line.snapshots.last).map(line.storedPaths)?.allSatisfy { receipts[$0] == nil } == true
+        }
+        forks = foreign.filter { own.contains($0.start) }
+    }
+
+    /// Claims an object before its upload: the store may keep it even if the request fails.
     package mutating func willSend(_ object: String) { receipts[object] = receipts[object] ?? Receipt() }
 
     package mutating func didSend(_ object: String, size: Int64, checksum: UInt32) {
@@ -121,19 +138,16 @@ package struct CopyState: Sendable {
         receipt.sent = (size, checksum)
         (receipts[object], fresh[object]) = (receipt, size)
         objects?[object] = size
+        heartbeats[object] = Heartbeat(path: object)
         guard let (history, file) = BackupName.parse(path: object) else { return }
         if history == recentHistory { (recent[object], isSurveyed) = (file, false) }
-        guard file.kind != .snapshot, let link = file.link, var next = reach, link.before == next.chain,
-            history == next.history
-        else { return }
-        (next.revision, next.chain) = (max(next.revision, file.revision), link.after)
-        if file.kind == .mark { next.marks.insert(link) }
-        reach = next
+        if file.kind != .snapshot { unread.insert(object) }
     }
 
     package mutating func didRemove(_ object: String) {
         objects?[object] = nil
-        fresh[object] = nil
+        (fresh[object], heartbeats[object]) = (nil, nil)
+        unread.remove(object)
         guard let file = recent.removeValue(forKey: object) else { return }
         isSurveyed = false
         if file == reach?.snapshot { recentHistory = nil }
@@ -155,40 +169,21 @@ package struct CopyState: Sendable {
         return !receipt.isUnsound
     }
 
-    /// The objects of a history that `has` accepts.
-    private func own(of history: Int64?) -> [String] {
-        guard let folder = history.map({ BackupName.history($0).utf8 }) else { return [] }
-        return (objects ?? [:]).keys.filter { $0.utf8.starts(with: folder) && has($0) }
-    }
-
-    private func best(of history: Int64?, among lines: [BackupLine]) -> (line: BackupLine, reach: Reach)? {
-        var found: (line: BackupLine, reach: Reach)?
-        for line in lines where line.start == history {
-            guard let snapshot = line.snapshots.last else { continue }
-            let revision: Int64 = line.reach(from: snapshot.revision)
-            if let known = found?.reach,
-                known.revision > revision || (known.revision == revision && snapshot.precedes(known.snapshot))
-            {
-                continue
-            }
-            let chain: UInt64? = revision == line.lastRevision ? line.chain.last?.link?.after : nil
-            let marks: Set<ChainLink> = Set(line.marksWithoutSnapshot(after: snapshot).compactMap(\.link))
-            found = (
-                line, Reach(history: line.start, revision: revision, snapshot: snapshot, chain: chain, marks: marks)
-            )
-        }
-        return found
-    }
-
     /// Brings `reach` up to date. Only after a listing or a loss does that cost more than the newest objects.
     package mutating func survey(newest history: Int64?) {
         if recentHistory != history {
-            recent = own(of: history).reduce(into: [:]) { $0[$1] = BackupName.file(of: $1) }
+            let own = receipts.keys.filter { has($0) && BackupName.history(of: $0) == history }
+            recent = own.reduce(into: [:]) { $0[$1] = BackupName.file(of: $1) }
             (recentHistory, isSurveyed) = (history, false)
         }
         guard !isSurveyed || history == nil else { return }
         isSurveyed = true
-        let found: Reach? = best(of: history, among: BackupLine.all(recent.keys, at: location))?.reach
+        let found = BackupLine.all(recent.keys, at: location).compactMap { line -> Reach? in
+            guard let snapshot = line.snapshots.last else { return nil }
+            let marks = Set(line.marksWithoutSnapshot(after: snapshot).compactMap(\.link))
+            return Reach(
+                history: line.start, revision: line.reach(from: snapshot.revision), snapshot: snapshot, marks: marks)
+        }.max { $0.revision == $1.revision ? $0.snapshot.precedes($1.snapshot) : $0.revision < $1.revision }
         if let first = found?.snapshot.revision { recent = recent.filter { $0.value.revision >= first } }
         // A history whose first snapshot is on its way loses nothing of the one before.
         if found != nil || reach?.history == history { reach = found }
@@ -198,43 +193,20 @@ package struct CopyState: Sendable {
     /// that were read longest ago. Nil while the store cannot restore the history.
     package mutating func beginRound(newest history: Int64?) -> [String]? {
         survey(newest: history)
-        guard let newest = reach?.snapshot, reach?.history == history else { return nil }
-        // A round is due at any age of the backup, so it links only the files that `trusted` can choose from.
-        let late: [String] = own(of: history).filter { object in
-            guard let file = BackupName.file(of: object) else { return false }
-            return file.revision >= newest.revision || file.time >= newest.time - Self.snapshotTrust
+        guard let reach, reach.history == history else { return nil }
+        for (path, file) in recent where receipts[path]?.round == 0 {
+            let isDue = objects?[path] ?? 0 <= Self.turn.bytes || round % Self.snapshotRounds == 0
+            if file.kind != .snapshot || (file == reach.snapshot && isDue) { unread.insert(path) }
         }
-        guard let (line, reach) = best(of: history, among: BackupLine.all(late, at: location)) else { return nil }
         round += 1
-        let base: BackupName = trusted(before: reach, in: line) ?? reach.snapshot
-        let needed: [String] = ([base] + line.needed(from: base)).flatMap(line.storedPaths)
-        var paths: [String] = needed.filter { receipts[$0]?.round == 0 }
-        let chosen: Set<String> = Set(paths)
-        var oldest: [(round: Int, path: String)] = []
-        for (path, receipt) in receipts {
-            let entry: (round: Int, path: String) = (receipt.round, path)
-            if oldest.count == Self.turn.objects, let last = oldest.last, last < entry { continue }
-            guard has(path), !chosen.contains(path) else { continue }
-            oldest.insert(entry, at: oldest.firstIndex { entry < $0 } ?? oldest.count)
-            if oldest.count > Self.turn.objects { oldest.removeLast() }
-        }
+        var paths = exchange(&unread, with: [])
+        let others = receipts.filter { has($0.key) && heartbeats[$0.key] == nil && !paths.contains($0.key) }
         credit = min(credit, 0) + Self.turn.bytes
-        for (_, path) in oldest where credit > 0 {
-            paths.append(path)
+        for (_, path) in others.map({ ($0.value.round, $0.key) }).sorted(by: <).prefix(Self.turn.objects)
+        where credit > 0 {
+            paths.insert(path)
             credit -= objects?[path] ?? 0
         }
-        return paths
-    }
-
-    /// A snapshot of the last day that has been read back, if the newest is large: each download is billed.
-    private func trusted(before reach: Reach, in line: BackupLine) -> BackupName? {
-        guard line.storedPaths(of: reach.snapshot).contains(where: { objects?[$0] ?? 0 > Self.turn.bytes }) else {
-            return nil
-        }
-        return line.snapshots.last { snapshot in
-            (0..<Self.snapshotTrust).contains(reach.snapshot.time - snapshot.time)
-                && line.storedPaths(of: snapshot).contains { receipts[$0]?.round ?? 0 > 0 }
-                && line.reach(from: snapshot.revision) == reach.revision
-        }
+        return paths.sorted()
     }
 }

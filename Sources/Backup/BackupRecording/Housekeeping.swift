@@ -1,79 +1,111 @@
+internal import FoundationEssentials
 internal import MartletBackupFormat
+internal import MartletBackupRestoring
+internal import MartletStreams
 
-/// Removes expired files, thins older snapshots and merges small files. It needs neither the cluster nor room on the
-/// disk.
+/// Removes expired files, thins older snapshots, merges small files and scrubs. It needs neither the cluster nor free
+/// disk space.
 struct Housekeeping: Sendable {
+    /// What outlasts a restart, in the file `checked`. Without it the files are read again.
+    private struct Checked: Codable, Equatable {
+        var neededSnapshots: [String] = []
+        var scrub: Scrub = Scrub()
+    }
+
     private static let intervals: ClosedRange<Duration> = .milliseconds(500)...(.seconds(20))
 
-    let keep: Duration
-    let snapshotInterval: Duration
-    let writer: BackupWriter
-    let clock: BackupClock
-    let status: BackupStatus
-    let copy: RemoteCopy?
-    let recipients: UInt32
+    private let settings: ContinuousBackup.Settings
+    private let writer: BackupWriter
+    private let clock: BackupClock
+    private let status: BackupStatus
+    private let copy: RemoteCopy?
+    private var retention: Retention = Retention()
+    private var merger: ChangeMerger
+    private var thinning: Thinning
+    private var checked: Checked = Checked()
+    private var pass: FullPass = FullPass()
+    private var nextScrub: ContinuousClock.Instant = .now
+
+    private var file: URL { URL(filePath: writer.directory + "/checked") }
+
+    init(
+        settings: ContinuousBackup.Settings, writer: BackupWriter, clock: BackupClock, status: BackupStatus,
+        copy: RemoteCopy?, recipients: UInt32
+    ) {
+        (self.settings, self.writer, self.clock, self.status, self.copy) = (settings, writer, clock, status, copy)
+        merger = ChangeMerger(recipients: recipients)
+        // Half an interval less, as snapshots are not taken to the millisecond.
+        let span: Double = settings.snapshotInterval / .milliseconds(1) * (Double(Thinning.usualCount) - 0.5)
+        thinning = Thinning(keeping: Thinning.usualCount, span: Int64(min(span, 1e18)))
+        checked = (try? JSONDecoder().decode(Checked.self, from: Data(contentsOf: file))) ?? Checked()
+        thinning.staying = Set(checked.neededSnapshots.compactMap { BackupName($0) })
+    }
 
     /// Until its task is cancelled.
-    func run() async {
-        var (retention, merger): (Retention, ChangeMerger) = (Retention(), ChangeMerger(recipients: recipients))
-        let interval: Duration = min(max(keep / 8, Self.intervals.lowerBound), Self.intervals.upperBound)
-        // Half an interval less, as snapshots are not taken to the millisecond.
-        let span: Double = snapshotInterval / .milliseconds(1) * (Double(Thinning.usualCount) - 0.5)
-        var thinning: Thinning = Thinning(keeping: Thinning.usualCount, span: Int64(min(span, 1e18)))
-        var pass: FullPass = FullPass()
-        while !Task.isCancelled {
-            // Nil while only the recent files are looked at.
-            var all: [BackupLine]?
-            if pass.isDue {
-                await attempt("remove expired files") {
-                    let lines: [BackupLine] = try await blocking { _ in try writer.location.lines() }
-                    (retention, all) = try await removeExpired(retention, lines)
-                    pass.note(lines)
-                }
+    func run() async throws {
+        let wanted = min(settings.retention / 8, settings.verifyInterval)
+        var state = self
+        while true {
+            state = try await blocking { [state] interrupt in
+                var next = state
+                next.round(interrupt)
+                return next
             }
-            if let all { await attempt("thin snapshots") { thinning = try await thin(thinning, all) } }
-            await attempt("merge files of changes") { merger = try await merge(merger, all) }
-            try? await Task.sleep(for: interval)
+            try await Task.sleep(for: min(max(wanted, Self.intervals.lowerBound), Self.intervals.upperBound))
         }
     }
 
-    private func attempt(_ what: String, _ work: () async throws -> Void) async {
-        do { try await work() } catch { if !Task.isCancelled { status.failed("cannot \(what): \(error)") } }
-    }
-
-    /// - Returns: also the lines that are left.
-    private func removeExpired(_ state: Retention, _ lines: [BackupLine]) async throws -> (Retention, [BackupLine]?) {
-        let (now, span): (BackupClock.Reading, Int64) = (clock.read(), Int64(keep / .milliseconds(1)))
-        return try await blocking { interrupt in
-            var retention: Retention = state
-            // Files of version 1 count as written at the first start of a later release.
-            let (removed, damaged): (Int, [BackupDamage]) = try retention.removeExpired(
-                lines, in: writer, time: now.time - span, runTime: now.runTime - span, interrupt: interrupt)
-            for damage in damaged { status.failed("\(damage); keeping older files") }
-            if removed > 0 { status.log("removed \(removed) expired files") }
-            copy?.expire(before: retention.base)
-            return (retention, removed > 0 ? try writer.location.lines() : lines)
+    private mutating func round(_ interrupt: () throws -> Void) {
+        let (before, status) = (checked, status)
+        func attempt(_ what: String, _ work: () throws -> Void) {
+            do { try work() } catch { if !(error is CancellationError) { status.failed("cannot \(what): \(error)") } }
         }
-    }
-
-    private func thin(_ state: Thinning, _ lines: [BackupLine]) async throws -> Thinning {
-        try await blocking { interrupt in
-            var thinning: Thinning = state
-            let (removed, damaged): (Int, [BackupDamage]) = try thinning.thin(lines, in: writer, interrupt: interrupt)
+        // Nil while only the recent files are looked at.
+        var all: [BackupLine]?
+        if pass.isDue { attempt("remove expired files") { all = try removeExpired(interrupt) } }
+        attempt("thin snapshots") {
+            guard let (removed, damaged) = try all.map({ try thinning.thin($0, in: writer, interrupt: interrupt) })
+            else { return }
             for damage in damaged { status.failed("\(damage); keeping the next snapshot") }
             if removed > 0 { status.log("removed \(removed) older snapshots that no restore needs") }
-            return thinning
+            checked.neededSnapshots = thinning.staying.map(\.description).sorted()
         }
-    }
-
-    private func merge(_ state: ChangeMerger, _ all: [BackupLine]?) async throws -> ChangeMerger {
-        try await blocking { interrupt in
-            var merger: ChangeMerger = state
-            let lines: [BackupLine] = try all ?? writer.recentLines()
+        attempt("merge files of changes") {
+            let lines = try all ?? writer.recentLines()
             for damage in try merger.merge(lines, in: writer, runTime: clock.runTime(), interrupt: interrupt) {
                 status.failed("\(damage)")
             }
-            return merger
         }
+        if all != nil, nextScrub <= .now { attempt("check older files") { try scrub(interrupt) } }
+        guard checked != before, let bytes = try? Array(JSONEncoder().encode(checked)) else { return }
+        try? writer.location.store.write(BufferedSource(holding: bytes), size: 0, to: file.lastPathComponent)
+    }
+
+    /// - Returns: the lines that are left.
+    private mutating func removeExpired(_ interrupt: () throws -> Void) throws -> [BackupLine] {
+        let (now, span) = (clock.read(), Int64(settings.retention / .milliseconds(1)))
+        var lines = try writer.location.lines()
+        // Files of version 1 count as written at the first start of a later release.
+        let (removed, damaged) = try retention.removeExpired(
+            lines, in: writer, time: now.time - span, runTime: now.runTime - span, interrupt: interrupt)
+        for damage in damaged { status.failed("\(damage); keeping older files") }
+        if removed > 0 {
+            status.log("removed \(removed) expired files")
+            lines = try writer.location.lines()
+        }
+        copy?.expire(before: retention.base)
+        pass.note(lines)
+        checked.scrub.noteOldest(in: lines, horizon: now.time - span)
+        return lines
+    }
+
+    private mutating func scrub(_ interrupt: () throws -> Void) throws {
+        var isIntact = false
+        defer { status.update { $0.isIntact = isIntact } }
+        let problems = try checked.scrub.round(at: writer.location, interrupt: interrupt)
+        for problem in problems { status.failed("older states are lost: \(problem)") }
+        let current = try LineEnd.current(among: writer.location.lines().map(LineEnd.init)).map(\.line.path)
+        if current.count > 1 { status.failed("a restore cannot choose between \(current.joined(separator: " and "))") }
+        (isIntact, nextScrub) = (problems.isEmpty && current.count <= 1, .now + settings.verifyInterval)
     }
 }

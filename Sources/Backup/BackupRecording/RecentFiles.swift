@@ -44,14 +44,12 @@ struct RecentFiles: Sendable {
 
 /// Spaces the work that reads all names of a backup, so that it takes the same small share of a core at any age.
 struct FullPass: Sendable {
-    /// Some two thousand times the work for one name. A backup has four such works.
+    /// About 2,000 times the CPU time that one file name costs.
     private static let pausePerFile: Duration = .milliseconds(20)
 
     private var next: ContinuousClock.Instant = .now
 
     var isDue: Bool { next <= .now }
 
-    mutating func note(_ lines: [BackupLine]) { note(files: lines.reduce(0) { $0 + $1.chain.count }) }
-
-    mutating func note(files: Int) { next = .now + Self.pausePerFile * files }
+    mutating func note(_ lines: [BackupLine]) { next = .now + Self.pausePerFile * lines.flatMap(\.chain).count }
 }

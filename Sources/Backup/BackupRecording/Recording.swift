@@ -1,3 +1,4 @@
+internal import Base
 package import MartletBackupFormat
 
 /// The end of a history: what is durable, and the files that are to follow, in the order of the chain.
@@ -15,17 +16,30 @@ package struct Recording: Sendable {
     var sealed: [Pending] = []
     private var open: ChangeBatch
     private var detector: StepDetector
+    /// The users have changed, and the empty mark that records this is still to be written.
+    private var owesMark: Bool = false
 
     package init(continuing end: BackupWriter.End) {
         (history, durable, hasFiles) = (end.history, end.position, true)
         (open, detector) = (ChangeBatch(after: end.position), StepDetector(after: end.position.time))
     }
 
-    /// - Parameter revision: the last one that it does not record.
-    package init(history: Int64, of head: ClusterHead, after revision: Int64, recipients: UInt32) {
+    /// - Parameters:
+    ///   - revision: the last one that it does not record.
+    ///   - previous: the directory's last line, unless the cluster is known to have diverged from it.
+    package init(history: Int64, of head: ClusterHead, after revision: Int64, recipients: UInt32, previous: BackupLine?)
+        throws
+    {
         var position: BackupPosition = BackupPosition()
         (position.clusterID, position.raftIndex) = (head.clusterID, head.raftIndex)
         (position.revision, position.recipients) = (revision, recipients)
+        position.origin = BackupOrigin(history: history, revision: head.revision, raftIndex: head.raftIndex)
+        if let previous, let end = try previous.lastPosition(), end.clusterID == head.clusterID,
+            end.revision <= head.revision, end.raftIndex <= head.raftIndex
+        {
+            let inferred = BackupOrigin(history: previous.start, revision: head.revision, raftIndex: head.raftIndex)
+            position.origin = end.origin.history > 0 ? end.origin : inferred
+        }
         position.chain = ChainLink.extend(0, by: UInt64(history), head.clusterID, UInt64(revision))
         (self.history, durable, hasFiles) = (history, position, false)
         (open, detector) = (ChangeBatch(after: position), StepDetector(after: 0))
@@ -33,6 +47,7 @@ package struct Recording: Sendable {
 
     /// The number of the clock's last step.
     package var steps: Int { open.position.steps }
+    var users: UsersVersion { open.position.users }
     var openBytes: Int { open.byteCount }
 
     /// The time for what arrives now. A step of the clock enters the chain before that.
@@ -72,10 +87,25 @@ package struct Recording: Sendable {
         if open.isEmpty, sealed.isEmpty { durable.raftIndex = open.position.raftIndex }
     }
 
-    /// Drops what is not durable, for a watch that delivers it again. The clock will not repeat its steps.
-    package mutating func rewind() {
+    /// Records a change of the auth revision at once, as an empty mark: the snapshot with the new users may fail.
+    package mutating func observe(_ users: UsersVersion, at time: Int64) {
+        if open.position.users.isKnown, open.position.users < users { owesMark = true }
+        open.position.users = max(users, open.position.users)
+        // A change during an outage is only known to precede the outage's end.
+        guard owesMark, open.position.revision >= open.position.outageRevision else { return }
+        _ = mark((users.revision.bigEndianBytes, time), with: nil, at: time)
+        owesMark = false
+    }
+
+    /// Prepares for a new watch, which delivers all that is not durable again. Clock steps are kept.
+    /// - Parameter confirmed: the last time at which the history was known to be complete.
+    package mutating func rewind(for head: ClusterHead, confirmed: Int64) {
         let steps: [ChangeBatch] = sealed.map(\.batch).filter { $0.kind == .step }
         (sealed, open) = ([], ChangeBatch(after: durable))
+        if hasFiles, head.revision > durable.revision {
+            if durable.revision >= durable.outageRevision { open.position.outageTime = max(confirmed, durable.time) }
+            open.position.outageRevision = head.revision
+        }
         for step in steps {
             open.position.runTime = step.position.runTime
             add(ChangeBatch(stepFrom: step.steppedFrom, to: step.position.time, after: open.position))

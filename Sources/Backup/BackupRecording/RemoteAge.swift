@@ -6,6 +6,8 @@ struct RemoteAge {
     var verifiedAt: ContinuousClock.Instant?
     /// The store has another cluster's history beside this one's, so a restore without a name is refused.
     var hasStranger: Bool = false
+    /// The newest history of another backup in the last listing.
+    var newestForeign: Int64 = 0
     private var copiedAt: ContinuousClock.Instant?
     /// Since when the comparisons with the store fail.
     private var failingSince: ContinuousClock.Instant?

@@ -1,5 +1,6 @@
 internal import Dispatch
 internal import MartletBackupFormat
+internal import MartletBackupRestoring
 internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
@@ -7,23 +8,17 @@ internal import Synchronization
 /// Runs a `Copier` on a thread for each kind of work, so that none waits for another: the new files of the chain, the
 /// newest snapshot, listings with what else is missing, removals, and reading back.
 final class RemoteCopy: Sendable {
-    /// Other directories' lines, to be judged when the cluster has told its revision after their listing.
-    private struct Neighbours {
-        let foreign: [BackupLine]
-        let newest: BackupLine
-        let listedAt: ContinuousClock.Instant
-    }
-
     private struct State {
-        var neighbours: Neighbours?
+        /// The other backups' lines in a listing. They are compared once this backup has caught up with its time.
+        var listed: (foreign: [BackupLine], at: ContinuousClock.Instant)?
         /// Nil if a listing is due.
         var nextListing: ContinuousClock.Instant?
         var hasListed: Bool = false
         /// Whether the last listing has succeeded. Otherwise the store may be another one than it was.
         var isKnown: Bool = true
         var base: Retention.Base?
-        /// The names of the lines that hid the newest one at the last listing.
-        var hiding: [String] = []
+        /// The lines that competed with the newest one at the last comparison.
+        var rivals: [String] = []
         /// Until then the store is taken up with the last files of the chain.
         var busyUntil: ContinuousClock.Instant = .now
         var hasFailed: Bool = false
@@ -45,7 +40,10 @@ final class RemoteCopy: Sendable {
     private let status: BackupStatus
     private let state: Mutex<State> = Mutex(State())
     private let arrivals: DispatchSemaphore = DispatchSemaphore(value: 0)
+    /// Signalled when the directory has a new heartbeat.
+    let heartbeats: DispatchSemaphore = DispatchSemaphore(value: 0)
 
+    var hasHeartbeats: Bool { copier.unsent(writer.heartbeats).isEmpty }
     /// Whether a file of changes that was written now would only wait. A larger one later needs fewer requests.
     var isBusy: Bool { state.withLock { !$0.hasFailed && .now < $0.busyUntil } }
 
@@ -74,6 +72,12 @@ final class RemoteCopy: Sendable {
     /// After the first listing: without it nobody knows what the store has.
     private func startOthers() {
         DispatchQueue(label: "changes").async { self.repeating { try self.sendChanges() } }
+        DispatchQueue(label: "heartbeats").async {
+            self.repeating {
+                try self.copier.sendHeartbeats(self.writer.heartbeats)
+                self.heartbeats.wait()
+            }
+        }
         DispatchQueue(label: "snapshots").async {
             self.repeating {
                 if self.state.withLock({ $0.isKnown }) { try self.copier.sendSnapshot(self.writer.recentLines()) }
@@ -135,7 +139,7 @@ final class RemoteCopy: Sendable {
             try list()
             (hasFailed, pass) = (false, FullPass())
         }
-        try findStrangers()
+        do { try findRivals() } catch { status.failed("cannot compare the histories in \(store): \(error)") }
         if pass.isDue {
             let local: [BackupLine] = try copier.localLines()
             pass.note(local)
@@ -174,7 +178,7 @@ final class RemoteCopy: Sendable {
             state.nextListing = .now + pause
             return !exchange(&state.hasListed, with: true)
         }
-        let foreign: [BackupLine] = known.foreignLines()
+        let foreign: [BackupLine] = known.foreign
         if isFirst {
             startOthers()
             for path in Set(foreign.filter { $0.start != local.last?.start }.map(\.path)).sorted() {
@@ -185,42 +189,34 @@ final class RemoteCopy: Sendable {
                     "warning: files of an earlier format are not sent to \(store): \(first) (\(left.count) in all)")
             }
         }
-        if let newest = local.last, newest.isLinked { judge(foreign, beside: newest, known) }
+        status.update { $0.remote?.newestForeign = foreign.last?.start ?? 0 }
+        state.withLock { $0.listed = $0.listed ?? (foreign, .now) }
     }
 
-    private func findStrangers() throws {
-        let figures: BackupStatus.Figures = status.figures
-        guard let listed = state.withLock({ $0.neighbours }),
-            listed.foreign.isEmpty || figures.completeAt.map({ $0 >= listed.listedAt }) == true
+    /// Reports the lines that a restore from the store would take instead of this backup's, or would refuse for.
+    private func findRivals() throws {
+        guard let (foreign, listedAt) = state.withLock({ $0.listed }),
+            foreign.isEmpty || status.figures.completeAt.map({ $0 >= listedAt }) == true
         else { return }
-        state.withLock { $0.neighbours = nil }
-        // A new history has other revisions.
-        guard try writer.recentLines().last?.start == listed.newest.start else { return }
-        let strangers: [BackupLine] = copier.state.strangers(
-            beside: listed.newest, among: listed.foreign, head: figures.revision)
-        status.update { $0.remote?.hasStranger = !strangers.isEmpty }
-        for other in strangers {
+        state.withLock { $0.listed = nil }
+        let own = foreign.isEmpty ? [] : try copier.localLines().map(LineEnd.init)
+        let ends = try foreign.map(LineEnd.init).filter { $0.position != nil } + own
+        let rivals = try LineEnd.current(among: ends).map(\.line).filter { line in
+            guard let newest = own.last, !line.isSame(as: newest.line) else { return false }
+            return try line.lastRevision > newest.line.lastRevision || !newest.isReplica(of: LineEnd(line))
+        }
+        let before = state.withLock { exchange(&$0.rivals, with: rivals.map(\.name)) }
+        // A backup that has just started may share no revision with its neighbours yet, so a finding must repeat.
+        let lasting = rivals.filter { before.contains($0.name) }
+        status.update { $0.remote?.hasStranger = !lasting.isEmpty }
+        for other in lasting {
             status.failed(
                 "\(other.path) is of another cluster, or has changes that this one has lost, so a restore cannot "
                     + "choose: give each cluster its own prefix")
         }
-    }
-
-    /// Whether a restore from the store would give this directory's newest state.
-    private func judge(_ foreign: [BackupLine], beside newest: BackupLine, _ known: CopyState) {
-        // Listings may come faster than the changes are flushed.
-        state.withLock { $0.neighbours = $0.neighbours ?? Neighbours(foreign: foreign, newest: newest, listedAt: .now) }
-        let hiding: [String] = known.hiding(newest, among: foreign).map(\.name)
-        let before: [String] = state.withLock { exchange(&$0.hiding, with: hiding) }
-        for name in hiding {
-            let finding: String = "a restore from \(store) would choose \(name), not this directory's last changes"
-            // A second snapshot would not help: the clocks are wrong, or the first has not been taken.
-            if before.contains(name) {
-                status.failed(finding)
-            } else {
-                status.log("\(finding); taking a snapshot")
-                status.update { $0.snapshotAt = nil }
-            }
+        // After a revert of this host, a snapshot forks the history even if the cluster is idle.
+        if rivals.contains(where: { $0.start == own.last?.line.start && !before.contains($0.name) }) {
+            status.update { $0.snapshotAt = nil }
         }
     }
 

@@ -2,12 +2,14 @@ package import MartletBackupFormat
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Removes what no restore to a horizon or later needs: all that precedes the newest sound snapshot up to then.
+/// Removes the files before the last sound snapshot that is older than `--keep`.
 package struct Retention: Sendable {
     /// The oldest snapshot that is needed.
     package struct Base: Equatable, Sendable {
         package let history: Int64
         package let snapshot: BackupName
+        /// The first history of the same cluster. An earlier one may be the only copy of another's data, and stays.
+        var origin: Int64
 
         /// Paths in the order in which they may go. None if the lines lack the snapshot.
         package func expired(among lines: [BackupLine]) -> [String] {
@@ -15,9 +17,7 @@ package struct Retention: Sendable {
             guard !bearing.isEmpty else { return [] }
             var kept: Set<BackupName> = Set(bearing.flatMap { $0.needed(from: snapshot) })
             var paths: [String] = []
-            // An earlier history with a higher revision may be the only copy of the keys that the cluster has lost.
-            let ahead = Set(lines.filter { $0.start < history && $0.lastRevision > snapshot.revision }.map(\.start))
-            for line in lines where line.start <= history && !ahead.contains(line.start) {
+            for line in lines where origin <= line.start && line.start <= history {
                 for file in line.files {
                     let isBefore: Bool =
                         file.kind == .snapshot ? file.precedes(snapshot) : file.revision <= snapshot.revision
@@ -25,12 +25,13 @@ package struct Retention: Sendable {
                     guard line.start < history || (isBefore && kept.insert(file).inserted) else { continue }
                     paths += line.storedPaths(of: file)
                 }
+                if line.start < history { paths += line.heartbeats.map(\.path) }
             }
             return paths
         }
     }
 
-    /// It has been read whole.
+    /// The snapshot that expiry stops at. Its checksum has been verified.
     package private(set) var base: Base?
     private var damaged: [Base] = []
 
@@ -66,13 +67,16 @@ package struct Retention: Sendable {
     ) throws -> Base? {
         for line in lines.reversed() {
             for snapshot in line.snapshots.reversed() where snapshot.time <= time {
-                let candidate: Base = Base(history: line.start, snapshot: snapshot)
-                if candidate == base { return base }
+                var candidate: Base = Base(history: line.start, snapshot: snapshot, origin: line.start)
+                if line.start == base?.history, snapshot == base?.snapshot { return base }
                 if damaged.contains(candidate) { continue }
                 do {
                     let file: BackupFile = try line.open(snapshot)
                     guard file.header.position.runTime <= runTime else { continue }
                     try file.read { _ in try interrupt() }
+                    if file.header.position.origin.history > 0 {
+                        candidate.origin = file.header.position.origin.history
+                    }
                     return candidate
                 } catch let damage as BackupDamage {
                     damaged.append(candidate)

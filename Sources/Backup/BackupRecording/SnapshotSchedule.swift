@@ -1,6 +1,5 @@
 internal import Base
 internal import MartletBackupFormat
-internal import MartletBackupRestoring
 internal import MartletOperations
 internal import Platform
 internal import Synchronization
@@ -22,8 +21,8 @@ struct SnapshotSchedule: Sendable {
         case usersAgain
     }
 
-    /// The question goes through the cluster's log.
-    private static let usersInterval: Duration = .seconds(5)
+    /// How often an idle cluster is asked for its auth revision. Each request is a raft entry.
+    static let usersInterval: Duration = .seconds(5)
     private static let pollInterval: Duration = .milliseconds(50)
     private static let silenceLimit: Duration = .seconds(60)
     private static let retryPauses: ClosedRange<Duration> = .seconds(5)...(.seconds(60))
@@ -42,7 +41,6 @@ struct SnapshotSchedule: Sendable {
         var pause: Duration = Self.retryPauses.lowerBound
         var nextTrial: ContinuousClock.Instant = (status.figures.verifiedAt ?? .now - settings.verifyInterval)
         nextTrial += settings.verifyInterval
-        var pass: FullPass = FullPass()
         while true {
             var isAsking: Bool = false
             do {
@@ -56,7 +54,7 @@ struct SnapshotSchedule: Sendable {
                     isAsking = false
                     if status.figures.verifiedAt == nil { nextTrial = .now }
                 }
-                if nextTrial <= .now { nextTrial = .now + (try await verify(&pass)) }
+                if nextTrial <= .now { nextTrial = .now + (try await verify()) }
                 pause = Self.retryPauses.lowerBound
                 try await Task.sleep(for: min(Self.usersInterval, await untilDue(users), nextTrial - .now))
             } catch {
@@ -73,7 +71,7 @@ struct SnapshotSchedule: Sendable {
     }
 
     private func untilDue(_ users: UsersVersion?) async -> Duration {
-        guard let newest = await recorder.snapshot, users ?? newest.users == newest.users,
+        guard let newest = await recorder.snapshot, users == nil || users == newest.position.users,
             let taken = status.figures.snapshotAt
         else { return .zero }
         return settings.snapshotInterval - (.now - taken)
@@ -87,21 +85,14 @@ struct SnapshotSchedule: Sendable {
         }
     }
 
-    /// Restores the newest state, and looks for gaps in the older ones if `pass` is due.
+    /// Makes a trial restore of the newest state.
     /// - Returns: the time until it is to be done again.
-    private func verify(_ pass: inout FullPass) async throws -> Duration {
+    private func verify() async throws -> Duration {
         guard let newest = await recorder.snapshot else { return Self.usersInterval }
         do {
             let revision: Int64 = try await blocking { try writer.rehearse(from: newest, interrupt: $0) }
             status.update { $0.verifiedAt = .now }
             status.log("verified that revision \(revision) restores")
-            guard pass.isDue else { return settings.verifyInterval }
-            let (problems, files): ([String], Int) = try await blocking { _ in
-                let listing: BackupListing = try BackupListing(of: writer.location, verifying: false)
-                return (listing.problems, listing.files)
-            }
-            pass.note(files: files)
-            for problem in problems { status.failed("older states are lost: \(problem)") }
             return settings.verifyInterval
         } catch let damage as BackupDamage {
             await distrust(damage)
@@ -133,7 +124,7 @@ struct SnapshotSchedule: Sendable {
             throw error
         }
         if reason == .usersAgain, let link = header.name?.link {
-            await recorder.marked(header.users, at: link)
+            await recorder.marked(header.position.users, at: link)
             status.log("recorded the users at revision \(header.position.revision)")
             return try await blocking { _ in file.discard() }
         }
@@ -174,7 +165,7 @@ struct SnapshotSchedule: Sendable {
         position.chain = link.after
         var header: BackupHeader = BackupHeader(
             .snapshot, history: history, from: revision, to: position, contentBytes: file.byteCount)
-        (header.users, header.chainBefore) = (users, link.before)
+        (header.position.users, header.chainBefore) = (users, link.before)
         return header
     }
 

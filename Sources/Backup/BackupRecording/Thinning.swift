@@ -11,7 +11,8 @@ package struct Thinning: Sendable {
 
     private let newest: Int
     private let span: Int64
-    private var staying: Set<BackupName> = []
+    /// The snapshots that were found to be needed. Finding that again would read all files before them.
+    package var staying: Set<BackupName> = []
     /// The uncompressed bytes of the files that have been read whole, from the last snapshot that stays on.
     private var sound: [BackupName: Int64] = [:]
 

@@ -1,6 +1,5 @@
 internal import Base
 package import MartletBackupFormat
-internal import MartletOperations
 
 /// What can be restored from a backup's directory.
 package struct BackupListing {
@@ -21,8 +20,6 @@ package struct BackupListing {
     /// Histories whose first snapshot is not there, or not yet.
     package private(set) var withoutSnapshot: [String] = []
     package private(set) var steps: [ClockStep] = []
-    /// The number of files in the chains of all lines.
-    package private(set) var files: Int = 0
     /// Whether a running backup has removed a snapshot while this was made.
     private var isOvertaken: Bool = false
 
@@ -34,15 +31,17 @@ package struct BackupListing {
     }
 
     private init(once location: BackupLocation, verifying: Bool) throws {
-        let lines: [BackupLine] = try location.lines(verifying: verifying)
+        let lines: [BackupLine] = try location.lines()
         for (index, listed) in lines.enumerated() {
-            files += listed.chain.count
+            for file in listed.afterLostMarks { note("\(listed.path): a mark or a step is missing before \(file)") }
             let others: [BackupLine] = lines[..<index].filter { $0.start == listed.start }
             if others.isEmpty, lines.allSatisfy({ $0.start != listed.start || $0.snapshots.isEmpty }) {
                 withoutSnapshot.append(listed.history)
             }
             if let first = listed.chain.first, !others.contains(where: { $0.chain.first == first }),
-                let before = others.last(where: { $0.lastRevision <= first.firstRevision })
+                let before = others.last(where: { $0.lastRevision <= first.firstRevision }),
+                // A fork with a heartbeat of its own stays when the files after it expire.
+                !(before.heartbeats.dropLast().contains(where: before.has) && !listed.snapshots.isEmpty)
             {
                 note("\(listed.gap(after: before.lastRevision))")
             }
@@ -53,22 +52,20 @@ package struct BackupListing {
             if verifying { try verifyTies(of: listed) }
         }
         if verifying, !stretches.isEmpty, let reason = try Self.obstacle(toNewestAt: location) {
-            note("the newest state does not restore: \(reason)")
+            note("the newest state is in doubt: \(reason)")
         }
     }
 
     /// It lists again: reading all files may have taken hours.
     private static func obstacle(toNewestAt location: BackupLocation) throws -> String? {
-        let choice: RestoreChoice
         do {
-            choice = try RestoreChoice.make(.newest, named: nil, at: location) { _ in }.choice
-        } catch let refusal as OperationError {
+            let choice = try RestoreChoice.make(.newest, named: nil, at: location) { _ in }.choice
+            _ = try choice.restore({ _ in }, load: { _ in }, replay: { _ in })
+            return choice.sources[0].revision < choice.head.revision
+                ? "\(choice.head.line.path) lacks its snapshot" : nil
+        } catch let refusal as RestoreRefusal {
             return "\(refusal)"
         }
-        if let later = choice.passedOver { return "the snapshot is missing in \(later.path), or not finished" }
-        var reason: String?
-        _ = try choice.markedState(after: choice.snapshots[0]) { reason = $0 }
-        return reason
     }
 
     /// Reads what no restore does: marks, steps, and the changes before the first snapshot.

@@ -18,6 +18,8 @@ package struct BackupRestore {
     package var history: String?
     /// For leases that had ended before the backup could ask for their time to live.
     package var fallbackLeaseSeconds: Int64 = 60
+    /// Restores the keys even if the backup lacks the users and roles of the target.
+    package var acceptsOlderUsers: Bool = false
     /// Called often; it throws to stop the work.
     package var interrupt: () throws -> Void = {}
     private let location: BackupLocation
@@ -29,15 +31,13 @@ package struct BackupRestore {
     package func run(
         _ restore: Restore, warn: (String) -> Void, progress: Progress = { _, _ in }
     ) throws -> (point: Point, founded: Restore.Founded) {
-        let (choice, all): (RestoreChoice, [BackupLine]) = try RestoreChoice.make(
-            target, named: history, at: location, warn)
+        let (choice, all): (RestoreChoice, [BackupLine]) = try choose(warn)
         guard try restore.newCluster().members.count == 1 || target != .newest else {
-            throw OperationError(
-                "all members must restore the same state: give each the same --revision or --time; the newest is "
-                    + "--history \(choice.line.name) --revision \(choice.lastRevision)")
+            let reason = "all members must restore the same state: give each the same --revision or --time"
+            throw RestoreRefusal(reason, offering: [choice.sources[0]])
         }
         var reached: Point?
-        let founded: Restore.Founded = try restore.build(from: choice.line.path) { database in
+        let founded: Restore.Founded = try restore.build(from: choice.head.line.path) { database in
             let point: Point = try fill(database, choice, warn, progress)
             // The cluster may have compacted since the snapshot, to stay below its quota.
             if restore.revisionBump > 0 {
@@ -47,9 +47,10 @@ package struct BackupRestore {
             reached = point
             // Members that were restored to different states get different cluster IDs, and so refuse each other.
             let state: String = "\(point.revision)/\(point.leaseChecksum)/\(restore.revisionBump)"
-            let users: String = point.marked.map { "/\(CRC32C.checksum($0.encoded))" } ?? ""
-            let fork: String = choice.line.isLinked ? "/\(point.chain)\(users)" : ""
-            return try restore.newCluster(origin: "/\(choice.line.history)/\(point.snapshot)/\(state)\(fork)")
+            let users = [point.marked, point.users].compactMap(\.self).map { "/\(CRC32C.checksum($0.encoded))" }
+                .joined()
+            let fork: String = point.line.isLinked ? "/\(point.chain)\(users)" : ""
+            return try restore.newCluster(origin: "/\(point.line.history)/\(point.snapshot)/\(state)\(fork)")
         }
         guard let reached else { preconditionFailure("a restore without a database") }
         if let start = founded.revision, let known = all.map(\.lastRevision).max(), start <= known {
@@ -65,7 +66,7 @@ package struct BackupRestore {
     package func entries(from key: [UInt8], to end: [UInt8], warn: (String) -> Void, progress: Progress) throws -> (
         Point, [Mvccpb_KeyValue]
     ) {
-        let choice: RestoreChoice = try RestoreChoice.make(target, named: history, at: location, warn).choice
+        let choice: RestoreChoice = try choose(warn).choice
         let directory: String = FileManager.default.temporaryDirectory.path + "/martlet-\(UUID())"
         try LinuxDisk().createDirectory(directory)
         defer { try? LinuxDisk().removeTree(directory) }
@@ -78,10 +79,10 @@ package struct BackupRestore {
     package func rehearse(_ snapshot: BackupName, of line: BackupLine, at path: String) throws -> Int64 {
         try extract(line.open(snapshot), to: path) { _, _ in }
         var point: Point = Point(snapshot, of: line)
-        point.marked = try RestoreChoice(line).markedState(after: snapshot) {
-            throw BackupDamage(path: line.path, reason: $0)
-        }
-        try advance(&point, in: path, RestoreChoice(line)) { _, _ in }
+        let choice = RestoreChoice(try LineEnd(line))
+        // A mark that is damaged fails the trial. Users that still wait for their snapshot show in the backup's age.
+        for mark in line.marksWithoutSnapshot(after: snapshot) { _ = try MarkedState(reading: line.open(mark)) }
+        try advance(&point, in: path, choice) { _, _ in }
         let database: Database = try DatabaseFile(path, patience: .zero).open()
         defer { try? database.close() }
         if let problem = try database.check().first {
@@ -90,16 +91,27 @@ package struct BackupRestore {
         return try database.revision()
     }
 
+    /// Waits at most for the heartbeats' timeout, if the choice depends on whether an earlier backup is still running.
+    private func choose(_ warn: (String) -> Void) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
+        let deadline = ContinuousClock.now + .milliseconds(Heartbeat.timeout)
+        while true {
+            do {
+                return try RestoreChoice.make(
+                    target, named: history, at: location, now: LinuxClock().unixMilliseconds(), warn)
+            } catch let refusal as RestoreRefusal where refusal.awaitsHeartbeat && .now < deadline {
+                warn("waiting to see whether the backup of an earlier history is still running")
+                Parker().park(until: LinuxClock().now() + .seconds(5))
+                try interrupt()
+            }
+        }
+    }
+
     private func fill(_ database: String, _ choice: RestoreChoice, _ warn: (String) -> Void, _ progress: Progress)
         throws -> Point
     {
-        var point: Point = try choice.loadSnapshot(warn) { try extract($0, to: database, progress) }
-        do { try advance(&point, in: database, choice, progress) } catch let damage as BackupDamage {
-            throw OperationError(
-                "\(damage); the last revision that can be had before it is \(point.revision), of "
-                    + "\(RFC3339.text(milliseconds: point.time)): use --revision \(point.revision)")
-        }
-        return point
+        try choice.restore(
+            acceptingOlderUsers: acceptsOlderUsers, warn, load: { try extract($0, to: database, progress) },
+            replay: { try advance(&$0, in: database, choice, progress) })
     }
 
     private func extract(_ source: BackupFile, to path: String, _ progress: Progress) throws {
@@ -122,9 +134,20 @@ package struct BackupRestore {
         var replay: ChangeReplay = try ChangeReplay(onto: database)
         defer { replay.close() }
         guard replay.revision == point.revision else {
-            throw OperationError("\(choice.line.path(of: point.snapshot)) has revision \(replay.revision)")
+            throw OperationError("\(point.line.path(of: point.snapshot)) has revision \(replay.revision)")
         }
-        if let state = point.marked { try replay.adopt(state) }
+        for other in choice.unproven {
+            for file in other.line.chain.filter({ $0.kind == .changes }).suffix(ChangeBatch.overlap) {
+                do {
+                    try StoredChanges.read(other.line.open(file)) { section in
+                        guard try replay.contradicts(section) else { return }
+                        throw RestoreRefusal(RestoreChoice.severalClusters, offering: [other, choice.head])
+                    }
+                } catch is BackupDamage {}
+            }
+        }
+        if let state = point.marked { try replay.adopt(state, usersOnly: false) }
+        if let state = point.users { try replay.adopt(state, usersOnly: true) }
         try choice.advance(&point, progress: progress, interrupt: interrupt) { try replay.add($0, of: $1) }
         (point.unknownLeases, point.leaseChecksum) = try replay.finish(fallbackSeconds: fallbackLeaseSeconds)
     }

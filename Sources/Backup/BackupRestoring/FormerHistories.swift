@@ -1,8 +1,8 @@
 package import MartletBackupFormat
 package import MartletOperations
 
-/// The plan of `backup prune`. A history may go only if another one of the same cluster has a later revision, and that
-/// one restores or is replaced in turn. Times can keep a history, but never decide which is ahead.
+/// The plan of `backup prune`. A history may go only if its backup has recorded its end, and another history has its
+/// last writes and restores, or is replaced in turn. Times can keep a history, but never decide which is ahead.
 package struct FormerHistories {
     package enum Selection {
         /// The histories that no restore to this time or a later one needs.
@@ -26,59 +26,68 @@ package struct FormerHistories {
     /// What a restore without a target gives afterwards.
     package private(set) var newest: RestoredPoint
     private let store: any FileStore
+    private let listed: Set<String>
 
     /// Changes nothing. It reads all files of the newest state that stays, and throws if that does not restore.
-    package init(_ selection: Selection, at location: BackupLocation) throws {
+    package init(_ selection: Selection, at location: BackupLocation, now: Int64) throws {
         store = location.store
+        listed = Set(try location.store.list())
         let lines = try location.lines()
         let (names, force, horizon): ([String], Bool, Int64) =
             switch selection {
             case .before(let time): ([], false, time)
             case .named(let names, let force): (names, force, .min)
             }
-        if let name = names.first(where: { !lines.map(\.history).contains($0) }) {
+        if let name = names.first(where: { name in !lines.contains { $0.answers(to: name) } }) {
             throw OperationError("there is no history \(name) in \(location.store.name)")
         }
+        let rest = lines.filter { !names.contains(where: $0.answers) }
         let choice: RestoreChoice
         do {
-            let rest = lines.filter { !names.contains($0.history) }
-            choice = try RestoreChoice(.newest, named: nil, among: rest, at: location) { _ in }
-            newest = try choice.loadSnapshot({ _ in }, load: { try $0.read { _ in } })
-            try choice.advance(&newest) { _, _ in }
+            guard !rest.isEmpty else { throw OperationError("there is no other history") }
+            let found = try RestoreChoice(.newest, named: nil, among: rest, now: nil) { _ in }
+            newest = try found.restore(
+                { _ in }, load: { try $0.read { _ in } }, replay: { try found.advance(&$0) { _, _ in } })
+            choice = found
         } catch {
             throw OperationError("nothing was removed: the histories to keep do not restore. A restore says: \(error)")
         }
-        var (successors, kept) = ([choice.line], Set([choice.line.start]))
-        for line in lines.sorted(by: { $0.lastRevision > $1.lastRevision }) where line.start != choice.line.start {
-            let next = successors.last { $0.lastRevision > line.lastRevision } ?? choice.line
-            let doubt = Self.doubt(that: next, replaces: line)
-            let (isNamed, end) = (names.contains(line.history), line.latestTime)
-            // Restores need this history up to a successor's snapshot, if the cluster was quiet until then.
-            let hasExpired = successors.contains { other in
+        var (successors, kept) = ([choice.head], [choice.head.line, newest.line])
+        for line in lines.sorted(by: { $0.lastRevision > $1.lastRevision }) where !kept.contains(where: line.isSame) {
+            let (end, isNamed) = (try LineEnd(line), names.contains(where: line.answers))
+            if isNamed,
+                line.heartbeats.contains(where: { beat in beat.isFresh(at: now) && !rest.contains { $0.has(beat) } })
+            {
+                throw OperationError("a backup is still writing to \(line.name); nothing was removed")
+            }
+            let doubt = try Self.doubt(that: successors, replace: end)
+            // Restores need this history up to a successor's snapshot, if the cluster was idle until then.
+            let hasExpired = successors.map(\.line).contains { other in
                 other.snapshots.contains { $0.revision >= line.lastRevision && max(other.start, $0.time) <= horizon }
             }
-            if let doubt, isNamed || end < horizon { doubts.append("\(line.name) \(doubt)") }
-            if doubt == nil, !line.snapshots.isEmpty { successors.append(line) }
-            if !(isNamed || (hasExpired && end < horizon)) || (doubt != nil && !force) { kept.insert(line.start) }
+            if let doubt, isNamed || line.lastContact < horizon { doubts.append("\(line.name) \(doubt)") }
+            if doubt == nil, !line.snapshots.isEmpty { successors.append(end) }
+            if !(isNamed || (hasExpired && line.lastContact < horizon)) || (doubt != nil && !force) {
+                kept.append(line)
+            }
         }
-        histories = Set(lines.map(\.start)).subtracting(kept).sorted().map { start in
-            let own = lines.filter { $0.start == start }
-            let files = own.flatMap { $0.snapshots.flatMap($0.storedPaths) } + own.flatMap(\.allPaths)
-            var seen: Set<String> = []
-            return History(
-                name: BackupName.history(start), lastRevision: own.map(\.lastRevision).max() ?? 0,
-                endTime: own.map(\.endTime).max() ?? 0, paths: files.filter { seen.insert($0).inserted })
+        // The forks of a history share files and heartbeats.
+        var taken = Set(kept.flatMap { $0.allPaths + $0.heartbeats.map(\.path) })
+        histories = lines.filter { !kept.contains(where: $0.isSame) }.map { line in
+            let paths = (line.allPaths + line.heartbeats.map(\.path)).filter { taken.insert($0).inserted }
+            return History(name: line.name, lastRevision: line.lastRevision, endTime: line.endTime, paths: paths)
         }
     }
 
     /// - Throws: before any removal, if a history has got a file since the plan was made, or the one to keep is gone.
     package func remove(progress: Progress) throws {
         let paths = histories.flatMap(\.paths)
-        let others = try Set(store.list()).subtracting(paths).filter { BackupName.file(of: $0) != nil }
-        if let running = histories.first(where: { old in others.contains { $0.hasPrefix(old.name) } }) {
+        let others = try Set(store.list()).subtracting(paths)
+        let written = Set(others.subtracting(listed).map(BackupName.history(of:))).subtracting([newest.line.start])
+        if let running = histories.first(where: { written.contains($0.paths.first.flatMap(BackupName.history(of:))) }) {
             throw OperationError("a backup is still writing to \(running.name); nothing was removed")
         }
-        guard others.contains(where: { $0.hasPrefix("\(newest.history.prefix { $0 != "@" })/snapshot") }) else {
+        guard others.contains(where: { $0.hasPrefix("\(newest.line.history)/snapshot") }) else {
             throw OperationError("\(newest.history) has lost its snapshots meanwhile; nothing was removed")
         }
         for (index, path) in paths.enumerated() {
@@ -87,19 +96,14 @@ package struct FormerHistories {
         }
     }
 
-    private static func doubt(that next: BackupLine, replaces old: BackupLine) -> String? {
-        let last = old.lastRevision
-        guard let end = old.lastPosition, let later = next.lastPosition else { return "cannot be read and compared" }
-        if end.clusterID != later.clusterID { return "is of another cluster than \(next.name)" }
-        if last > next.lastRevision { return "has revision \(last), and \(next.name) only \(next.lastRevision)" }
-        if last == next.lastRevision { return "is as far as \(next.name), so its backup may be running" }
-        if let shared = try? next.position(at: last), !shared.checksums.isEmpty, !end.checksums.isEmpty {
-            guard shared.agrees(with: end) else { return "has other writes than \(next.name) at revision \(last)" }
-        } else if later.raftIndex < end.raftIndex || old.latestTime >= min(next.firstTime, next.endTime - 86_400_000) {
-            // Two installations can have one ID. The backup of a quiet one would have sent a snapshot within a day.
-            return "shares no revision with \(next.name), and may be of another cluster with the same ID"
-        }
-        let hasUsers = try? RestoreChoice(next).hasUsers(asNewAs: RestoreChoice(old))
-        return hasUsers == true ? nil : "may have newer users and roles than \(next.name)"
+    private static func doubt(that successors: [LineEnd], replace old: LineEnd) throws -> String? {
+        guard let next = try successors.first(where: { try $0.revision >= old.revision && $0.isReplica(of: old) }),
+            try old.revision == 1 || next.agrees(with: old, at: old.revision) == true
+        else { return "has revision \(old.revision), and no history that stays is known to have the same writes" }
+        if try RestoreChoice.users(at: next) < RestoreChoice.users(at: old) { return "has the newest users and roles" }
+        // Silence proves nothing: a backup may only be cut off from the store.
+        let hasEnded = old.line.heartbeats.last.map { $0.isFinal && $0.position.revision >= old.revision } == true
+        return hasEnded
+            ? nil : "is replaced by \(next.line.name), but its backup has recorded no stop, and may be running"
     }
 }

@@ -1,95 +1,144 @@
-internal import MartletBackupFormat
+package import MartletBackupFormat
 
-/// A line up to its end or a moment, as a candidate for the state that the cluster went on with.
-struct LineEnd {
-    /// Milliseconds by which the clocks of two hosts may differ, and a writer may lag.
-    private static let skew: Int64 = 500
-    /// Milliseconds by which the last files of two running backups may lie apart.
-    static let lag: Int64 = 10_000
-
-    let line: BackupLine
-    /// Nil for its end.
-    let moment: BackupLine.Moment?
-    let revision: Int64
-    /// The clock's last reading.
-    let time: Int64
-    private let files: [BackupName]
-
-    init(_ line: BackupLine) {
-        (self.line, moment, files) = (line, nil, line.chain)
-        (revision, time) = (line.lastRevision, line.endTime)
+/// A line up to a recovery target, and its relation to other lines. The rules are in docs/formats/backup.md.
+package struct LineEnd {
+    /// Why one line replaces another as the source of a restore.
+    enum Succession {
+        /// It has the other's last writes, with the same checksums.
+        case extends
+        /// It began after the other's end, when the cluster was restored or the backup's host was reverted.
+        case branches
+        /// It began after the other's end with the same cluster ID, and nothing went back. No revision is in both.
+        case resumes
     }
 
-    init(_ line: BackupLine, at moment: BackupLine.Moment) throws {
-        (self.line, self.moment) = (line, moment)
-        guard line.isLinked else {
-            // Its names have no times, so its revision is known only behind its end.
-            let end: Int64 = line.endTime
-            let isWhole: Bool = moment.period == line.steps.count && end <= moment.time
-            (files, revision, time) = ([], isWhole ? line.lastRevision : 0, isWhole ? end : moment.time)
-            return
+    /// Milliseconds by which the clocks of two hosts may differ.
+    static let skew: Int64 = 500
+
+    package let line: BackupLine
+    /// The end of the whole line. Nil if neither a file nor a heartbeat can be read.
+    package let position: BackupPosition?
+    /// Set if the target is a time.
+    var moment: BackupLine.Moment?
+    var revision: Int64
+    /// The last time up to the target at which the cluster is known to have had this state.
+    var time: Int64
+    private let origin: BackupOrigin
+
+    package init(_ line: BackupLine) throws {
+        let end = try line.lastPosition()
+        (self.line, position, revision, time) = (line, end, line.lastRevision, line.confirmedTime)
+        if let end, end.origin.history > 0 {
+            origin = end.origin
+        } else {
+            // Files of 0.3.0 record no origin. Their oldest snapshot is the nearest to it.
+            let first = line.snapshots.first ?? line.chain.first
+            let index = try first.flatMap(line.header)?.position.raftIndex
+            origin = BackupOrigin(history: line.start, revision: first?.revision ?? 0, raftIndex: index ?? .max)
         }
-        let arrived: [BackupName] = try line.arrived(by: moment)
-        let snapshot: BackupName? = line.snapshots.last { line.had($0, at: moment) }
-        files = arrived
-        revision = max(arrived.last?.revision ?? 0, snapshot?.revision ?? 0)
-        time = arrived.last?.time ?? snapshot?.time ?? moment.time
     }
 
-    /// Those that no other replaces. The files show what the cluster went on with if that is exactly one.
-    static func latest(among ends: [LineEnd]) throws -> [LineEnd] {
-        // Names alone drop most, so that old files need neither to be readable nor their keys.
-        let late: [LineEnd] = try ends.filter { end in try !ends.contains { try $0.follows(end) } }
-        let left: [LineEnd] = try late.filter { end in try !late.contains { try $0.continues(end) } }
-        // Versions 1 and 2 have only the order of their histories' names.
-        return left.contains(where: \.line.isLinked) ? left : Array(left.suffix(1))
+    func upTo(_ target: Int64) -> LineEnd {
+        var end = self
+        end.revision = min(target, line.lastRevision)
+        return end
     }
 
-    /// Whether all that it has of its own has arrived after the other's end.
-    func follows(_ other: LineEnd) throws -> Bool {
-        guard line.start == other.line.start else {
-            guard line.isLinked || other.line.isLinked || line.start > other.line.start else { return false }
-            // A history's start lies behind the ends of those before it in its directory, whatever the clock shows.
-            return max(line.start, min(line.firstTime, time)) > max(other.line.start, other.time)
+    /// Whether a file is at or before the target.
+    func includes(_ file: BackupName) -> Bool {
+        file.revision <= revision && moment.map { line.had(file, at: $0) } ?? true
+    }
+
+    /// The lines that no other replaces. A restore needs exactly one.
+    /// - Parameter now: the present time, if a backup with a fresh heartbeat is to count as running.
+    package static func current(among ends: [LineEnd], now: Int64? = nil) throws -> [LineEnd] {
+        try ends.filter { end in try !ends.reversed().contains { try $0.succession(of: end, now: now) != nil } }
+    }
+
+    func succession(of other: LineEnd, now: Int64? = nil) throws -> Succession? {
+        if line.isSame(as: other.line) { return nil }
+        if try forks(after: other) { return .branches }
+        let agreement = try agrees(with: other)
+        if agreement == true, isSameCluster(as: other) { return try extends(other) ? .extends : nil }
+        let beat = other.line.heartbeats.last
+        guard line.start != other.line.start, beganAfter(other), let position else { return nil }
+        let isRunning = now.map { beat?.isFresh(at: $0) == true } ?? false
+        let isNewer = origin.history > other.line.lastContact || (!other.line.isLinked && line.start > other.line.start)
+        let (first, index) = isNewer ? (origin.revision, origin.raftIndex) : (position.revision, position.raftIndex)
+        let isAhead = first >= other.line.lastRevision
+        if agreement == nil, isSameCluster(as: other), isAhead, index >= other.position?.raftIndex ?? 0 {
+            return isRunning && (now ?? 0) - other.line.lastContact < Heartbeat.timeout ? nil : .resumes
         }
-        guard files.last != other.files.last else { return false }
-        let shared: Set<BackupName> = Set(other.files)
-        let own: [BackupName] = files.filter { !shared.contains($0) }
-        let early: ArraySlice<BackupName> = own.prefix { ($0.time, $0.revision) <= (other.time, other.revision) }
-        guard early.count < own.count else { return false }
-        // The other may have merged files that both had.
-        guard let last = early.last else { return true }
-        return try last.kind == .changes && other.line.position(at: last.revision)?.chain == last.link?.after
+        // The cluster is a new one. If the old one or its backup outlived its start, it may be a rehearsal's copy.
+        guard isNewer, !isRunning, beat?.witnessed != line.start,
+            beat.map({ $0.isFinal || $0.time < origin.history }) ?? true,
+            !isSameCluster(as: other) || isAhead || agreement == false
+        else { return nil }
+        return try origin.isRestored || agrees(with: other, at: origin.revision) == true ? .branches : nil
     }
 
-    /// Whether both are of backups that ran at the same time, and have the same checksums where the shorter one ends.
-    func ranBeside(_ other: LineEnd) throws -> Bool {
-        let shared: Int64 = min(revision, other.revision)
-        guard line.start != other.line.start, other.line.start <= time, line.start <= other.time,
-            let theirs = try other.line.position(at: shared) ?? other.line.position(at: other.firstRevision),
-            let ours = try line.position(at: shared)
+    /// Whether both have recorded the same writes of the same cluster, so that either can stand in for the other.
+    package func isReplica(of other: LineEnd) throws -> Bool {
+        if line.isSame(as: other.line) { return true }
+        return try succession(of: other) == .extends || other.succession(of: self) == .extends
+    }
+
+    /// Compares the checksums of the writes up to a revision. Nil if one of the lines lacks them.
+    func agrees(with other: LineEnd, at revision: Int64) throws -> Bool? {
+        guard other.line.chain.first?.firstRevision ?? .max <= revision,
+            let ours = try line.position(at: revision)?.checksums, !ours.isEmpty,
+            let theirs = try other.line.position(at: revision)?.checksums, !theirs.isEmpty
+        else { return nil }
+        return zip(ours.reversed(), theirs.reversed()).allSatisfy { $0 == $1 }
+    }
+
+    func agrees(with other: LineEnd) throws -> Bool? {
+        let (shared, last) = (min(revision, other.revision), min(line.lastRevision, other.line.lastRevision))
+        let beats = [line, other.line].compactMap { $0.heartbeats.last?.position.revision }.filter { $0 < last }
+        for revision in [shared, last] + beats.sorted(by: >) {
+            if let answer = try agrees(with: other, at: revision) { return answer }
+        }
+        // A history that begins at a compacted revision, or with an empty cluster, has no checksum for its start.
+        let starts = [origin.revision, other.origin.revision]
+        return starts.max() == shared && position != nil && other.position != nil ? true : nil
+    }
+
+    /// A restore can keep the cluster ID, but it resets the raft index.
+    private func isSameCluster(as other: LineEnd) -> Bool {
+        guard let ours = position, let theirs = other.position else { return true }
+        let wasReset = ours.origin.isRestored(since: theirs.origin) || theirs.origin.isRestored(since: ours.origin)
+        return ours.clusterID == theirs.clusterID && !wasReset
+    }
+
+    private func beganAfter(_ other: LineEnd) -> Bool {
+        guard line.isLinked || other.line.isLinked else { return line.start > other.line.start }
+        return max(line.start, min(line.firstTime, time)) > other.line.lastContact
+    }
+
+    /// Revisions decide which line is ahead. Clocks can only object: a cluster that had the lower revision at the later
+    /// time has gone back.
+    private func extends(_ other: LineEnd) throws -> Bool {
+        let links = [line, other.line].map { $0.chain.last?.link?.after ?? 0 }
+        guard (revision, time, line.start, links[0]) > (other.revision, other.time, other.line.start, links[1]),
+            try !other.forks(after: self)
         else { return false }
-        let overlap: Int64 = Int64(theirs.checksums.count) - (theirs.revision - shared)
-        return overlap > 0 && !ours.checksums.isEmpty && ours.agrees(with: theirs)
-    }
-
-    private var firstRevision: Int64 { files.first?.revision ?? revision }
-
-    /// Whether it has the other's last revisions with the same checksums, and is neither shorter nor older.
-    func continues(_ other: LineEnd) throws -> Bool {
-        let (own, others): (UInt64, UInt64) = (
-            line.chain.last?.link?.after ?? 0, other.line.chain.last?.link?.after ?? 0
-        )
-        guard (revision, time, line.start, own) > (other.revision, other.time, other.line.start, others) else {
+        if beganAfter(other), let ours = position?.users, ours.isKnown, ours < other.position?.users ?? ours {
             return false
         }
-        if line.start == other.line.start, let last = other.files.last, files.contains(last) { return true }
-        // A shorter line that ends later may be that of a cluster that went back.
-        guard time + Self.skew >= other.time else { return false }
-        guard let theirs = try other.line.position(at: other.revision), let ours = try line.position(at: other.revision)
-        else { return false }
-        // All histories begin with the same empty store.
-        let canCompare: Bool = other.revision == 1 || !(ours.checksums.isEmpty || theirs.checksums.isEmpty)
-        return canCompare && ours.agrees(with: theirs)
+        guard revision > other.revision, line.isLinked else { return true }
+        let next = line.chain.file(holding: other.revision + 1)?.time ?? time
+        return other.time <= max(line.start, min(time + Self.skew, next + Heartbeat.timeout))
+    }
+
+    /// Within one history: whether all files that only this line has were written after the other's end.
+    private func forks(after other: LineEnd) throws -> Bool {
+        guard line.start == other.line.start else { return false }
+        let shared = Set(other.line.chain)
+        let own = line.chain.filter { !shared.contains($0) && includes($0) }
+        let early = own.prefix { ($0.time, $0.revision) <= (other.time, other.revision) }
+        guard early.count < own.count else { return false }
+        // The other line may have merged files that both had.
+        guard let last = early.last else { return true }
+        return try last.kind == .changes && other.line.position(at: last.revision)?.chain == last.link?.after
     }
 }

@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletBackend
 package import MartletBackupFormat
 package import MartletBolt
@@ -6,9 +7,13 @@ extension MarkedState {
     /// The buckets that a restore keeps, and that no change records.
     private static let buckets: [BackendBucket] = [.alarm, .auth, .authRoles, .authUsers, .lease]
 
-    /// The rows of users and roles.
-    var users: [Row] {
-        rows.filter { $0.bucket != BackendBucket.lease.nameBytes && $0.bucket != BackendBucket.alarm.nameBytes }
+    /// What `AuthStatus` would have answered when the snapshot was taken.
+    var users: UsersVersion {
+        func value(_ key: String) -> [UInt8] {
+            rows.first { $0.bucket == BackendBucket.auth.nameBytes && $0.key == Array(key.utf8) }?.value ?? []
+        }
+        let revision = UInt64(bigEndianBytes: value("authRevision").prefix(8))
+        return UsersVersion(revision: max(1, revision), isEnabled: value("authEnabled") == [1])
     }
 
     package static func rows(of database: Database) throws -> [Row] {
@@ -27,8 +32,8 @@ extension MarkedState {
     }
 
     /// Replaces the buckets of an older snapshot.
-    func write(in transaction: WriteTransaction) throws {
-        for name in Self.buckets.map(\.nameBytes) {
+    func write(in transaction: WriteTransaction, usersOnly: Bool) throws {
+        for name in (usersOnly ? [.auth, .authRoles, .authUsers] : Self.buckets).map(\.nameBytes) {
             if try transaction.bucket(name) != nil { try transaction.deleteBucket(name) }
             let bucket: WritableBucket = try transaction.createBucket(name)
             for row in rows where row.bucket == name { try bucket.put(row.key, row.value) }

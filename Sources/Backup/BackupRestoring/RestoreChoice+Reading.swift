@@ -4,8 +4,9 @@ package import MartletOperations
 
 /// The state that has been restored.
 package struct RestoredPoint {
-    /// The name of its line.
-    package let history: String
+    /// The line that has the snapshot.
+    let line: BackupLine
+    package var history: String { line.name }
     package let snapshot: BackupName
     package fileprivate(set) var revision: Int64
     /// When the backup received it.
@@ -15,74 +16,54 @@ package struct RestoredPoint {
     fileprivate(set) var chain: UInt64 = 0
     /// The users and leases of a later snapshot that is not there, which replace those of `snapshot`.
     package internal(set) var marked: MarkedState?
+    /// The mark that has the users and roles of the target, if neither `snapshot` nor `marked` does.
+    package internal(set) var users: MarkedState?
     /// Leases that have got the time to live for unknown ones.
     package internal(set) var unknownLeases: Int = 0
     var leaseChecksum: UInt32 = 0
 
     init(_ snapshot: BackupName, of line: BackupLine) {
-        (history, self.snapshot, revision, time) = (line.name, snapshot, snapshot.revision, snapshot.time)
+        (self.line, self.snapshot, revision, time) = (line, snapshot, snapshot.revision, snapshot.time)
     }
 }
 
 extension RestoreChoice {
-    /// Passes snapshots to `load`, newest first, until it throws no `BackupDamage`.
-    package func loadSnapshot(_ warn: (String) -> Void, load: (BackupFile) throws -> Void) throws -> RestoredPoint {
-        let candidates: [BackupName] = snapshots
-        for snapshot in candidates {
-            do {
-                try load(line.open(snapshot))
-                var point: RestoredPoint = RestoredPoint(snapshot, of: line)
-                point.marked = try markedState(after: snapshot) {
-                    warn("\($0): users and roles may be older than the keys")
+    /// Restores from the first source whose files are sound.
+    /// - Parameters:
+    ///   - load: starts over from a snapshot.
+    ///   - replay: calls `advance`.
+    /// - Throws: `RestoreRefusal`, with what each source can still give.
+    package func restore(
+        acceptingOlderUsers: Bool = false, _ warn: (String) -> Void, load: (BackupFile) throws -> Void,
+        replay: (inout RestoredPoint) throws -> Void
+    ) throws -> RestoredPoint {
+        var failures: [RestoreRefusal] = []
+        for source in sources {
+            for snapshot in source.line.snapshots.reversed() where source.includes(snapshot) {
+                do { try load(source.line.open(snapshot)) } catch let damage as BackupDamage {
+                    failures.append(RestoreRefusal("\(damage)", offering: []))
+                    continue
                 }
+                var point = RestoredPoint(snapshot, of: source.line)
+                let doubt = try addUsers(to: &point, from: source).map { "users and roles may be outdated: \($0)" }
+                if let doubt, !acceptingOlderUsers {
+                    failures.append(RestoreRefusal(doubt, offering: [source], adding: " --accept-older-users"))
+                    break
+                }
+                do { try replay(&point) } catch let damage as BackupDamage {
+                    failures.append(RestoreRefusal("\(damage)", offering: [source.upTo(point.revision)]))
+                    break
+                }
+                for failure in failures { warn("\(failure.reason); other files stand in") }
+                if let doubt { warn(doubt) }
                 return point
-            } catch let damage as BackupDamage {
-                guard snapshot != candidates.last else {
-                    throw OperationError(
-                        "\(damage). There is no older snapshot in its history; `backup list --verify` shows what is "
-                            + "left, and --history chooses another")
-                }
-                warn("\(damage); looking for an older snapshot")
             }
         }
-        preconditionFailure("a choice without a snapshot")
-    }
-
-    /// What the mark of the target's last snapshot holds, if that snapshot is later than `base`.
-    /// - Parameter lacks: gets why that cannot be had; an earlier mark's is returned then.
-    package func markedState(after base: BackupName, lacks: (String) throws -> Void) throws -> MarkedState? {
-        var (marks, steps): ([(name: BackupName, isWithin: Bool)], Int) = ([], base.steps)
-        for file in line.needed(from: base) where file.kind != .changes && file.link != base.link {
-            if file.kind == .step { steps = max(steps, file.steps) }
-            guard file.kind == .mark else { continue }
-            let place: BackupName = BackupName(
-                .snapshot, file.revision...file.revision, time: file.time, steps: steps, link: nil)
-            marks.append((file, reaches(place)))
-            // A snapshot precedes its mark, so that of the first mark behind the target can belong to the target.
-            if !reaches(place) { break }
-        }
-        let present: [ChainLink?: BackupName] = Dictionary(line.snapshots.map { ($0.link, $0) }) { $1 }
-        var hasWarned: Bool = false
-        func note(_ reason: String) throws {
-            if !hasWarned { try lacks(reason) }
-            hasWarned = true
-        }
-        if let newest = snapshots.first, newest != base, !marks.contains(where: { $0.name.link == newest.link }) {
-            try note("\(line.path(of: newest)) is damaged, and has no mark")
-        }
-        for (mark, isWithin) in marks.reversed() where present[mark.link].map(reaches) ?? true {
-            let state: MarkedState?
-            do { state = try MarkedState(reading: line.open(mark)) } catch let damage as BackupDamage {
-                try note("\(damage)")
-                continue
-            }
-            if let state {
-                if reaches(state.snapshot(mark.link)) { return state }
-            } else if isWithin || present[mark.link] != nil {
-                try note("the snapshot of revision \(mark.revision) is missing in \(line.path), or not finished")
-            }
-        }
-        return nil
+        let untried = try head.line.location.lines().filter { line in !sources.contains { $0.line.name == line.name } }
+        let reasons = failures.prefix(3).map(\.reason).joined(separator: "; ")
+        var refusal = RestoreRefusal(reasons, offering: try untried.map { try LineEnd($0).upTo(head.revision) })
+        refusal.candidates = failures.flatMap(\.candidates) + refusal.candidates
+        throw refusal
     }
 
     /// Passes the changes from `point` up to the target to `apply`.
@@ -91,31 +72,27 @@ extension RestoreChoice {
         _ point: inout RestoredPoint, progress: Progress = { _, _ in }, interrupt: () throws -> Void = {},
         apply: (StoredChanges.Change, StoredChanges) throws -> Void
     ) throws {
-        let base: Int64 = point.revision
-        guard base < lastRevision else { return }
         // A snapshot can arrive before its last changes, and the leases of its mark fit only its own keys.
-        let least: Int64 = point.marked?.revision ?? 0
-        var (line, hasArrived): (BackupLine, Bool) = (self.line, false)
-        try line.forEachFile(after: base) { file in
-            var next: RestoredPoint = point
-            try StoredChanges.read(file) { section in
-                try interrupt()
-                for change in section.changes where change.revision.main > point.revision && !hasArrived {
-                    hasArrived =
-                        change.revision.sub == 0 && change.revision.main > least
-                        && !includes(change.revision.main, of: change.time)
-                    if hasArrived { break }
-                    try apply(change, section)
-                    (next.revision, next.time, next.changes) = (change.revision.main, change.time, next.changes + 1)
+        let (base, target) = (point.revision, max(head.revision, point.marked?.revision ?? 0))
+        // A replica that stands in for a damaged file may end before the target.
+        for var line in [point.line, head.line] where point.revision < target {
+            try line.forEachFile(after: point.revision) { file in
+                var next: RestoredPoint = point
+                let wanted = point.revision + 1...target
+                try StoredChanges.read(file) { section in
+                    try interrupt()
+                    for change in section.changes where wanted.contains(change.revision.main) {
+                        try apply(change, section)
+                        (next.revision, next.time, next.changes) = (change.revision.main, change.time, next.changes + 1)
+                    }
+                    for stored in section.revisions where wanted.contains(stored.revision) {
+                        next.chain = ChainLink.extend(next.chain, by: UInt64(stored.checksum))
+                    }
                 }
-                for stored in section.revisions
-                where stored.revision > point.revision && stored.revision <= next.revision {
-                    next.chain = ChainLink.extend(next.chain, by: UInt64(stored.checksum))
-                }
+                point = next
+                progress(point.revision - base, target - base)
+                return point.revision < target
             }
-            point = next
-            progress(point.revision - base, lastRevision - base)
-            return !hasArrived && point.revision < lastRevision
         }
     }
 }

@@ -1,8 +1,7 @@
-internal import Base
 package import MartletBackupFormat
 internal import MartletOperations
 
-/// The line that has the target of a restore, and what of it belongs to the target.
+/// The state that a recovery target means, and the lines from which it can be restored.
 package struct RestoreChoice {
     package enum Target: Equatable {
         case newest
@@ -10,238 +9,142 @@ package struct RestoreChoice {
         /// Milliseconds since 1970: all that the backup had received by then.
         case time(Int64)
 
-        /// Whether it may mean a state of these files, were they a line of their own.
-        fileprivate func mayLie(in offshoot: [BackupName]) -> Bool {
-            guard let first = offshoot.first, let last = offshoot.last else { return false }
+        /// Whether the target may be in a fork that ends within a merged file.
+        fileprivate func mayLie(in merged: BackupName) -> Bool {
             switch self {
-            case .newest: return false
-            case .revision(let revision): return first.firstRevision <= revision && revision <= last.revision
+            case .newest: false
+            case .revision(let revision): merged.holds(revision)
             // The merged file spans a minute of run time, which leaves out the pause of a revert.
-            case .time(let time): return first.time - 60_000 <= time && time <= last.time + 3_600_000
+            case .time(let time): abs(merged.time - time) <= 3_600_000
             }
         }
     }
 
     private static let attempts: Int = 3
+    static let severalClusters: String =
+        "the histories may be of several clusters, as after a rehearsal, or when a cluster was emptied or reverted"
 
-    package let line: BackupLine
-    /// No later one belongs to it.
-    let lastRevision: Int64
-    let moment: BackupLine.Moment?
-    /// A later history, which has no snapshot.
-    private(set) var passedOver: BackupLine?
+    /// The line that defines the state, up to the target. It may lack a snapshot.
+    let head: LineEnd
+    /// All lines with the same writes, up to the target, including `head`.
+    private(set) var replicas: [LineEnd]
+    /// The replicas that have a snapshot, in the order in which a restore tries them. There is at least one.
+    package private(set) var sources: [LineEnd]
+    /// Earlier lines that only the cluster ID ties to `head`. The restored database has to fit their last writes.
+    private(set) var unproven: [LineEnd] = []
 
-    /// Those from which the target can be reached, newest first. There is at least one.
-    var snapshots: [BackupName] { line.snapshots.reversed().filter(reaches) }
+    /// The newest state of one line.
+    init(_ end: LineEnd) { (head, replicas, sources) = (end, [end], [end]) }
 
-    /// Whether the target lies at a snapshot or behind it.
-    func reaches(_ snapshot: BackupName) -> Bool {
-        snapshot.revision <= lastRevision && moment.map { line.had(snapshot, at: $0) } ?? true
-    }
-
-    func includes(_ revision: Int64, of time: Int64) -> Bool {
-        revision <= lastRevision && moment.map { line.had(revision: revision, of: time, at: $0) } ?? true
-    }
-
-    init(_ line: BackupLine, upTo revision: Int64? = nil, at moment: BackupLine.Moment? = nil) {
-        (self.line, lastRevision, self.moment) = (line, revision ?? line.lastRevision, moment)
-    }
-
-    /// - Parameters:
-    ///   - name: of the history or the line, if the operator has chosen one.
-    ///   - warn: gets the reasons to doubt the choice.
-    package init(
-        _ target: Target, named name: String?, among lines: [BackupLine], at location: BackupLocation,
-        _ warn: (String) -> Void
-    ) throws {
-        let all: [BackupLine] = lines.filter { line in name.map(line.answers) ?? true }
-        guard !all.isEmpty else { throw OperationError("there is no \(name ?? "backup") in \(location.store.name)") }
-        guard all.contains(where: { !$0.snapshots.isEmpty }) else {
-            let paths: String = Set(all.map(\.path)).sorted().joined(separator: ", ")
-            throw OperationError("the snapshot is missing in \(paths): nothing can be restored")
+    /// - Parameter name: the value of `--history`.
+    /// - Throws: `RestoreRefusal`.
+    init(_ target: Target, named name: String?, among lines: [BackupLine], now: Int64?, _ warn: (String) -> Void) throws
+    {
+        let all = try lines.map(LineEnd.init)
+        let named = all.filter { name.map($0.line.answers) ?? true }
+        switch target {
+        case .newest:
+            self.init(try Self.only(among: named, now: now))
+            try Self.checkNothingFollows(head, among: all)
+        case .revision(let revision):
+            self.init(try Self.end(with: revision, among: named, isNamed: name != nil, now: now))
+        case .time(let time): self.init(try Self.end(at: time, among: named, isNamed: name != nil, now: now, warn))
         }
-        let chosen: RestoreChoice? =
-            switch target {
-            case .newest: try Self.newest(among: all, warn)
-            case .revision(let revision): try Self.revision(revision, among: all, warn)
-            case .time(let time): try Self.time(time, among: all, warn)
+        let (head, whole) = (head, try LineEnd(head.line))
+        for other in all where !other.line.isSame(as: head.line) {
+            if try other.isReplica(of: whole) {
+                var end = other.upTo(head.revision)
+                end.moment = head.moment.flatMap { other.line.moments(at: $0.time).first }
+                if (end.moment == nil) == (head.moment == nil) { replicas.append(end) }
+            } else if name == nil, try whole.succession(of: other) == .resumes,
+                try !all.contains(where: { try $0.succession(of: other) == .branches })
+            {
+                unproven.append(other)
             }
-        guard let chosen else {
-            throw OperationError("the backup does not have that state; it has:" + Self.offers(lines))
         }
-        self = chosen
-        if let other = try neighbourWithLaterUsers(among: lines) {
-            warn(
-                "users and roles may be older than the keys: a backup beside \(line.name) has later ones, and keys up "
-                    + "to revision \(other.lastRevision). For those, use --history \(other.name)")
+        // All members must start from the same snapshot, so the order ignores which running backup is ahead.
+        func rank(_ end: LineEnd) -> (Int64, Int64, Int64) {
+            (end.revision, end.line.chain.last { $0.kind == .mark && end.includes($0) }?.time ?? 0, end.line.start)
         }
-        if let other = formerCluster(among: all), target != .newest || other.lastRevision <= lastRevision {
-            warn(
-                "\(line.name) is of another cluster than an earlier history: its successor, or one of the two is "
-                    + "foreign here. For the earlier one, use --history \(other.name)")
+        sources = replicas.filter {
+            name.map($0.line.answers) ?? true && $0.line.snapshots.contains(where: $0.includes)
         }
+        .sorted { rank($0) > rank($1) }
+        guard sources.isEmpty else { return }
+        let before = named.last { $0.line.start == head.line.start && $0.revision < head.revision }
+        let gap = before.map { "\(head.line.gap(after: $0.revision))" }
+        throw RestoreRefusal(gap ?? "the snapshot is missing in \(head.line.path), or not finished", offering: all)
     }
 
-    /// Lists the location, and chooses. Running backups merge and remove files that the choice has to read, so a
-    /// refusal counts only if the files that it was made from are still there.
+    /// Lists the location, and chooses. A running backup may change files meanwhile, so a refusal is checked again.
+    /// - Parameter now: the present time, to tell which heartbeats are fresh.
     /// - Returns: also all lines.
     package static func make(
-        _ target: Target, named name: String?, at location: BackupLocation, _ warn: (String) -> Void
-    )
-        throws -> (choice: RestoreChoice, lines: [BackupLine])
-    {
-        var attempt: Int = 1
+        _ target: Target, named name: String?, at location: BackupLocation, now: Int64? = nil, _ warn: (String) -> Void
+    ) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
+        var (attempt, listed) = (1, [[BackupName]]())
+        var refusal: RestoreRefusal?
         while true {
             let lines: [BackupLine] = try location.lines { target.mayLie(in: $0) }
-            var warnings: [String] = []
+            guard lines.contains(where: { name.map($0.answers) ?? true }) else {
+                throw OperationError("there is no \(name ?? "backup") in \(location.store.name)")
+            }
+            if let refusal, listed == lines.map(\.files) { throw refusal }
             do {
-                let choice: RestoreChoice = try RestoreChoice(target, named: name, among: lines, at: location) {
-                    warnings.append($0)
-                }
-                warnings.forEach(warn)
-                return (choice, lines)
-            } catch {
-                guard attempt < attempts, error is OperationError || (error as? BackupDamage)?.isMissing == true,
-                    case let present = Set(try location.store.list()),
-                    lines.contains(where: { !present.isSuperset(of: $0.chain.flatMap($0.storedPaths)) })
-                else { throw error }
-                attempt += 1
+                return (try RestoreChoice(target, named: name, among: lines, now: now, warn), lines)
+            } catch let error as RestoreRefusal where attempt < attempts {
+                (attempt, listed, refusal) = (attempt + 1, lines.map(\.files), error)
             }
         }
     }
 
-    private static func offers(_ lines: [BackupLine]) -> String {
-        lines.compactMap { line in
-            line.snapshots.first.map { first in
-                "\n  \(line.name): revisions \(first.revision) to \(line.lastRevision), from "
-                    + "\(RFC3339.text(milliseconds: first.time)) to \(RFC3339.text(milliseconds: line.endTime))"
-            }
-        }.joined()
+    /// The one line that no other replaces.
+    static func only(among ends: [LineEnd], now: Int64?) throws -> LineEnd {
+        let current = try LineEnd.current(among: ends, now: now)
+        if current.count == 1 { return current[0] }
+        var refusal = RestoreRefusal(severalClusters, offering: ends)
+        refusal.awaitsHeartbeat = try LineEnd.current(among: ends).count == 1
+        throw refusal
     }
 
-    private static func undecided(_ ends: [LineEnd]) -> OperationError {
-        OperationError(
-            "the files do not show which line the cluster went on with; name one with --history:"
-                + offers(ends.map(\.line)))
+    /// Refuses the end of a line as the newest state if a heartbeat shows a later one.
+    static func checkNothingFollows(_ head: LineEnd, among all: [LineEnd]) throws {
+        for end in all {
+            guard let stored = end.line.heartbeats.last?.stored, stored > head.revision, try head.isReplica(of: end),
+                !all.contains(where: { $0.line.start == end.line.start && $0.revision >= stored })
+            else { continue }
+            throw RestoreRefusal(
+                "the changes up to revision \(stored) are missing in \(end.line.path)", offering: [head])
+        }
+        // A reverted or cloned backup of an idle cluster writes heartbeats, but no file that would fork the history.
+        for beat in head.line.heartbeats where beat.position.revision > head.line.steps.last?.revision ?? 0 {
+            if !head.line.has(beat), all.contains(where: { $0.line.has(beat) }) { continue }
+            let hasOldUsers = beat.position.users < head.position?.users ?? UsersVersion()
+            let next = head.line.chain.file(holding: beat.position.revision + 1)?.time
+            guard beat.confirmed > next ?? (hasOldUsers ? head.line.endTime : .max) else { continue }
+            throw RestoreRefusal(severalClusters, offering: [head.upTo(beat.position.revision), head])
+        }
     }
 
-    /// The one that the cluster went on with, among those that can be restored.
-    /// - Returns: also the later lines, which cannot.
-    static func latest(among ends: [LineEnd]) throws -> (end: LineEnd, later: [BackupLine])? {
-        func isRestorable(_ end: LineEnd) -> Bool { !RestoreChoice(end.line, at: end.moment).snapshots.isEmpty }
-        var (rest, later): ([LineEnd], [BackupLine]) = (ends, [])
-        while rest.contains(where: isRestorable) {
-            let found: [LineEnd] = try LineEnd.latest(among: rest)
-            if found.count == 1, isRestorable(found[0]) { return (found[0], later) }
-            let unusable: [BackupLine] = found.filter { !isRestorable($0) }.map(\.line)
-            guard !unusable.isEmpty else { throw undecided(found.isEmpty ? rest : found) }
-            later += unusable
-            rest.removeAll { end in unusable.contains(where: end.line.isSame) }
+    /// A revision names a state only if all clusters and forks that may have had it had the same writes up to it.
+    private static func end(with revision: Int64, among all: [LineEnd], isNamed: Bool, now: Int64?) throws -> LineEnd {
+        let holders = all.filter { $0.line.snapshots.first?.revision ?? .max <= revision && revision <= $0.revision }
+        guard let end = try LineEnd.current(among: holders).last ?? holders.last else {
+            throw RestoreRefusal("the backup does not have that state", offering: all)
         }
-        return nil
-    }
-
-    /// The refusal for a line that files are missing before.
-    static func broken(_ line: BackupLine, behind chosen: BackupLine) -> OperationError {
-        let before: Int64 = line.chain.first.map { $0.kind == .changes ? $0.firstRevision - 1 : $0.revision } ?? 0
-        return OperationError(
-            "\(line.gap(after: min(before, chosen.lastRevision))); the last revision that can be had is "
-                + "\(chosen.lastRevision), of \(RFC3339.text(milliseconds: chosen.endTime)): use --revision "
-                + "\(chosen.lastRevision)")
-    }
-
-    private static func newest(among all: [BackupLine], _ warn: (String) -> Void) throws -> RestoreChoice? {
-        guard let (end, later) = try latest(among: all.map { LineEnd($0) }) else { return nil }
-        var choice: RestoreChoice = RestoreChoice(end.line)
-        for line in later {
-            let other: LineEnd = LineEnd(line)
-            let isBeside: Bool = try end.ranBeside(other)
-            if isBeside, end.revision >= other.revision || other.time - end.time <= LineEnd.lag {
-                guard end.revision < other.revision || end.time + LineEnd.lag < other.time else { continue }
-                warn(
-                    "\(line.name) goes on to revision \(other.revision), of \(RFC3339.text(milliseconds: other.time)), "
-                        + "but lacks files; restoring revision \(end.revision) from \(end.line.name)")
-                continue
-            }
-            if let part = all.last(where: { $0.start == line.start && !$0.snapshots.isEmpty }) {
-                guard isBeside else { throw broken(line, behind: line.start == end.line.start ? end.line : part) }
-                throw OperationError(
-                    "\(line.gap(after: part.lastRevision)); the last revision that can be had is \(end.revision), of "
-                        + "\(RFC3339.text(milliseconds: end.time)): use --history \(end.line.name) --revision "
-                        + "\(end.revision)")
-            }
-            warn("the snapshot is missing in \(line.path), or not finished; restoring from \(end.line.name)")
-            choice.passedOver = line
+        let current = isNamed ? [] : try LineEnd.current(among: all, now: now)
+        for other in holders + current where try !other.isReplica(of: end) {
+            let agreement = try other.agrees(with: end, at: revision)
+            if other.line.start == end.line.start, agreement == true || revision == 1 { continue }
+            // A restored cluster counts the same revisions again, unless a bump has skipped them.
+            let hasPassed = other.position?.origin.revision ?? 0 < revision && revision <= other.revision
+            let repeats = try hasPassed && other.line.start != end.line.start && other.succession(of: end) == .branches
+            let isHolder = holders.contains { $0.line.isSame(as: other.line) }
+            guard isHolder || current.count > 1 || agreement == false || repeats else { continue }
+            var refusal = RestoreRefusal(severalClusters, offering: holders.map { $0.upTo(revision) })
+            refusal.awaitsHeartbeat = try LineEnd.current(among: all).count < current.count
+            throw refusal
         }
-        if let fuller = all.last(where: { !$0.snapshots.isEmpty && $0.lastRevision > end.revision }) {
-            warn(
-                "the cluster had reached revision \(fuller.lastRevision), and was restored or emptied, before "
-                    + "\(end.line.name) began; for the state before that, use --history \(fuller.name)")
-        }
-        return choice
-    }
-
-    private static func revision(_ revision: Int64, among all: [BackupLine], _ warn: (String) -> Void) throws
-        -> RestoreChoice?
-    {
-        guard let (line, source) = try Self.line(with: revision, among: all) else { return nil }
-        for rival in all.reversed() where !rival.snapshots.isEmpty && !rival.isSame(as: line) {
-            if rival.lastRevision >= revision {
-                guard let theirs = try rival.position(at: revision)?.checksums.last,
-                    let ours = try line.position(at: revision)?.checksums.last, ours != theirs
-                else { continue }
-            }
-            let pair: [LineEnd] = all.filter { $0.isSame(as: line) || $0.isSame(as: rival) }.map { LineEnd($0) }
-            let found: [LineEnd] = try LineEnd.latest(among: pair)
-            guard found.count == 1 else { throw undecided(pair) }
-            guard found[0].line.isSame(as: rival) else { continue }
-            warn(
-                "the cluster has lost revision \(revision) of \(line.name): it was restored or reverted, and went on "
-                    + "with \(rival.name), up to revision \(rival.lastRevision)")
-            break
-        }
-        return RestoreChoice(source, upTo: revision)
-    }
-
-    /// - Returns: the line that goes furthest from the revision, and the one to read it from.
-    /// - Throws: if several lines have different states at the revision.
-    private static func line(with revision: Int64, among all: [BackupLine]) throws -> (BackupLine, BackupLine)? {
-        let fitting: [LineEnd] = all.filter {
-            revision <= $0.lastRevision && !RestoreChoice($0, upTo: revision).snapshots.isEmpty
-        }.map { LineEnd($0) }
-        guard fitting.count > 1 else { return fitting.first.map { ($0.line, $0.line) } }
-        // Lines that were recorded side by side are one past of the cluster if one continues the other.
-        let distinct: [BackupLine] = try fitting.filter { end in
-            try !fitting.contains { try !end.follows($0) && $0.continues(end) }
-        }.map(\.line)
-        guard let last = distinct.last else { return nil }
-        if distinct.count > 1 {
-            // They agree before their fork.
-            let isOneHistory: Bool = distinct.allSatisfy { $0.start == last.start && $0.isLinked }
-            let chains: [UInt64?] = isOneHistory ? try distinct.map { try $0.position(at: revision)?.chain } : [nil]
-            let isShared: Bool = distinct.allSatisfy { line in
-                line.snapshots.contains { $0.revision == revision && last.snapshots.contains($0) }
-            }
-            guard (isOneHistory && isShared) || (chains[0] != nil && Set(chains).count == 1) else {
-                throw OperationError(
-                    "revision \(revision) is in several histories; name one with --history:" + offers(distinct))
-            }
-        }
-        // Which of several running backups is ahead changes between the restores of two members, so among those with
-        // the same past the choice goes only by what precedes the revision: the newest users win.
-        let furthest: LineEnd = LineEnd(last)
-        let equals: [BackupLine] = try fitting.filter { end in
-            try end.line.start != last.start && !end.follows(furthest) && !furthest.follows(end)
-                && furthest.continues(end)
-        }.map(\.line)
-        func rank(_ line: BackupLine) -> (Int64, Int64) {
-            let mark: BackupName? = line.chain.last { $0.kind == .mark && $0.revision <= revision }
-            return (max(mark?.time ?? 0, RestoreChoice(line, upTo: revision).snapshots.first?.time ?? 0), line.start)
-        }
-        // One that has stopped at this very revision may lack later changes of users.
-        let sources: [BackupLine] = equals.filter {
-            $0.lastRevision > revision || $0.endTime + LineEnd.lag >= last.endTime
-        }
-        return (last, (sources + [last]).max { rank($0) < rank($1) } ?? last)
+        return end.upTo(revision)
     }
 }

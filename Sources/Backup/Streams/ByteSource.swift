@@ -39,11 +39,13 @@ package final class FileSource: ByteSource {
 
 /// Gives another source's bytes in the amounts that a reader wants.
 package final class BufferedSource: ByteSource {
-    private let source: any ByteSource
+    private let source: (any ByteSource)?
     private var held: ArraySlice<UInt8> = []
     private var hasEnded: Bool = false
 
     package init(_ source: any ByteSource) { self.source = source }
+
+    package init(holding bytes: [UInt8]) { (source, held) = (nil, bytes[...]) }
 
     /// Fewer only at the end. They stay to be read.
     package func peek(_ count: Int) throws -> [UInt8] {
@@ -59,7 +61,7 @@ package final class BufferedSource: ByteSource {
     }
 
     package func next() throws -> [UInt8] {
-        if held.isEmpty { return hasEnded ? [] : try source.next() }
+        if held.isEmpty { return hasEnded ? [] : try source?.next() ?? [] }
         return try take(held.count)
     }
 
@@ -68,7 +70,7 @@ package final class BufferedSource: ByteSource {
         var bytes: [UInt8] = Array(held)
         defer { held = bytes[...] }
         while bytes.count < count, !hasEnded {
-            let piece: [UInt8] = try source.next()
+            let piece: [UInt8] = try source?.next() ?? []
             hasEnded = piece.isEmpty
             bytes += piece
         }

@@ -65,6 +65,31 @@ package struct BackupTargetOptions: ParsableArguments {
         return source
     }
 
+    /// Runs a restore with a progress line. A refusal gets this command line for each of its candidates.
+    package func run<Value>(_ activity: String, _ work: ((Int64, Int64) -> Void) throws -> Value) throws -> Value {
+        do { return try Terminal.withProgress(activity, work) } catch let refusal as RestoreRefusal {
+            let commands = refusal.candidates.map { "\n\n# \($0.summary)\n\(Self.command(with: $0.flags))" }
+            let question = commands.isEmpty ? "" : "\nNothing was restored. Choose one of these:"
+            throw CommandFailure(.failed, refusal.reason + question + commands.joined())
+        }
+    }
+
+    /// This process's command line with another target, and without passwords.
+    private static func command(with target: String) -> String {
+        var (words, rest) = ([String](), CommandLine.arguments[...])
+        while rest.first != "--", let word = rest.popFirst() {
+            let flag = String(word.prefix { $0 != "=" })
+            guard ["--history", "--revision", "--time", "--user", "--password", "--auth-jwt-token"].contains(flag)
+            else {
+                words.append(word)
+                continue
+            }
+            let value = flag == word ? rest.popFirst() ?? "" : String(word.dropFirst(flag.count + 1))
+            if flag == "--user" { words += [flag, String(value.prefix { $0 != ":" })] }
+        }
+        return (words.map(SafeText.shellWord) + [target] + rest.map(SafeText.shellWord)).joined(separator: " ")
+    }
+
     private func target() throws -> BackupRestore.Target {
         switch (revision, time) {
         case (nil, nil): return .newest

@@ -37,6 +37,8 @@ struct Backup: ParsableCommand {
         @OptionGroup var target: BackupTargetOptions
         @Option(help: "The time to live of leases whose own the backup does not know.")
         var leaseTtl: Timeout = Timeout(seconds: 60)
+        @Flag(help: "Restores even if the backup lacks the latest users and roles. Deleted users may come back.")
+        var acceptOlderUsers: Bool = false
         @OptionGroup var options: RestoreOptions
         @OptionGroup var globals: Globals
 
@@ -50,13 +52,14 @@ struct Backup: ParsableCommand {
             let format: OutputFormat = try OutputFormat(named: globals.writeOut)
             guard format == .simple || format == .json else { throw format.refusal }
             var source: BackupRestore = try target.source(at: options.keys.location(options.file[0]))
+            source.acceptsOlderUsers = acceptOlderUsers
             source.fallbackLeaseSeconds = leaseTtl.duration.components.seconds
             guard (1...StoredChanges.longestLease).contains(source.fallbackLeaseSeconds) else {
                 throw CommandFailure(.arguments, "--lease-ttl must be between a second and 285 years")
             }
             let settings: MartletOperations.Restore = try options.settings()
             let (point, founded): (BackupRestore.Point, MartletOperations.Restore.Founded) =
-                try Terminal.withProgress("restoring") {
+                try target.run("restoring") {
                     try source.run(settings, warn: { Terminal.note("warning: \($0)") }, progress: $0)
                 }
             if point.unknownLeases > 0 {

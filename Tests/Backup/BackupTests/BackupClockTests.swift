@@ -86,10 +86,13 @@ import Testing
             try await write("e", ahead: -Self.month)
             try await write("f", ahead: 0)
             for (key, keys) in [("a", "a"), ("c", "abc"), ("f", "abcdef")] {
-                let result = try await get(path, at: times[key] ?? "")
+                // Only "f" was written after the last step.
+                #expect(try await (get(path, at: times[key] ?? "").status == 0) == (key == "f"))
+                let history = try await RunningBackup.list(path)[0].history
+                let result = try await get(path, at: "\(times[key] ?? "") --history \(history)")
                 #expect(try result.succeeded() == keys && result.errorText.contains("clock stepped"), "\(key)")
             }
-            #expect(try await get(path, at: now(-86_400)).errorText.contains("has shown that time never"))
+            #expect(try await get(path, at: now(-86_400)).errorText.contains("was not recorded"))
             // To two seconds before "f", however long the commands have taken.
             let written = try #require(times["f"].flatMap { RFC3339.milliseconds(of: $0) })
             let back = Int(written / 1000) - Int(Date().timeIntervalSince1970) - 2

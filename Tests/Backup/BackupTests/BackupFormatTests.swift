@@ -151,6 +151,27 @@ import Testing
         }
     }
 
+    @Test func heartbeatsAreReadAsWrittenAndNoOthers() throws {
+        var random = SeededGenerator(seed: 89)
+        func number() -> Int64 { Int64(random.next() >> (17 + random.next() % 47)) }
+        for _ in 0..<300 {
+            var position = BackupPosition()
+            (position.clusterID, position.chain, position.raftIndex) = (random.next(), random.next(), random.next())
+            (position.revision, position.checksums) = (number(), [UInt32(random.next() >> 33) + 1])
+            position.users = UsersVersion(revision: UInt64(number()), isEnabled: random.chance(1, in: 2))
+            position.origin = BackupOrigin(history: number(), revision: number(), raftIndex: random.next())
+            var beat = Heartbeat(history: number(), at: position, time: number())
+            (beat.isFinal, beat.confirmed, beat.stored) = (random.chance(1, in: 2), number(), number())
+            let read = try #require(Heartbeat(path: beat.path))
+            #expect(read.position == position && read.isFinal == beat.isFinal && read.stored == beat.stored)
+            #expect(Heartbeat(path: beat.path + ".part") == nil && BackupName.file(of: beat.path) == nil)
+            var fields = beat.path.split(separator: "-")
+            fields[random.next(below: fields.count)] = ["ffffffffffffffff", "", "00", "é"][random.next(below: 4)]
+            let odd = fields.joined(separator: "-")
+            #expect(Heartbeat(path: odd)?.path ?? odd == odd)
+        }
+    }
+
     @Test func theHeaderOfASnapshotHasOneLength() throws {
         var random = SeededGenerator(seed: 46)
         func number() -> Int64 { Int64(random.next() >> (17 + random.next() % 47)) + 1 }
@@ -160,10 +181,12 @@ import Testing
             (position.revision, position.time, position.runTime) = (number(), number(), number())
             var header = BackupHeader(
                 .snapshot, history: number(), from: position.revision, to: position, contentBytes: number())
-            (header.users.revision, header.position.steps) = (random.next(), Int(number()))
+            (header.position.users.revision, header.position.steps) = (random.next(), Int(number()))
             (header.chainBefore, header.position.chain, header.position.recipients) = (
                 random.next(), random.next(), .max
             )
+            header.position.origin = BackupOrigin(history: number(), revision: number(), raftIndex: random.next())
+            (header.position.outageTime, header.position.outageRevision) = (number(), number())
             #expect(try header.encoded.count == 256 && BackupHeader(decoding: header.encoded, path: "") == header)
         }
     }

@@ -50,7 +50,9 @@ import Testing
 
     @Test func targetsLeasesAndFlags() async throws {
         try await withBackup { path, server, times in
-            for (revision, time) in times {
+            // The backup was killed at revision 4, and does not know when the next one was written.
+            #expect(try await restore(path, "--time", times[4] ?? "").errorText.contains("was not recorded"))
+            for (revision, time) in times where revision != 4 {
                 #expect(try await restore(path, "--time", time).succeeded().hasPrefix("restored revision \(revision) "))
             }
             try await withRestored(path, ["--revision=5", "--lease-ttl=77s"], on: server.program) { restored in
@@ -122,7 +124,7 @@ import Testing
             for bytes in [flipped, whole.dropLast(), Data(), try contents(changes[1]), nil] {
                 try bytes?.write(to: URL(fileURLWithPath: victim)) ?? FileManager.default.removeItem(atPath: victim)
                 for result in [try await restore(path), try await restore(path, "--time", times[6] ?? "")] {
-                    #expect(result.errorText.contains(named) && result.errorText.contains("use --revision 3"))
+                    #expect(result.errorText.contains(named) && result.errorText.contains(" --revision 3\n"))
                 }
                 let listing = try await utl(["backup", "list", path, "--verify"])
                 #expect(listing.status == 1 && listing.errorText.contains(named) && listing.text.contains(", 1, 3, "))

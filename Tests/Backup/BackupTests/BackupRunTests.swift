@@ -69,14 +69,17 @@ import Testing
                 backup.log.contains("new history: the cluster \(cause == "is " ? "" : "has ")\(cause)"), "\(backup.log)"
             )
             #expect(stretches[0].lastRevision == before.revision && stretches[1].firstRevision == after.revision)
-            #expect(try await withRestored(path, on: server.program) { try await $0.everything() } == after)
-            let old = try await withRestored(path, ["--revision=5"], on: server.program) { try await $0.everything() }
-            #expect(old == before)
-            guard cause == "gone back" else { return }
-            let unclear = try await utl(["backup", "restore", path, "--revision=3", "--data-dir", path + ".new"])
-            #expect(unclear.status == 1 && unclear.errorText.contains("--history"))
-            let newest = try await utl(["backup", "restore", path, "--data-dir", path + ".newest"])
-            #expect(newest.status == 0 && newest.errorText.contains("had reached revision 5"))
+            for (stretch, wanted) in zip(stretches, [before, after]) {
+                let found = try await withRestored(path, ["--history", stretch.history], on: server.program) {
+                    try await $0.everything()
+                }
+                #expect(found == wanted)
+            }
+            // Only the history of the same cluster expires.
+            await backup.kill()
+            var retention = Retention()
+            _ = try retention.removeExpired(in: BackupWriter(path), time: .max, runTime: .max)
+            #expect(try files("history-", in: path).count == (cause == "compacted" ? 1 : 2))
         }
     }
 

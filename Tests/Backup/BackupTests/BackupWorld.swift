@@ -13,13 +13,20 @@ import TestSupport
 final class BackupWorld {
     struct Cluster {
         var id: UInt64 = 1
-        var raftIndex: UInt64 = 1
+        /// A bootstrap takes some entries. A restore starts again at 1.
+        var raftIndex: UInt64 = 4
         /// From revision 2 on.
         var puts: [Int] = []
         /// The last one holds.
         var users: [Int] = [0]
 
-        var head: ClusterHead { ClusterHead(clusterID: id, revision: Int64(puts.count + 1), raftIndex: raftIndex) }
+        var usersVersion: UsersVersion { UsersVersion(revision: UInt64(users[users.count - 1] + 1)) }
+        var state: State { State(users: users[users.count - 1], puts: puts) }
+        var head: ClusterHead {
+            var head = ClusterHead(clusterID: id, revision: Int64(puts.count + 1), raftIndex: raftIndex)
+            head.users = usersVersion
+            return head
+        }
     }
 
     /// What a backup's process has in its memory.
@@ -35,11 +42,14 @@ final class BackupWorld {
     /// A host, or its image.
     final class Host {
         let directory: String
+        var wasStopped = false
         var clockOffset: Int64 = 0
         var memory: Memory?
         var process: (writer: BackupWriter, copier: Copier)?
         /// What it has received, and its copy does not reach yet.
         var uncopied: [Sighting] = []
+
+        var history: String { BackupName.history(memory?.recording?.history ?? 0) }
 
         init(_ directory: String) { self.directory = directory }
     }
@@ -65,7 +75,7 @@ final class BackupWorld {
     static let keep: Int64 = 400_000
 
     let store: MemoryStore = MemoryStore()
-    /// False for the marks of 0.2.0.
+    /// False for a writer of 0.2.0: empty marks, no auth revision in the changes, and no heartbeat.
     var marksHaveState: Bool = true
     var thins: Bool = true
     /// By revision, the number of zeros in its value.
@@ -146,7 +156,26 @@ final class BackupWorld {
         if copy == nil { _ = try copier.list() }
     }
 
-    func stop(_ host: Host) { (host.process, host.memory) = (nil, nil) }
+    /// A heartbeat without an answer of the cluster; a final one as at a clean stop.
+    func beat(_ host: Host, isFinal: Bool = false) throws {
+        wait(1)
+        guard let (writer, copier) = host.process, var beat = writer.heartbeats.last else { return }
+        (beat.time, beat.isFinal) = (now + host.clockOffset, isFinal)
+        try writer.renew(beat)
+        try unlessRefused { try copier.sendHeartbeats(writer.heartbeats) }
+    }
+
+    /// Runs `body` on another cluster, whose states the timeline does not get.
+    func elsewhere(_ other: inout Cluster, _ body: () throws -> Void) rethrows {
+        let own = (cluster, timeline, copied)
+        cluster = other
+        try body()
+        other = cluster
+        (cluster, timeline, copied) = own
+    }
+
+    /// As a kill.
+    func stop(_ host: Host) { (host.process, host.memory, host.wasStopped) = (nil, nil, true) }
 
     func image(of host: Host, withMemory: Bool) throws -> Image {
         let directory: String = "\(root)/\(number())"
@@ -173,21 +202,28 @@ final class BackupWorld {
         if found == nil {
             let after: Int64 = max(1, cluster.head.revision - 3)
             let history: Int64 = try writer.nextHistory(at: now + host.clockOffset)
-            memory.recording = Recording(history: history, of: cluster.head, after: after, recipients: 0)
+            memory.recording = try Recording(
+                history: history, of: cluster.head, after: after, recipients: 0, previous: nil)
             (memory.snapshot, host.uncopied) = (nil, [])
             found = stride(from: after + 1, through: cluster.head.revision, by: 1).map { changes(at: $0) }
         }
         guard var recording = memory.recording else { return }
+        if let last = writer.heartbeats.last, cluster.puts.count >= recording.durable.revision, host.wasStopped {
+            recording.rewind(for: cluster.head, confirmed: last.confirmed)
+        }
+        host.wasStopped = false
         recording.observe(raftIndex: cluster.raftIndex)
         let time: Int64 = recording.stamp(reading).time
         for revision in found ?? [] { recording.append(revision, at: time) }
+        let users = cluster.usersVersion
+        if marksHaveState { recording.observe(users, at: time) }
         recording.seal()
-        let users: UsersVersion = UsersVersion(revision: UInt64(cluster.users.last ?? 0))
-        var content: [UInt8] = Array("\(([Int(users.revision)] + cluster.puts).map { "\($0) " }.joined())#".utf8)
+        var content: [UInt8] = Array("\(([cluster.state.users] + cluster.puts).map { "\($0) " }.joined())#".utf8)
         content += UInt64(CRC32C.checksum(content)).bigEndianBytes
         var link: ChainLink?
-        if hasRoom, isDue || memory.snapshot?.users != users {
-            let row: MarkedState.Row = MarkedState.Row(bucket: [1], key: [1], value: users.revision.bigEndianBytes)
+        if hasRoom, isDue || memory.snapshot?.position.users != users {
+            let row: MarkedState.Row = MarkedState.Row(
+                bucket: Array("auth".utf8), key: Array("authRevision".utf8), value: users.revision.bigEndianBytes)
             let state: MarkedState = MarkedState(
                 revision: cluster.head.revision, time: receivedAt ?? time, steps: recording.steps, rows: [row])
             link = recording.mark((content, time), with: marksHaveState ? state : nil, at: time)
@@ -195,17 +231,23 @@ final class BackupWorld {
         while try recording.writeNext(with: writer) != nil {}
         if sending { try unlessRefused { while try copier.sendContinuation(writer.recentLines()) {} } }
         if usersOnly, !isDue, memory.snapshot != nil {
-            memory.snapshot?.users = users
+            memory.snapshot?.position.users = users
         } else if let link {
             var header: BackupHeader = BackupHeader(
                 .snapshot, history: recording.history, from: recording.durable.revision, to: recording.durable,
                 contentBytes: Int64(content.count))
-            (header.users, header.chainBefore, header.position.checksums) = (users, link.before, [])
+            (header.position.users, header.chainBefore, header.position.checksums) = (users, link.before, [])
             try writer.write(.snapshot, header) { try $0(content) }
             memory.snapshot = header
         }
         if link != nil || found?.isEmpty == false {
             host.uncopied.append(Sighting(time: now, history: recording.history, puts: cluster.puts))
+        }
+        if marksHaveState, recording.hasFiles {
+            var beat = Heartbeat(history: recording.history, at: recording.durable, time: time)
+            (beat.confirmed, beat.witnessed) = (time, copier.state.foreign.last?.start ?? 0)
+            try writer.renew(beat)
+            if sending { try unlessRefused { try copier.sendHeartbeats(writer.heartbeats) } }
         }
         memory.recording = recording
         host.memory = memory
@@ -246,6 +288,7 @@ final class BackupWorld {
             try listing ? copier.removeNeedless(before: memory.retention.base, local) : copier.removeParts(recent)
         }
         copier.survey(local)
+        try unlessRefused { try copier.sendHeartbeats(writer.heartbeats) }
         guard listing, let reach = copier.state.reach, reach.history == memory.recording?.history else { return nil }
         copied += host.uncopied.filter { $0.puts.count < reach.revision }
         host.uncopied.removeAll { $0.puts.count < reach.revision }
@@ -273,36 +316,34 @@ final class BackupWorld {
     }
 
     /// - Throws: its refusal.
-    func restore(_ target: RestoreChoice.Target, named name: String? = nil, from other: (any FileStore)? = nil) throws
+    func restore(
+        _ target: RestoreChoice.Target, named name: String? = nil, from other: (any FileStore)? = nil,
+        acceptingOlderUsers: Bool = false, now: Int64? = nil
+    ) throws
         -> State
     {
         let location: BackupLocation = BackupLocation(other ?? store)
         func warn(_ text: String) { warnings.append(text) }
         warnings = []
-        let choice: RestoreChoice = try RestoreChoice.make(target, named: name, at: location, warn).choice
+        let choice: RestoreChoice = try RestoreChoice.make(target, named: name, at: location, now: now, warn).choice
         var numbers: [Int] = []
         func load(_ file: BackupFile) throws {
             var content: [UInt8] = []
             try file.read { content += $0 }
             numbers = String(decoding: content.dropLast(9), as: UTF8.self).split(separator: " ").compactMap { Int($0) }
         }
-        var point: RestoredPoint = try choice.loadSnapshot(warn, load: load)
-        try choice.advance(&point, progress: { _, _ in }, interrupt: {}) { change, section in
-            numbers.append(Int(String(decoding: section.bytes[change.key], as: UTF8.self)) ?? -1)
+        let point = try choice.restore(acceptingOlderUsers: acceptingOlderUsers, warn, load: load) { point in
+            try choice.advance(&point) { change, section in
+                numbers.append(Int(String(decoding: section.bytes[change.key], as: UTF8.self)) ?? -1)
+            }
         }
-        let marked: Int? = point.marked.map { Int(UInt64(bigEndianBytes: $0.rows[0].value[...])) }
+        let marked = (point.users ?? point.marked).map { Int(UInt64(bigEndianBytes: $0.rows[0].value)) - 1 }
         return State(users: marked ?? numbers[0], puts: Array(numbers.dropFirst()))
     }
 
-    /// Whether the cluster had a state at some time between two others. The users are those of a snapshot, so the
-    /// cluster must have had them with the same puts or their beginning: a writer misses a restore that loses nothing
-    /// but a change of users.
+    /// Whether the cluster had these keys with these users at some time between two others.
     func had(_ state: State, from first: Int64 = 0, to last: Int64 = .max) -> Bool {
-        guard
-            timeline.contains(where: {
-                $0.cluster.users.last == state.users && state.puts.starts(with: $0.cluster.puts)
-            })
-        else { return false }
+        guard timeline.contains(where: { $0.cluster.state == state }) else { return false }
         return timeline.indices.contains { index in
             let (since, cluster): (Int64, Cluster) = timeline[index]
             return cluster.puts == state.puts && since <= last

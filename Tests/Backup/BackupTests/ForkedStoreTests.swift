@@ -2,7 +2,6 @@ import MartletBackupFormat
 import MartletBackupRecording
 import MartletBackupRestoring
 import MartletBackupStores
-import MartletOperations
 import Synchronization
 import Testing
 
@@ -30,55 +29,60 @@ import Testing
         #expect(try world.restore(.newest).puts == world.cluster.puts)
         #expect(try world.restore(.time(before)).puts == Array(lost.dropLast()))
         #expect(try world.restore(.revision(4)).puts == Array(lost.prefix(3)))
-        #expect(throws: OperationError.self) { try world.restore(.revision(8)) }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.revision(8)) }
         let listing: BackupListing = try BackupListing(of: BackupLocation(world.store), verifying: true)
         let named: [[Int]] = try listing.stretches.map { try world.restore(.newest, named: $0.history).puts }
         #expect(Set(named) == [lost, world.cluster.puts] && listing.problems.isEmpty)
 
-        // The lost line expires like any other past.
+        // The lost line is the only copy of its writes, and stays until it is pruned.
         for _ in 0..<3 {
             try world.record(host, snapshot: true)
             try world.write(3, with: host, each: BackupWorld.keep / 2)
         }
+        let location = BackupLocation(world.store)
+        let name = try #require(location.lines().first).name
+        #expect(try world.restore(.newest, named: name).puts == lost)
+        #expect(try BackupListing(of: location, verifying: true).problems == [])
+        try FormerHistories(.named([name], force: true), at: location, now: world.now).remove { _, _ in }
         #expect(try BackupLocation(world.store).lines().count == 1 && world.restore(.newest).puts == world.cluster.puts)
     }
 
-    @Test func aRevisionThatTheClusterHasLostComesWithAWarning() throws {
+    @Test func aRevisionThatTheClusterHasLostRestores() throws {
         let world: BackupWorld = try BackupWorld()
         let (lost, host): ([Int], BackupWorld.Host) = try revert(world)
         try world.write(2, with: host)
         #expect(try world.restore(.revision(4)).puts == Array(lost.prefix(3)) && world.warnings.isEmpty)
         #expect(try world.restore(.revision(14)).puts == lost)
-        #expect(world.warnings.count == 1 && world.warnings.allSatisfy { $0.contains("has lost revision 14") })
     }
 
     /// - Parameter puts: with 9 the new history has other changes at the revision, before its first snapshot.
-    @Test(arguments: [0, 9]) func soDoesOneOfAnEarlierHistory(puts: Int) throws {
+    @Test(arguments: [0, 9]) func aRevertThatBeginsAHistoryNeedsItsName(puts: Int) throws {
         let world: BackupWorld = try BackupWorld()
         let host: BackupWorld.Host = try world.boot()
         try world.write(5, with: host)
         let earlier: BackupWorld.Cluster = world.cluster
         try world.write(8, with: host)
         let lost: [Int] = world.cluster.puts
+        let name = host.history
         world.become(earlier)
         for _ in 0..<puts { world.put() }
         try world.write(1, with: host)
-        #expect(try world.restore(.revision(14)).puts == lost)
-        #expect(world.warnings.count == 1 && world.warnings.allSatisfy { $0.contains("has lost revision 14") })
+        #expect(throws: RestoreRefusal.self) { try world.restore(.revision(14)) }
+        #expect(try world.restore(.revision(14), named: name).puts == lost)
     }
 
     @Test func aRevisionBehindAnUndecidedForkNeedsTheNameOfItsLine() throws {
         let world: BackupWorld = try BackupWorld()
         let (lost, host): ([Int], BackupWorld.Host) = try revert(world, clockToo: true)
         try world.write(4, with: host)
-        let refusal: OperationError? = #expect(throws: OperationError.self) { try world.restore(.revision(14)) }
+        let refusal: RestoreRefusal? = #expect(throws: RestoreRefusal.self) { try world.restore(.revision(14)) }
         let name: String = try #require(BackupLocation(world.store).lines().last).name
-        #expect(refusal?.description.contains(name + ": revisions") == true)
+        #expect(refusal?.description.contains(name + " --revision") == true)
         #expect(try world.restore(.revision(14), named: name).puts == lost)
         #expect(try world.restore(.revision(4)).puts == Array(lost.prefix(3)))
     }
 
-    @Test(arguments: ["keys", "merged keys", "users", "stand-in"]) func aQuietLineIsHiddenUntilItsSnapshot(
+    @Test(arguments: ["keys", "merged keys", "users", "stand-in"]) func aQuietLineIsRightOrRefusedUntilItsSnapshot(
         by cause: String
     )
         throws
@@ -94,13 +98,11 @@ import Testing
         try world.keepHouse(other)
         world.become(image.cluster)
         let host: BackupWorld.Host = try world.boot(image)
-        let copier: Copier = try #require(host.process?.copier)
         for isHidden in [true, false] {
             world.wait(1000)
             try world.record(host, snapshot: !isHidden)
             try world.keepHouse(host)
-            let newest: BackupLine = try #require(copier.localLines().last)
-            #expect(copier.state.hiding(newest, among: copier.state.foreignLines()).count == (isHidden ? 1 : 0))
+            #expect((try? world.restore(.newest)) ?? world.cluster.state == world.cluster.state)
         }
         #expect(try world.restore(.newest) == BackupWorld.State(users: 0, puts: world.cluster.puts))
     }
@@ -120,10 +122,10 @@ import Testing
     @Test func linesOfTheSameTimeAreRefusedWithTheirNames() throws {
         let world: BackupWorld = try BackupWorld()
         try world.write(4, with: revert(world, clockToo: true).host)
-        let refusal: OperationError? = #expect(throws: OperationError.self) { try world.restore(.newest) }
+        let refusal: RestoreRefusal? = #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
         let listing: BackupListing = try BackupListing(of: BackupLocation(world.store), verifying: true)
         #expect(listing.stretches.count == 2 && listing.problems.count == 1)
-        #expect(listing.stretches.allSatisfy { refusal?.description.contains($0.history + ": revisions") == true })
+        #expect(listing.stretches.allSatisfy { refusal?.description.contains($0.history + " --revision") == true })
     }
 
     @Test func filesWithoutLinksAreCheckedByTheirHeaders() throws {
@@ -141,7 +143,7 @@ import Testing
             for path in older.list() { try store.write(older.open(path), size: 0, to: path) }
         }
         #expect(try !world.had(world.restore(.newest, from: unchecked)), "the control")
-        let refusal: BackupDamage? = #expect(throws: BackupDamage.self) { try world.restore(.newest, from: checked) }
+        let refusal = #expect(throws: RestoreRefusal.self) { try world.restore(.newest, from: checked) }
         #expect(refusal?.reason.contains("does not continue") == true)
     }
 
@@ -172,7 +174,7 @@ import Testing
         try world.start(host)
         let copier: Copier = try #require(host.process?.copier)
         #expect(try copier.readBack(copier.localLines()) == [])
-        for path in world.store.list() {
+        for path in world.store.files {
             world.store.contents.withLock { all in
                 if damage == "cut" { all.objects[path]?.removeLast(1) } else { all.objects[path]?[20] ^= 1 }
             }
@@ -216,8 +218,8 @@ import Testing
         let snapshot: String = try #require(world.store.list().last { $0.contains("snapshot") })
         try world.store.remove(snapshot)
         #expect(try world.restore(.revision(4)).users == 0 && world.warnings.isEmpty)
-        #expect(try world.restore(.newest).users == 0 && world.warnings.count == 1)
-        #expect(world.warnings.allSatisfy { $0.contains("users and roles may be older") })
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        #expect(try world.restore(.newest, acceptingOlderUsers: true).users == 0 && world.warnings.count == 1)
         let problems: [String] = try BackupListing(of: BackupLocation(world.store), verifying: true).problems
         #expect(problems.count == 1 && problems.allSatisfy { $0.contains("snapshot of revision 5") })
 
@@ -237,7 +239,7 @@ import Testing
         try world.write(2, with: host)
         let sound: [String: [UInt8]] = world.store.contents.withLock { $0.objects }
         #expect(Set(sound.keys.compactMap { BackupName.file(of: $0)?.kind }).count == 4)
-        for path in sound.keys {
+        for path in world.store.files {
             world.store.contents.withLock { all in
                 all.objects = sound
                 all.objects[path]?.removeLast(1)

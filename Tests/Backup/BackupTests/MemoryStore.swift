@@ -68,6 +68,9 @@ final class MemoryStore: FileStore {
 
     func list() -> [String] { sizes().keys.sorted() }
 
+    /// Without the heartbeats.
+    var files: [String] { list().filter { Heartbeat(path: $0) == nil } }
+
     func sizes() -> [String: Int64] {
         contents.withLock { all in
             all.objects.filter { !all.hidden.contains($0.key) }.mapValues { Int64($0.count) }
@@ -114,6 +117,8 @@ final class MemoryStore: FileStore {
             guard var header = try? BackupHeader(decoding: bytes, path: path), header.kind != .mark else { continue }
             let content: ArraySlice<UInt8> = bytes.dropFirst(header.encoded.count)
             (header.chainBefore, header.position.chain) = (nil, 0)
+            (header.position.origin, header.position.outageRevision) = (BackupOrigin(), 0)
+            if header.kind != .snapshot { header.position.users = UsersVersion() }
             if !checksums { header.position.checksums = [] }
             guard let file = header.name else { continue }
             try older.write(

@@ -49,7 +49,7 @@ import Testing
                 #expect(restored == before)
 
                 let stored = try store.list()
-                for file in stored {
+                for file in stored where Heartbeat(path: file) == nil {
                     try Data(store.open(file).all()).write(to: URL(fileURLWithPath: path + ".file"))
                     try await shell("age -d -i \(key.file) \(path).file | zstd -t").succeeded()
                 }
@@ -114,7 +114,7 @@ import Testing
             try await backup.claim(4)
             backup.child.signal(.terminate)
             #expect(await backup.child.waitForEnd()?.status == 0)
-            #expect(try files("", in: far).dropFirst().allSatisfy { $0.hasSuffix(".age") })
+            #expect(try files("", in: far).dropFirst().allSatisfy { $0.hasSuffix(".age") || $0.contains("/alive-") })
             for key in keys {
                 let page = try await withRestored(far, ["--identity", key.file], on: server.program) {
                     try await $0.everything()

@@ -19,22 +19,22 @@ import Testing
         world = try BackupWorld()
         host = try world.boot()
         try world.write(6, with: host)
+        try world.beat(host, isFinal: true)
         name = BackupName.history(host.memory?.recording?.history ?? 0)
     }
 
     private func plan(_ selection: FormerHistories.Selection) throws -> FormerHistories {
-        try FormerHistories(selection, at: BackupLocation(world.store))
+        try FormerHistories(selection, at: BackupLocation(world.store), now: world.now)
     }
 
     /// Prunes the first history by age and by name.
     private func expectItStays(because reason: String) throws {
         let before = world.store.list()
         for selection in [FormerHistories.Selection.before(.max), .named([name])] {
-            let plan = try plan(selection)
-            try plan.remove { _, _ in }
+            try? plan(selection).remove { _, _ in }
             #expect(world.store.list() == before)
-            #expect(plan.doubts.count == 1 && plan.doubts[0].contains(reason), "\(plan.doubts)")
         }
+        #expect(try plan(.named([name])).doubts.map { $0.contains(reason) } == [true])
         #expect(try plan(.named([name], force: true)).histories.map(\.name) == [name])
     }
 
@@ -46,16 +46,14 @@ import Testing
         }
     }
 
-    @Test(arguments: [
-        (1, 0, "has revision 7"), (1, 7, "other writes"), (1, 20, "with the same ID"), (2, 20, "another cluster than"),
-    ])
-    func pruneKeepsTheHistoryOfAnEmptiedOrAnotherCluster(id: Int, puts: Int, reason: String) throws {
+    @Test(arguments: [(1, 0), (1, 7), (1, 20), (2, 20)])
+    func pruneKeepsTheHistoryOfAnEmptiedOrAnotherCluster(id: Int, puts: Int) throws {
         world.become(BackupWorld.Cluster(id: UInt64(id)))
         for _ in 0..<puts { world.put() }
         let other = try world.boot()
         try world.record(other)
         try world.keepHouse(other)
-        try expectItStays(because: reason)
+        try expectItStays(because: "has revision 7")
     }
 
     @Test(arguments: [0, 3], [0, day]) func pruneKeepsAWriterThatIsNotBehind(lead: Int, othersClock: Int64) throws {
@@ -64,8 +62,8 @@ import Testing
         try world.write(1, with: other)
         try world.record(host)
         try world.write(lead, with: host)
-        #expect(try plan(.named([name])).histories.isEmpty)
-        try plan(.before(.max)).remove { _, _ in }
+        #expect(throws: OperationError.self) { try plan(.named([name])) }
+        try? plan(.before(.max)).remove { _, _ in }
         #expect(try world.restore(.newest, named: name).puts == world.cluster.puts)
     }
 
@@ -76,26 +74,27 @@ import Testing
         try world.write(1, with: host)
         world.put()
         try world.record(other, hasRoom: false)
-        let plan = try plan(.named([name]))
-        #expect(plan.histories.isEmpty && plan.doubts.count == 1)
+        try world.beat(host, isFinal: true)
+        #expect(throws: OperationError.self) { try plan(.named([name])) }
         try world.write(1, with: other)
         #expect(try self.plan(.named([name])).histories.count == 1, "the control")
     }
 
-    @Test func pruneKeepsWhatItCannotRead() throws {
-        let paths = world.store.list()
-        try world.write(1, with: world.boot())
-        world.store.contents.withLock { all in for path in paths { all.objects[path] = [1] } }
-        try expectItStays(because: "cannot be read")
+    @Test func timeDoesNotReplaceASharedRevision() throws {
+        for _ in 0..<20 { world.put() }
+        try world.write(1, with: world.boot(), each: 2 * Self.day)
+        try expectItStays(because: "has revision 7")
     }
 
-    /// - Parameter isRestored: the later history is of a copy with the same ID and a revision bump.
-    @Test(arguments: [false, true]) func aHostThatIsLongGoneNeedsNoSharedRevision(isRestored: Bool) throws {
-        for _ in 0..<20 { world.put() }
-        if isRestored { world.become(BackupWorld.Cluster(puts: world.cluster.puts)) }
-        try world.write(1, with: world.boot(), each: 2 * Self.day)
-        if isRestored { return try expectItStays(because: "with the same ID") }
-        #expect(try plan(.before(world.now)).histories.map(\.name) == [name])
+    @Test func aWriterThatIsCutOffIsNotPruned() throws {
+        try world.write(1, with: world.boot(), each: Self.day)
+        #expect(try plan(.named([name])).histories.count == 1, "the control")
+        // From its cluster, and then from the store.
+        try world.beat(host)
+        world.wait(Heartbeat.timeout - 1)
+        #expect(throws: OperationError.self) { try plan(.named([name], force: true)) }
+        world.wait(1)
+        try expectItStays(because: "no stop")
     }
 
     @Test(arguments: [false, true]) func aWriterThatCatchesUpStopsTheRemoval(force: Bool) throws {
@@ -109,20 +108,22 @@ import Testing
     @Test func aPlanEndsWithTheHistoryThatWasToStay() throws {
         try world.write(1, with: world.boot())
         let first = try plan(.named([name]))
+        world.wait(Heartbeat.timeout)
         try plan(.named([first.newest.history], force: true)).remove { _, _ in }
         #expect(throws: OperationError.self) { try first.remove { _, _ in } }
         #expect(try world.restore(.newest).puts.count == 6)
     }
 
-    @Test func theKeysOfAnEmptiedClusterDoNotExpire() throws {
+    @Test(arguments: [1, 2], [0, 9]) func theKeysOfAFormerClusterDoNotExpire(id: UInt64, puts: Int) throws {
         let lost = world.cluster.puts
-        world.become(BackupWorld.Cluster())
+        world.become(BackupWorld.Cluster(id: id))
+        try world.write(puts, with: host)
         try outlastKeep(host)
         let stores: [any FileStore] = [world.store, DirectoryStore(host.directory)]
-        for store in stores { #expect(try world.restore(.newest, named: name, from: store).puts == lost) }
-        try world.write(7, with: host)
-        try outlastKeep(host)
-        for store in stores { #expect(try BackupLocation(store).lines().count == 1, "the control") }
+        for store in stores {
+            #expect(try world.restore(.newest, named: name, from: store).puts == lost)
+            #expect(throws: RestoreRefusal.self) { try world.restore(.newest, from: store) }
+        }
     }
 
     /// - Parameter isRehearsal: the clone backs up another cluster, which has a higher revision.
@@ -137,7 +138,7 @@ import Testing
         try outlastKeep(clone)
         #expect(try world.restore(.revision(10)).puts == wanted)
         #expect(try world.restore(.newest).puts == world.cluster.puts)
-        #expect(throws: OperationError.self) { try world.restore(.time(expired)) }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.time(expired)) }
         #expect(try BackupListing(of: BackupLocation(world.store), verifying: true).problems == [])
     }
 }

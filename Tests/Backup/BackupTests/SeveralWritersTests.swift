@@ -22,17 +22,13 @@ import Testing
         }
     }
 
-    private func history(_ host: BackupWorld.Host) -> String {
-        BackupName.history(host.memory?.recording?.history ?? 0)
-    }
-
     /// - Parameter isWhollyGone: the history of that time has expired as a whole, and a later one has lost its
     ///   beginning.
     @Test(arguments: [false, true]) func anExpiredTimeIsRefusedBesideAFormerHistory(isWhollyGone: Bool) throws {
         let world: BackupWorld = try BackupWorld()
         let former: BackupWorld.Host = try world.boot()
         try world.write(3, with: former)
-        let (name, old): (String, [Int]) = (history(former), world.cluster.puts)
+        let (name, old): (String, [Int]) = (former.history, world.cluster.puts)
         world.stop(former)
         let host: BackupWorld.Host = try world.boot()
         try world.write(5, with: host)
@@ -48,17 +44,23 @@ import Testing
             try world.record(host, snapshot: true)
         }
         try world.keepHouse(host)
-        let refusal: OperationError? = #expect(throws: OperationError.self) { try world.restore(.time(time)) }
+        if isWhollyGone {
+            for path in world.store.list() where !path.hasPrefix(name) && !path.hasPrefix(host.history) {
+                try world.store.remove(path)
+            }
+        }
+        let refusal = #expect(throws: RestoreRefusal.self) { try world.restore(.time(time)) }
         #expect(refusal?.description.contains("has expired") == true)
         #expect(try world.restore(.time(time), named: name).puts == old)
     }
 
-    @Test func aTimePastTheEndComesWithAWarning() throws {
+    @Test func aTimeLongPastTheEndIsRefused() throws {
         let world: BackupWorld = try BackupWorld()
         try world.write(3, with: world.boot())
         #expect(try world.restore(.time(world.now)).puts == world.cluster.puts && world.warnings.isEmpty)
-        #expect(try world.restore(.time(world.now + 1)).puts == world.cluster.puts)
+        #expect(try world.restore(.time(world.now + Heartbeat.timeout - 1)).puts == world.cluster.puts)
         #expect(world.warnings.count == 1 && world.warnings.allSatisfy { $0.contains("the backup ends at") })
+        #expect(throws: RestoreRefusal.self) { try world.restore(.time(world.now + Heartbeat.timeout)) }
     }
 
     /// - Parameter lead: the puts, a second apart, that only the history with the gap has.
@@ -70,19 +72,13 @@ import Testing
         try write(1, in: world, with: hosts)
         let inGap: (time: Int64, puts: [Int]) = (world.now, world.cluster.puts)
         try write(3, in: world, with: hosts)
-        let whole: [Int] = world.cluster.puts
         try write(lead, in: world, with: [hosts[broken]])
         try world.store.remove(
-            try #require(world.store.list().first { $0.hasPrefix(history(hosts[broken]) + "/changes-000000000005") }))
+            try #require(world.store.list().first { $0.hasPrefix(hosts[broken].history + "/changes-000000000005") }))
         #expect(try world.restore(.time(inGap.time)).puts == inGap.puts)
         #expect(try world.restore(.revision(5)).puts == inGap.puts)
-        if lead == 0 { #expect(try world.restore(.time(early.time)).puts == early.puts) }
-        if lead < 20 {
-            #expect(try world.restore(.newest).puts == whole && world.warnings.isEmpty == (lead == 0))
-        } else {
-            let refusal: OperationError? = #expect(throws: OperationError.self) { try world.restore(.newest) }
-            #expect(refusal?.description.hasSuffix("--history \(history(hosts[1 - broken])) --revision 8") == true)
-        }
+        #expect(try world.restore(.time(early.time)).puts == early.puts)
+        #expect(try world.restore(.newest) == world.cluster.state)
     }
 
     @Test func aRevisionComesFromTheSameFilesWhoeverIsAhead() throws {
@@ -93,7 +89,8 @@ import Testing
         for host in hosts {
             try write(1, in: world, with: [host], each: 100)
             chosen.insert(
-                try RestoreChoice.make(.revision(4), named: nil, at: BackupLocation(world.store)) { _ in }.choice.line
+                try RestoreChoice.make(.revision(4), named: nil, at: BackupLocation(world.store)) { _ in }.choice
+                    .sources[0].line
                     .name)
         }
         #expect(chosen.count == 1)
@@ -101,7 +98,7 @@ import Testing
 
     /// - Parameter kind: what the healthy writer stores for the change of users.
     @Test(arguments: [0, 1], ["snapshot", "mark", "snapshot of 0.2.0"])
-    func oldUsersOfAWriterWithoutSnapshotsComeWithAWarning(sick: Int, kind: String) throws {
+    func aWriterWithoutSnapshotsGetsTheUsersOfAnother(sick: Int, kind: String) throws {
         let world = try BackupWorld()
         world.marksHaveState = kind != "snapshot of 0.2.0"
         let hosts = [try world.boot(), try world.boot()]
@@ -120,20 +117,19 @@ import Testing
             try world.keepHouse(hosts[sick])
         }
         for target in [RestoreChoice.Target.newest, .time(world.now), .revision(world.cluster.head.revision)] {
-            for name in [nil, history(hosts[sick])] {
-                #expect(try world.restore(target, named: name).puts == world.cluster.puts, "\(target)")
-                #expect(world.warnings.count == 1 && world.warnings[0].hasSuffix(history(hosts[1 - sick])))
-            }
+            #expect(try world.restore(target) == world.cluster.state, "\(target)")
+            let named = try? world.restore(target, named: hosts[sick].history)
+            #expect(named == (world.marksHaveState ? world.cluster.state : nil))
         }
-        #expect(try world.restore(.newest, named: history(hosts[1 - sick])).users == world.cluster.users[1])
+        #expect(try world.restore(.newest, named: hosts[1 - sick].history).users == world.cluster.users[1])
         #expect(world.warnings.isEmpty)
         for target in [RestoreChoice.Target.time(before), .revision(3)] {
-            #expect(try world.restore(target, named: history(hosts[sick])).users == 0 && world.warnings.isEmpty)
+            #expect(try world.restore(target, named: hosts[sick].history).users == 0 && world.warnings.isEmpty)
         }
     }
 
     /// - Parameter puts: the stranger's, beside 3 of the quiet cluster.
-    @Test(arguments: [2, 3, 9]) func aStrangerBehindAQuietClusterComesWithAWarning(puts: Int) throws {
+    @Test(arguments: [2, 3, 9]) func aStrangerAfterAQuietClusterIsRefused(puts: Int) throws {
         let world = try BackupWorld()
         let (host, stray) = (try world.boot(), try world.boot())
         try world.write(3, with: host)
@@ -142,17 +138,16 @@ import Testing
         try world.write(puts, with: stray)
         let targets: [RestoreChoice.Target] = [.newest, .time(world.now)] + (puts > 3 ? [.revision(8)] : [])
         for target in targets {
-            #expect(try world.restore(target).puts.first == world.cluster.puts.first)
-            #expect(world.warnings.count == 1 && world.warnings[0].hasSuffix("use --history \(history(host))"))
+            #expect(throws: RestoreRefusal.self) { try world.restore(target) }
         }
-        #expect(try world.restore(.newest, named: history(host)).puts == own && world.warnings.isEmpty)
-        // Whoever has had the store alone for longer than --keep is the successor.
+        #expect(try world.restore(.newest, named: host.history).puts == own && world.warnings.isEmpty)
+        // Time does not make it the successor.
         for _ in 0..<3 {
             try world.write(2, with: stray, each: BackupWorld.keep / 2)
             try world.record(stray, snapshot: true)
         }
         try world.keepHouse(stray)
-        #expect(try world.restore(.newest).puts == world.cluster.puts && world.warnings.isEmpty)
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
     }
 
     /// - Parameter pause: so long the writers go on before the nth file is opened; they merge, or let all expire.
@@ -177,12 +172,13 @@ import Testing
         let newest: BackupLine = try #require(copier.localLines().last)
         world.store.contents.withLock { $0.isDenying = !isReadable }
         defer { world.store.contents.withLock { $0.isDenying = false } }
-        let foreign: [BackupLine] = copier.state.foreignLines()
-        return copier.state.strangers(beside: newest, among: foreign, head: world.cluster.head.revision).map(\.history)
+        let own = try LineEnd(newest)
+        let current = try LineEnd.current(among: copier.state.foreign.map(LineEnd.init) + [own])
+        return try current.filter { try !own.isReplica(of: $0) }.map(\.line.history)
     }
 
     /// - Parameter puts: the other cluster's, beside 6 of this one. Its ID is the same.
-    @Test(arguments: [(5, true), (6, true), (7, true), (7, false), (40, false)])
+    @Test(arguments: [(5, true), (6, true), (7, true), (5, false), (7, false), (40, false)])
     func aTwinOfTheClusterIsFound(puts: Int, isReadable: Bool) throws {
         let world: BackupWorld = try BackupWorld()
         let (host, twin): (BackupWorld.Host, BackupWorld.Host) = (try world.boot(), try world.boot())
@@ -193,7 +189,7 @@ import Testing
         try world.write(1, with: twin)
         world.become(own)
         try world.write(1, with: host)
-        #expect(try strangers(of: host, in: world, isReadable: isReadable) == [history(twin)])
+        #expect(try strangers(of: host, in: world, isReadable: isReadable) == [twin.history])
         #expect((try? world.restore(.newest)) == nil)
     }
 
@@ -202,7 +198,10 @@ import Testing
         let hosts: [BackupWorld.Host] = [try world.boot(), try world.boot()]
         try write(3, in: world, with: hosts)
         try write(3, in: world, with: [hosts[1]])
-        for host in hosts { #expect(try strangers(of: host, in: world, isReadable: isReadable).isEmpty) }
+        for host in hosts.reversed() {
+            try world.record(host)
+            #expect(try strangers(of: host, in: world, isReadable: isReadable).isEmpty)
+        }
     }
 
     @Test(arguments: [true, false], [1, 9]) func anotherClusterInTheStoreIsFound(isReadable: Bool, id: UInt64) throws {
@@ -216,11 +215,14 @@ import Testing
         try world.write(1, with: stray)
         world.become(own)
         try write(1, in: world, with: hosts)
-        #expect(try strangers() == [history(stray)] && (try? world.restore(.newest)) == nil)
+        #expect(try strangers() == [stray.history] && (try? world.restore(.newest)) == nil)
 
         let location: BackupLocation = BackupLocation(world.store)
-        #expect(throws: OperationError.self) { try FormerHistories(.before(world.now), at: location) }
-        try FormerHistories(.named([history(stray)], force: true), at: location).remove { _, _ in }
+        #expect(throws: OperationError.self) {
+            try FormerHistories(.before(world.now), at: location, now: world.now + Heartbeat.timeout)
+        }
+        try FormerHistories(.named([stray.history], force: true), at: location, now: world.now + Heartbeat.timeout)
+            .remove { _, _ in }
         #expect(try strangers().isEmpty && world.restore(.newest).puts == own.puts + world.cluster.puts.suffix(1))
     }
 
@@ -230,11 +232,12 @@ import Testing
         for _ in 0..<3 {
             let host: BackupWorld.Host = try world.boot()
             try world.write(3, with: host)
-            (names, ends) = (names + [history(host)], ends + [world.now])
+            try world.beat(host, isFinal: true)
+            (names, ends) = (names + [host.history], ends + [world.now])
         }
         let location: BackupLocation = BackupLocation(world.store)
         func plan(_ selection: FormerHistories.Selection) throws -> [String] {
-            try FormerHistories(selection, at: location).histories.map(\.name)
+            try FormerHistories(selection, at: location, now: world.now + Heartbeat.timeout).histories.map(\.name)
         }
         // The first has the state until the second's snapshot.
         #expect(try plan(.before(ends[0] + 500)) == [] && plan(.before(ends[1])) == [names[0]])

@@ -20,7 +20,11 @@ import Testing
                     outputPath: directory + "/backup.log", errorPath: directory + "/backup.log")
                 defer { backup.signal(.kill) }
                 try await eventually {
-                    try await ctl.run(["backup", "get", directory + "/backup", "a"]).text.contains(value)
+                    // After a return to a former cluster, the backup has two, and one must be named.
+                    let listing = try await ctl.run(["backup", "list", directory + "/backup"]).text
+                    let history = listing.split(separator: "\n").last?.prefix { $0 != "," } ?? ""
+                    return try await ctl.run(["backup", "get", directory + "/backup", "a", "--history=\(history)"]).text
+                        .contains(value)
                 }
                 backup.signal(.kill)
                 _ = await backup.waitForEnd()

@@ -43,8 +43,9 @@ struct BackupGet: ClientCommand {
         // A signal must not leave the database in TMPDIR.
         let (point, entries): (BackupRestore.Point, [Mvccpb_KeyValue]) = try await untilSignal {
             var source: BackupRestore = try target.source(at: location)
+            source.acceptsOlderUsers = true
             source.interrupt = { if Task.isCancelled { throw CommandFailure(.interrupted, "interrupted") } }
-            return try Terminal.withProgress("reading") {
+            return try target.run("reading") {
                 try source.entries(
                     from: Array(key), to: Array(end), warn: { Terminal.note("warning: \($0)") }, progress: $0)
             }

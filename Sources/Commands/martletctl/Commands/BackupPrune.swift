@@ -10,15 +10,12 @@ struct BackupPrune: ClientCommand {
     static let configuration: CommandConfiguration = .init(
         "backup prune LOCATION", "Removes former histories, such as those of a host that is gone.",
         """
-        A history is removed only if another one of the same cluster has a later revision and restores, and no \
-        backup is writing to it. The command shows its plan, and asks. It needs no cluster.
+        A history is removed only if its backup has stopped cleanly, and another history has its last writes and \
+        restores. The command shows its plan, and asks. It needs no cluster.
 
           martletctl backup prune s3://backups/etcd --keep 720h --dry-run
           martletctl backup prune s3://backups/etcd --history history-20260301T085353891Z
         """)
-
-    /// In milliseconds: the longest `--flush-interval` of the manual, and the delay for a slow store.
-    private static let uploadPause: Int64 = 35_000
 
     @OptionGroup(visibility: .hidden) var globals: Globals
     @Argument(help: .private, completion: .directory) var operands: [String] = []
@@ -32,7 +29,7 @@ struct BackupPrune: ClientCommand {
     func run(_ session: Session) async throws {
         let location: BackupLocation = try keys.location(operands.only("backup prune takes one directory or URL"))
         try session.requireFormat(.simple)
-        let plan: FormerHistories = try FormerHistories(selection(), at: location)
+        let plan: FormerHistories = try FormerHistories(selection(), at: location, now: LinuxClock().unixMilliseconds())
         if history != nil, !force, !plan.doubts.isEmpty {
             throw CommandFailure(
                 .failed,
@@ -54,13 +51,6 @@ struct BackupPrune: ClientCommand {
         if plan.histories.isEmpty { return Terminal.print("There is nothing to remove.") }
         if dryRun { return Terminal.print("Would remove \(files).") }
         if !yes { try await StandardInput.requireConsent("Remove \(files)?") }
-        // A backup that only lags gets the time to send its next file, which stops the removal.
-        let lastUpload = plan.histories.map(\.endTime).reduce(plan.newest.time, max)
-        let pause = Self.uploadPause - max(0, LinuxClock().unixMilliseconds() - lastUpload)
-        if pause > 0 {
-            Terminal.note("Waiting \((pause + 999) / 1000) s, to see whether a backup still writes there.")
-            try await Task.sleep(for: .milliseconds(pause))
-        }
         try Terminal.withProgress("removing") { try plan.remove(progress: $0) }
         // In a directory. One that has somebody else's files stays.
         for old in plan.histories { try? LinuxDisk().remove("\(location.store.name)/\(old.name)") }

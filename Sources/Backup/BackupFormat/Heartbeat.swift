@@ -1,0 +1,53 @@
+package import MartletStreams
+
+/// The record that a running backup renews, also while its cluster is idle or unreachable. All facts are in the file's
+/// name, so a listing shows them without a decryption key. Format: docs/formats/backup.md.
+package struct Heartbeat: Sendable {
+    /// Milliseconds between two heartbeats, and after which a backup counts as silent.
+    package static let (interval, timeout): (Int64, Int64) = (10_000, 30_000)
+
+    package let history: Int64
+    package var time: Int64
+    /// The backup has shut down cleanly, or has begun another history.
+    package var isFinal: Bool = false
+    /// The end of the history in the backup's local directory.
+    package var position: BackupPosition
+    /// The last time at which the cluster answered, and had no write that the history lacks.
+    package var confirmed: Int64 = 0
+    /// The newest history of another backup that was in the store before that answer.
+    package var witnessed: Int64 = 0
+    /// The revision up to which the store had received the history.
+    package var stored: Int64
+
+    package init(history: Int64, at position: BackupPosition, time: Int64) {
+        (self.history, self.position, self.time, stored) = (history, position, time, position.revision)
+    }
+
+    package init?(path: String) {
+        guard let history = BackupName.history(of: path) else { return nil }
+        let fields = path.split(separator: "-").dropFirst(2).compactMap { UInt64($0, radix: 16) }
+        guard fields.count == 14 else { return nil }
+        // A number that could overflow a sum is capped, and then fails the comparison with the path.
+        let signed = fields.map { Int64(min($0, 1 << 62)) }
+        self.init(history: history, at: BackupPosition(), time: signed[0])
+        (isFinal, confirmed, witnessed, stored) = (fields[1] == 1, signed[2], signed[3], signed[4])
+        (position.clusterID, position.revision, position.raftIndex) = (fields[5], signed[6], fields[7])
+        (position.chain, position.checksums) = (fields[8], fields[9] == 0 ? [] : [UInt32(clamping: fields[9])])
+        position.users = UsersVersion(revision: fields[10] >> 1, isEnabled: fields[10] & 1 == 1)
+        position.origin = BackupOrigin(history: signed[11], revision: signed[12], raftIndex: fields[13])
+        guard self.path == path else { return nil }
+    }
+
+    /// `alive` sorts first, so a paged listing never has a heartbeat that is newer than its files of changes.
+    package var path: String {
+        var fields = [time, isFinal ? 1 : 0, confirmed, witnessed, stored].map { (field: Int64) in UInt64(field) }
+        fields += [position.clusterID, UInt64(position.revision), position.raftIndex, position.chain]
+        fields += [UInt64(position.checksums.last ?? 0), position.users.ordinal] + position.origin.fields
+        return "\(BackupName.history(history))/alive-" + fields.map { String($0, radix: 16) }.joined(separator: "-")
+    }
+
+    /// Empty objects count as missing, so the file has one byte.
+    package var content: any ByteSource { BufferedSource(holding: [10]) }
+
+    package func isFresh(at now: Int64) -> Bool { !isFinal && abs(now - time) < Self.timeout }
+}

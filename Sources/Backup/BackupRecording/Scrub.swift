@@ -1,0 +1,50 @@
+package import MartletBackupFormat
+internal import MartletBackupRestoring
+
+/// Reads the files of a directory in turn, to find damage before a restore needs them.
+package struct Scrub: Codable, Equatable, Sendable {
+    /// All files are read within this many rounds: a day at the default `--verify-interval`.
+    private static let rounds: Int64 = 48
+    private static let leastBytes: Int64 = 4 << 20
+
+    /// The last path that was read.
+    private var cursor: String = ""
+    /// The error by path. These files are read again in each round, until they are repaired or expire.
+    private var damaged: [String: String] = [:]
+    /// The path of the current history's oldest snapshot. Its loss leaves no gap that a listing would show.
+    private var oldest: String = ""
+
+    package init() {}
+
+    /// - Parameter horizon: the start of the retention period. Expiry never removes the last snapshot before it.
+    package mutating func noteOldest(in lines: [BackupLine], horizon: Int64) {
+        guard let line = lines.first(where: { $0.start == lines.last?.start && !$0.snapshots.isEmpty }),
+            line.snapshots[0].time <= horizon || BackupName.history(of: oldest) != line.start
+        else { return }
+        oldest = line.storedPaths(of: line.snapshots[0])[0]
+    }
+
+    /// - Returns: why some states cannot be restored, with the findings of earlier rounds that still hold.
+    package mutating func round(at location: BackupLocation, interrupt: () throws -> Void = {}) throws -> [String] {
+        let sizes = try location.store.sizes().filter { BackupName.file(of: $0.key) != nil }
+        var (paths, budget) = (Set(damaged.keys), max(Self.leastBytes, sizes.values.reduce(0, +) / Self.rounds))
+        let sorted = sizes.keys.sorted()
+        for path in sorted.filter({ $0 > cursor }) + sorted.filter({ $0 <= cursor }) where budget > 0 {
+            paths.insert(path)
+            (cursor, budget) = (path, budget - sizes[path, default: 0])
+        }
+        for path in paths {
+            do {
+                let file = try BackupFile("\(location.store.name)/\(path)")
+                guard file.header.name == BackupName.file(of: path) else { throw file.damage("it has the wrong name") }
+                try file.read { _ in try interrupt() }
+                damaged[path] = nil
+            } catch let damage as BackupDamage {
+                damaged[path] = damage.isMissing ? nil : "\(damage)"
+            }
+        }
+        var problems = try damaged.values.sorted() + BackupListing(of: location, verifying: false).problems
+        if !oldest.isEmpty, sizes[oldest] == nil { problems.append("\(location.store.name)/\(oldest) is missing") }
+        return problems
+    }
+}

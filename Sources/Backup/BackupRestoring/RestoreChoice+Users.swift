@@ -1,0 +1,58 @@
+internal import MartletBackupFormat
+
+// The watch does not report users and roles. Snapshots and marks hold them, and each file names their auth revision.
+extension RestoreChoice {
+    /// Gives `point` the leases and users of the target, where they differ from those of its snapshot.
+    /// - Returns: why the users may be outdated; nil if they are right.
+    func addUsers(to point: inout RestoredPoint, from source: LineEnd) throws -> String? {
+        let line = source.line
+        let later = line.chain.drop { $0.link != point.snapshot.link }.dropFirst()
+        let marks = later.filter { $0.kind == .mark || $0.kind == .snapshot }
+        // A snapshot arrives before its mark is written, so the next mark with content can belong to the target.
+        var unusable: BackupName?
+        for mark in marks.prefix(marks.count(where: source.includes) + 2).reversed() where point.marked == nil {
+            if let state = try line.state(in: mark) {
+                let snapshot = state.snapshot(mark.link)
+                if source.moment.map({ line.had(snapshot, at: $0) }) ?? source.includes(snapshot) {
+                    point.marked = state
+                }
+            } else if source.includes(line.snapshots.last { $0.link == mark.link } ?? mark) {
+                unusable = unusable ?? mark
+            }
+        }
+        var found = try point.marked?.users ?? line.header(point.snapshot)?.position.users ?? UsersVersion()
+        let wanted = try replicas.map(Self.users).max() ?? found
+        for replica in replicas where found < wanted {
+            let marks = replica.line.chain.filter { $0.kind == .mark }
+            let near = try marks.prefix(marks.count(where: replica.includes) + 2).suffix(4).map(replica.line.state(in:))
+            if let state = near.first(where: { $0?.users == wanted }) { (point.users, found) = (state, wanted) }
+        }
+        let written = try head.line.chain.file(holding: head.revision).flatMap(head.line.header)?.position.users
+        if found < max(wanted, written ?? wanted) { return "they changed, and no snapshot has those of the target" }
+
+        // Without the last mark, the next readable header must show that the auth revision has stayed the same.
+        let since = point.marked?.time ?? point.snapshot.time
+        let lost = line.afterLostMarks.last { $0.revisionBefore <= source.revision && $0.time > since }
+        for file in [unusable, lost].compactMap(\.self) {
+            let next = try line.chain.drop { $0 != file }.prefix(2).compactMap(line.header).first?.position.users
+            if let next = next ?? line.heartbeats.last?.position.users, next.isKnown, next <= found { continue }
+            return "the mark or snapshot of revision \(file.revisionBefore) is missing or damaged in \(line.path)"
+        }
+        let isNewest = line.isLinked || point.snapshot == line.snapshots.last(where: source.includes)
+        return isNewest ? nil : "the last snapshot before the target is damaged"
+    }
+
+    /// The auth revision that a line shows the cluster to have reached by the target.
+    static func users(at end: LineEnd) throws -> UsersVersion {
+        let mark = end.line.chain.last { $0.kind == .mark && end.includes($0) }
+        let files = [mark, end.line.snapshots.last(where: end.includes)].compactMap(\.self)
+        var versions = try files.compactMap(end.line.header).map(\.position.users)
+        if let state = try mark.flatMap(end.line.state(in:)) { versions.append(state.users) }
+        if let beat = end.line.heartbeats.last, beat.time <= end.moment?.time ?? .max,
+            beat.position.revision == end.revision, end.revision == end.line.lastRevision
+        {
+            versions.append(beat.position.users)
+        }
+        return versions.max() ?? UsersVersion()
+    }
+}

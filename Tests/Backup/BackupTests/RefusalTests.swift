@@ -1,0 +1,70 @@
+import Foundation
+import MartletClient
+import TestSupport
+import Testing
+
+/// The programs in doubt, and the commands that they and the manual print.
+@Suite struct RefusalTests {
+    private func stop(_ backup: RunningBackup) async {
+        backup.child.signal(.terminate)
+        #expect(await backup.child.waitForEnd()?.status == 0)
+    }
+
+    @Test func aDeletedUserComesBackOnlyWithThePrintedCommand() async throws {
+        try await withMember { server, path in
+            _ = try await server.ctl("user add gone --no-password")
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await eventually { try await backup.metric("verified_age_seconds") < 60 }
+            try await shell("mkdir -p \(path)/snapshot.part/x").succeeded()
+            _ = try await server.ctl("user delete gone")
+            try await backup.reach(try await put("a", into: server))
+            await backup.kill()
+            #expect(try await utl(["backup", "list", path, "--verify"]).status == 1)
+            let target = path + " it's $new"
+            let refusal = try await utl(["backup", "restore", "--revision=2", "--data-dir", target, path])
+            #expect(refusal.status == 1 && !FileManager.default.fileExists(atPath: target))
+            try await shell(String(try #require(refusal.errorText.split(separator: "\n").last))).succeeded()
+            #expect(FileManager.default.fileExists(atPath: target + "/member"))
+            let secret = try await shell(
+                "martletctl --user=a:secret backup get \(path) a --revision 9 --password secret")
+            #expect(secret.errorText.contains("--user a backup get") && !secret.errorText.contains("secret"))
+        }
+    }
+
+    /// The two histories have one cluster ID, and no revision in common.
+    @Test(arguments: [false, true]) func aTwinIsToldFromAMovedHost(isTwin: Bool) async throws {
+        try await withMember(arguments: ["--unsafe-no-fsync"]) { server, path in
+            for (host, keys) in [("a", "abc"), ("b", String(repeating: "x", count: 60))] {
+                let revision = try await put(keys, into: server)
+                let backup = try RunningBackup(path + host, of: [server.endpoint], to: path)
+                try await backup.claim(revision, remotely: true)
+                await stop(backup)
+                guard isTwin, host == "a" else { continue }
+                await server.crash()
+                try FileManager.default.removeItem(atPath: server.options.dataDirectory)
+                server = try await TestServer.start(server.program, server.options)
+            }
+            let result = try await shell("martletctl backup get \(path) x")
+            #expect(result.status == (isTwin ? 1 : 0), "\(result.errorText)")
+            #expect(result.errorText.ranges(of: "--history").count == (isTwin ? 2 : 0))
+        }
+    }
+
+    @Test func theCommandsOfTheRestorePageRun() async throws {
+        let page = try String(contentsOfFile: PackageFiles.root + "/docs/operating/restore.md", encoding: .utf8)
+        let commands = page.replacing("\\\n", with: "").matches(of: /\n *\$ (martlet.*)/).map { String($0.1) }
+        #expect(commands.count >= 4)
+        try await withMember { server, path in
+            let backup = try RunningBackup(path + "/backups", of: [server.endpoint])
+            try await backup.claim(1)
+            _ = try await server.ctl("put /app/mode quiet")
+            try await backup.claim(2)
+            await stop(backup)
+            _ = try await server.ctl("snapshot save \(path)/backup.db")
+            for command in commands {
+                let line = command.replacing("2026-03-01T14:29:59Z", with: "$(date -u +%FT%T.%3NZ)")
+                try await shell("cd \(path) && rm -rf restored && \(line)").succeeded()
+            }
+        }
+    }
+}

@@ -157,6 +157,17 @@ archivers:
 scripts: ## Test the scripts of the build, of CI and of a release
 	Tests/Project/scripts
 
+# Debian's package is only unpacked: its installation would start a server.
+PROMTOOL := $(or $(shell command -v promtool),.build/peers/prometheus/usr/bin/promtool)
+.build/peers/prometheus/usr/bin/promtool:
+	mkdir -p .build/peers/prometheus
+	cd .build/peers/prometheus && { apt-get download promtool 2>/dev/null || apt-get download prometheus; } && \
+	    dpkg-deb --extract ./*.deb . && rm ./*.deb
+
+.PHONY: alerts
+alerts: $(PROMTOOL) ## Test the backup's alert rules with promtool
+	$(PROMTOOL) test rules Tests/Backup/alerts-test.yml
+
 .PHONY: seaweedfs
 seaweedfs: ## Fetch the object store that tests of backups write to (needs micromamba)
 	@[ -x .build/peers/seaweedfs/bin/weed ] || ! command -v micromamba >/dev/null || \

@@ -18,13 +18,13 @@ groups:
           summary: The remote copy of the backup lacks the cluster's latest changes.
           description: The files wait on {{ $labels.instance }}, whose log says why. Check the store and the credentials.
       - alert: MartletBackupUnverified
-        # Four times the default --verify-interval.
+        # Four times the default --verify-interval. The age is +Inf for as long as a fault lasts.
         expr: martlet_backup_verified_age_seconds > 2 * 3600
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: No trial restore of the backup, or no reading back of its copy, has succeeded lately.
-          description: The log of {{ $labels.instance }} says why. A trial needs room for the database, and reading back s3:GetObject. No other cluster may share the prefix.
+          summary: Some states of the backup may not be restorable.
+          description: The log of {{ $labels.instance }} names the damaged file, the other cluster's history, or the failed check.
       - alert: MartletBackupFailing
         expr: increase(martlet_backup_failures_total[15m]) > 0
         for: 1h

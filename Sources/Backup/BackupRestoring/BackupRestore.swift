@@ -34,7 +34,12 @@ package struct BackupRestore {
         let (choice, all): (RestoreChoice, [BackupLine]) = try choose(warn)
         guard try restore.newCluster().members.count == 1 || target != .newest else {
             let reason = "all members must restore the same state: give each the same --revision or --time"
-            throw RestoreRefusal(reason, offering: [choice.sources[0]])
+            var refusal = RestoreRefusal(reason, offering: [choice.sources[0]])
+            // `--history` would skip the comparison with earlier histories, or leave out another's later changes.
+            if history == nil, !choice.unproven.isEmpty || choice.sources[0].revision < choice.head.revision {
+                refusal.candidates = [(summary: "the newest state", flags: "--revision \(choice.head.revision)")]
+            }
+            throw refusal
         }
         var reached: Point?
         let founded: Restore.Founded = try restore.build(from: choice.head.line.path) { database in

@@ -128,7 +128,13 @@ package struct RestoreChoice {
 
     /// A revision names a state only if all clusters and forks that may have had it had the same writes up to it.
     private static func end(with revision: Int64, among all: [LineEnd], isNamed: Bool, now: Int64?) throws -> LineEnd {
-        let holders = all.filter { $0.line.snapshots.first?.revision ?? .max <= revision && revision <= $0.revision }
+        let bases = all.filter { $0.line.snapshots.first?.revision ?? .max <= revision }
+        var holders = bases.filter { revision <= $0.revision }
+        if holders.isEmpty {
+            // A line without a snapshot is restored onto that of a replica.
+            let bare = all.filter { $0.line.snapshots.isEmpty && $0.line.chain.file(holding: revision) != nil }
+            holders = try bare.filter { try bases.contains(where: $0.isReplica) }
+        }
         guard let end = try LineEnd.current(among: holders).last ?? holders.last else {
             throw RestoreRefusal("the backup does not have that state", offering: all)
         }

@@ -47,6 +47,7 @@ import Testing
             let result = try await shell("martletctl backup get \(path) x")
             #expect(result.status == (isTwin ? 1 : 0), "\(result.errorText)")
             #expect(result.errorText.ranges(of: "--history").count == (isTwin ? 2 : 0))
+            #expect(try await restoreTwoMembers(from: path).status == (isTwin ? 1 : 0))
         }
     }
 
@@ -65,6 +66,27 @@ import Testing
                 let line = command.replacing("2026-03-01T14:29:59Z", with: "$(date -u +%FT%T.%3NZ)")
                 try await shell("cd \(path) && rm -rf restored && \(line)").succeeded()
             }
+        }
+    }
+
+    /// Runs the command that a restore without a target prints.
+    private func restoreTwoMembers(from path: String) async throws -> Subprocess.Result {
+        let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381"
+        let refusal = try await utl(["backup", "restore", path, "--data-dir", path + "new", members])
+        let command = try #require(refusal.errorText.split(separator: "\n").last)
+        return try await shell(String(command))
+    }
+
+    @Test func severalMembersGetTheChangesOfAWriterWithoutSnapshot() async throws {
+        try await withMember(arguments: ["--unsafe-no-fsync"]) { server, path in
+            for host in ["a", "b"] {
+                let revision = try await put("abc", into: server)
+                let backup = try RunningBackup(path + host, of: [server.endpoint], to: path)
+                try await backup.claim(revision, remotely: true)
+                await stop(backup)
+            }
+            try await shell("rm \(path)/*/snapshot-000000000007-*").succeeded()
+            #expect(try await restoreTwoMembers(from: path).succeeded().contains("restored revision 7 "))
         }
     }
 }

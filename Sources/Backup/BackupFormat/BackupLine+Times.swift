@@ -84,6 +84,12 @@ extension BackupLine {
         } catch let damage as BackupDamage {
             return (revision, time, false, damage)
         }
+        // An outage in which only the users changed has no revision. The first file after it records its start.
+        if isLinked, let next = chain.first(where: { !had($0, at: moment) }),
+            let outage = try header(next)?.position.outageTime, time <= outage, outage < moment.time
+        {
+            isCertain = false
+        }
         return (revision, time, isCertain, nil)
     }
 }

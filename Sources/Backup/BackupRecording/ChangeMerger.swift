@@ -72,7 +72,7 @@ package struct ChangeMerger: Sendable {
             if minute >= end || header.position.recipients != recipients { break }
             if let last = groups.last?.last?.position, last.runTime / Self.span == minute,
                 last.chain == header.chainBefore, last.users == header.position.users,
-                last.outageRevision == header.position.outageRevision
+                last.outageRevision == header.position.outageRevision, last.outageTime == header.position.outageTime
             {
                 groups[groups.count - 1].append(header)
             } else {

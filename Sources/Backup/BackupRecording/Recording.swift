@@ -102,7 +102,8 @@ package struct Recording: Sendable {
     package mutating func rewind(for head: ClusterHead, confirmed: Int64) {
         let steps: [ChangeBatch] = sealed.map(\.batch).filter { $0.kind == .step }
         (sealed, open) = ([], ChangeBatch(after: durable))
-        if hasFiles, head.revision > durable.revision {
+        let hasNewUsers = durable.users.isKnown && durable.users < (head.users ?? durable.users)
+        if hasFiles, head.revision > durable.revision || hasNewUsers {
             if durable.revision >= durable.outageRevision { open.position.outageTime = max(confirmed, durable.time) }
             open.position.outageRevision = head.revision
         }

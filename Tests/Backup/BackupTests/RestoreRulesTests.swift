@@ -197,4 +197,20 @@ import Testing
             #expect(try scrub.round(at: location) == [])
         }
     }
+
+    @Test(arguments: [false, true]) func anOutageHidesNoChangeOfUsers(hasChanged: Bool) throws {
+        let world = try BackupWorld()
+        let host = try world.boot()
+        try world.write(3, with: host)
+        let before = world.now
+        if hasChanged { world.changeUsers() }
+        world.wait(60_000)
+        host.memory?.recording?.rewind(for: world.cluster.head, confirmed: before)
+        try world.record(host)
+        try world.keepHouse(host)
+        let during = try? world.restore(.time(before + 30_000))
+        #expect((during == nil) == hasChanged)
+        #expect(try world.restore(.time(before)).users == 0)
+        #expect(try world.restore(.time(world.now)) == world.cluster.state)
+    }
 }

@@ -53,6 +53,8 @@ package struct FormerHistories {
             throw OperationError("nothing was removed: the histories to keep do not restore. A restore says: \(error)")
         }
         var (successors, kept) = ([choice.head], [choice.head.line, newest.line])
+        // A backup whose snapshots fail records only that the users changed. A replica may have their only copy.
+        if newest.users != nil { kept += choice.replicas.map(\.line) }
         for line in lines.sorted(by: { $0.lastRevision > $1.lastRevision }) where !kept.contains(where: line.isSame) {
             let (end, isNamed) = (try LineEnd(line), names.contains(where: line.answers))
             if isNamed,

@@ -141,4 +141,18 @@ import Testing
         #expect(throws: RestoreRefusal.self) { try world.restore(.time(expired)) }
         #expect(try BackupListing(of: BackupLocation(world.store), verifying: true).problems == [])
     }
+
+    @Test func pruneByAgeKeepsTheReplicaThatSuppliesTheUsers() throws {
+        try world.record(host, snapshot: true)
+        try world.keepHouse(host)
+        world.changeUsers()
+        let other = try world.boot()
+        try world.record(other)
+        try world.keepHouse(other)
+        try world.beat(other, isFinal: true)
+        world.put()
+        try world.record(host, hasRoom: false)
+        try plan(.before(.max)).remove { _, _ in }
+        #expect(try world.restore(.newest) == world.cluster.state)
+    }
 }

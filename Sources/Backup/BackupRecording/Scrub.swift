@@ -11,17 +11,21 @@ package struct Scrub: Codable, Equatable, Sendable {
     private var cursor: String = ""
     /// The error by path. These files are read again in each round, until they are repaired or expire.
     private var damaged: [String: String] = [:]
-    /// The path of the current history's oldest snapshot. Its loss leaves no gap that a listing would show.
-    private var oldest: String = ""
+    /// The path of each history's oldest snapshot. Its loss leaves no gap that a listing would show.
+    private var oldest: [Int64: String] = [:]
 
     package init() {}
 
     /// - Parameter horizon: the start of the retention period. Expiry never removes the last snapshot before it.
     package mutating func noteOldest(in lines: [BackupLine], horizon: Int64) {
-        guard let line = lines.first(where: { $0.start == lines.last?.start && !$0.snapshots.isEmpty }),
-            line.snapshots[0].time <= horizon || BackupName.history(of: oldest) != line.start
-        else { return }
-        oldest = line.storedPaths(of: line.snapshots[0])[0]
+        oldest = oldest.filter { entry in lines.contains { $0.start == entry.key && $0.lastContact > horizon } }
+        var seen: Set<Int64> = []
+        for line in lines {
+            guard let first = line.snapshots.first, seen.insert(line.start).inserted else { continue }
+            if first.time <= horizon || oldest[line.start] == nil {
+                oldest[line.start] = line.storedPaths(of: first).first
+            }
+        }
     }
 
     /// - Returns: why some states cannot be restored, with the findings of earlier rounds that still hold.
@@ -44,7 +48,7 @@ package struct Scrub: Codable, Equatable, Sendable {
             }
         }
         var problems = try damaged.values.sorted() + BackupListing(of: location, verifying: false).problems
-        if !oldest.isEmpty, sizes[oldest] == nil { problems.append("\(location.store.name)/\(oldest) is missing") }
+        problems += oldest.values.filter { sizes[$0] == nil }.sorted().map { "\(location.store.name)/\($0) is missing" }
         return problems
     }
 }

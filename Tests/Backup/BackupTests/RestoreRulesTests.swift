@@ -213,4 +213,23 @@ import Testing
         #expect(try world.restore(.time(before)).users == 0)
         #expect(try world.restore(.time(world.now)) == world.cluster.state)
     }
+
+    @Test func theScrubReportsTheLostSnapshotOfAnEarlierHistory() throws {
+        let world = try BackupWorld()
+        let host = try world.boot()
+        try world.write(2, with: host)
+        let end = world.now
+        host.memory?.recording = nil
+        try world.write(2, with: host)
+        var scrub = Scrub()
+        let location = BackupLocation(directory: host.directory)
+        let lines = try location.lines()
+        scrub.noteOldest(in: lines, horizon: 0)
+        try location.store.remove(lines[0].storedPaths(of: lines[0].snapshots[0])[0])
+        for horizon in [end - 1, end] {
+            scrub.noteOldest(in: try location.lines(), horizon: horizon)
+            let problems = try scrub.round(at: location)
+            #expect(problems.isEmpty == (horizon == end))
+        }
+    }
 }

@@ -16,6 +16,8 @@ package struct BackupLine: Sendable {
     package let superseded: [BackupName]
     /// The heartbeats of its history, oldest first. Each clone of the directory leaves one.
     package private(set) var heartbeats: [Heartbeat] = []
+    /// The heartbeats of the location's histories that have no other file.
+    package private(set) var orphanedHeartbeats: [Heartbeat] = []
     /// The files of the chain before which a mark or a step is missing.
     package private(set) var afterLostMarks: [BackupName] = []
     package private(set) var lacksClockStep: Bool = false
@@ -65,6 +67,8 @@ package struct BackupLine: Sendable {
             if !older.isEmpty { lines.append(line(unlinked(older))) }
         }
         for (index, line) in lines.enumerated() { lines[index].heartbeats = beats.filter { $0.history == line.start } }
+        let orphaned = beats.filter { histories[$0.history] == nil }
+        for index in lines.indices { lines[index].orphanedHeartbeats = orphaned }
         return named(
             lines.sorted {
                 ($0.start, $0.lastRevision, $0.chain.last?.time ?? 0, $0.chain.last?.link?.after ?? 0)
@@ -152,6 +156,7 @@ package struct BackupLine: Sendable {
                     old.start, Parts(chain: old.chain + line.chain, others: others), old.paths, at: old.location)
                 (line.heartbeats, line.afterLostMarks) = (old.heartbeats, old.afterLostMarks + [first])
                 line.lacksClockStep = old.lacksClockStep || next.position.steps != end.steps
+                line.orphanedHeartbeats = old.orphanedHeartbeats
                 joined.remove(at: index)
                 break
             }

@@ -116,6 +116,10 @@ package struct RestoreChoice {
             throw RestoreRefusal(
                 "the changes up to revision \(stored) are missing in \(end.line.path)", offering: [head])
         }
+        for beat in head.line.orphanedHeartbeats where beat.stored > head.revision && beat.time > head.time {
+            let name = BackupName.history(beat.history)
+            throw RestoreRefusal("the files up to revision \(beat.stored) are missing in \(name)", offering: [head])
+        }
         // A reverted or cloned backup of an idle cluster writes heartbeats, but no file that would fork the history.
         for beat in head.line.heartbeats where beat.position.revision > head.line.steps.last?.revision ?? 0 {
             if !head.line.has(beat), all.contains(where: { $0.line.has(beat) }) { continue }

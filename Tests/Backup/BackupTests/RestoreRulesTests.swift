@@ -232,4 +232,17 @@ import Testing
             #expect(problems.isEmpty == (horizon == end))
         }
     }
+
+    @Test func aHeartbeatAloneShowsThatLaterWritesAreLost() throws {
+        let world = try BackupWorld()
+        try world.write(3, with: world.boot())
+        let moved = try world.boot()
+        try world.write(3, with: moved)
+        try world.beat(moved, isFinal: true)
+        for path in world.store.list() where path.hasPrefix(moved.history) && !path.contains("/alive-") {
+            try world.store.remove(path)
+        }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        #expect(try world.restore(.revision(4)).puts.count == 3)
+    }
 }

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletEtcdProto
 
 /// Who holds the bytes of a store's rows, and how many of them a compaction would free. It is derived from the rows
 /// (``KeyValueStore/surveyRows(limit:isFetched:)``) and stored nowhere, so all members arrive at the same sums.
@@ -80,7 +81,7 @@ package struct SpaceLedger: Sendable {
         return (own.key, own.value.bytes)
     }
 
-    /// Lets the growth of all accounts count from the quota. What lies above it already, as after a start, is charged
+    /// Lets the growth of all accounts count from the quota. What lies above it already is charged
     /// to those who have added the newest bytes. O(accounts).
     /// - Parameters:
     ///   - excess: the bytes in use above the quota.
@@ -101,6 +102,37 @@ package struct SpaceLedger: Sendable {
             left -= sum
         }
         isMarked = true
+    }
+
+    /// What the growth of each account counts from: docs/formats/backend.md. O(accounts).
+    package var encodedMarks: [UInt8] {
+        var record: [UInt8] = []
+        Wire.appendVarintField(2, UInt64(others.lowest), to: &record)
+        for (prefix, account) in accounts.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
+            Wire.appendBytesField(1, prefix, to: &record)
+            Wire.appendVarintField(2, UInt64(account.lowest), to: &record)
+        }
+        return record
+    }
+
+    /// Takes recorded marks in place of those that were derived from the rows, unless they are damaged or outdated.
+    /// - Parameter limit: the most that all accounts can have grown since the marks were set.
+    package mutating func restoreMarks(from record: [UInt8], limit: Int) {
+        var (cursor, prefix): (WireCursor, [UInt8]?) = (WireCursor(record.indices), nil)
+        var marks: [[UInt8]?: Int] = [:]
+        while let (_, value) = try? cursor.next(in: record.span) {
+            if case .bytes(let range) = value { prefix = Array(record[range]) }
+            if case .varint(let lowest) = value { marks[prefix] = Int(clamping: lowest) }
+        }
+        func marked(_ account: Account, _ prefix: [UInt8]?) -> Account {
+            let lowest: Int = min(account.bytes, marks[prefix] ?? 0)
+            return Account(bytes: account.bytes, lowest: lowest, surveyed: lowest)
+        }
+        guard accounts.reduce(marked(others, nil).growth, { $0 + marked($1.value, $1.key).growth }) <= limit else {
+            return
+        }
+        others = marked(others, nil)
+        for (prefix, account) in accounts { accounts[prefix] = marked(account, prefix) }
     }
 
     /// The survey has reached the newest row.

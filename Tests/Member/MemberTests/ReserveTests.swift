@@ -109,6 +109,20 @@ import Testing
         for i in 0..<3 { #expect(try takes(KV.put("/r/pods/new\(i)", value), at: i, cluster)) }
     }
 
+    @Test func aRestartKnowsWhoHasGrownOldKeys() throws {
+        let cluster = try cluster()
+        let value = String(repeating: "v", count: 10_000)
+        for number in 0..<60 { try put("/r/reports/\(number)", "v", at: 0, cluster) }
+        for number in 0..<17 { try put("/r/pods/\(number)", Self.large, at: 0, cluster) }
+        try fill(cluster, value: value) { "/r/reports/\($0)" }
+        let compaction = Etcdserverpb_CompactionRequest.with { $0.revision = store(cluster).currentRevision }
+        #expect(try takes(.compaction(try compaction.serializedBytes()), cluster))
+        try cluster.pass(.seconds(2))
+        try restart(0, cluster)
+        #expect(try fill(cluster, value: value) { "/r/reports/more\($0)" } <= 1)
+        #expect(try takes(KV.put("/r/pods/new", Self.large), cluster))
+    }
+
     /// Neither growth in small steps nor many lasting connections take the part of leases, or that of the repair.
     @Test(arguments: [0, 64, 1024]) func aFloodOfUpdatesStopsAtItsShare(step: Int) throws {
         let cluster = try cluster()

@@ -6,7 +6,7 @@ package import MartletMVCC
 internal import Platform
 
 /// `--quota-policy=reserve`: near the quota the member finds out who holds the space, and the leader compacts early.
-/// Above the quota it refuses whoever grows (``ReserveShares``). Nothing of this is replicated or stored.
+/// Above the quota it refuses whoever grows (``ReserveShares``). Nothing of this is replicated.
 struct QuotaReserve {
     /// Percentages of the quota. The ledger begins where space becomes scarce, and ends well below that.
     private static let ledgerEnd: Int = 70
@@ -16,6 +16,8 @@ struct QuotaReserve {
     private static let roomAgain: Int = 95
     /// Some milliseconds of work; see `KeyValueStore.surveyRows(limit:isFetched:)`.
     private static let surveySlice: Int = 2000
+    /// In the bucket `martlet`, so that a restart and a snapshot for another member keep the ledger's marks.
+    private static let marksKey: [UInt8] = Array("reserveMarks".utf8)
     private static let logInterval: Duration = .seconds(60)
 
     private let quota: Int
@@ -97,8 +99,24 @@ struct QuotaReserve {
         guard store.ledger?.isComplete == true, store.ledger?.isMarked == false else { return }
         let used: Int = store.bytesForQuota
         store.ledger?.mark(above: max(0, used - quota), of: used)
+        if let record = try? context.applier.backend.get(Self.marksKey, in: .martlet) {
+            store.ledger?.restoreMarks(from: record, limit: size)
+        }
+        storeMarks(context)
         leasesAtMark = store.leaseCount
         context.log(.warn, "the quota is reached: writers that grow are refused, all others go on", fields(context))
+    }
+
+    /// The rows alone do not show that a key has grown, or has replaced another one, once its history is compacted.
+    private func storeMarks(_ context: MemberContext) {
+        let (store, backend) = (context.applier.store, context.applier.backend)
+        let marks: [UInt8]? = store.ledger.flatMap { $0.isMarked ? $0.encodedMarks : nil }
+        guard marks != (try? backend.get(Self.marksKey, in: .martlet)) else { return }
+        if let marks {
+            backend.put(Self.marksKey, marks, in: .martlet)
+        } else if store.bytesForQuota < percent(Self.roomAgain) {
+            backend.delete(Self.marksKey, in: .martlet)
+        }
     }
 
     private mutating func noteRefusal(of prefix: [UInt8]?, _ context: MemberContext) {
@@ -160,6 +178,7 @@ struct QuotaReserve {
             store.ledger?.isMarked = false
             context.log(.info, "there is room below the quota again", fields(context))
         }
+        storeMarks(context)
         if used < percent(Self.ledgerEnd) { (store.ledger, named) = (nil, nil) }
         guard store.ledger?.isComplete == true, named.map({ context.now >= $0.until }) ?? true else { return }
         let filling: [UInt8]? = store.ledger?.filling.prefix

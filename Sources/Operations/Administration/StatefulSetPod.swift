@@ -41,6 +41,16 @@ package struct StatefulSetPod: Sendable {
 
     private func peerURL(of ordinal: Int) -> String { "\(peerScheme)://\(host(of: ordinal)):2380" }
 
+    /// The peer URL that shows a member to be another pod's, as on a volume that was copied from another namespace.
+    /// Nil if one of the URLs names this pod, in full or without the search domain, or if none names a pod.
+    package func foreignURL(among peerURLs: [String]) -> String? {
+        func labels(_ url: String) -> [Substring] {
+            url.lowercased().drop { $0 != "/" }.dropFirst(2).prefix { $0 != ":" }.split(separator: ".")
+        }
+        if peerURLs.contains(where: { labels(peerURL).starts(with: labels($0)) }) { return nil }
+        return peerURLs.first { labels($0).dropFirst(3).first == "svc" }
+    }
+
     /// The server's flags for a cluster of this pod alone.
     package func foundingFlags(token: String) -> [String] {
         ["--initial-cluster=\(name)=\(peerURL)", "--initial-cluster-token=\(token)"]

@@ -1,6 +1,7 @@
 internal import Base
 internal import MartletBackend
 internal import MartletBolt
+internal import MartletMembership
 internal import MartletWAL
 package import Platform
 internal import RaftCore
@@ -34,16 +35,26 @@ package struct StoredIdentity: Sendable {
 
     /// Whether the database has this member's removal, with which no server starts. No server may be running on it.
     package func hasAppliedRemoval(dataDirectory: String, on disk: any Disk) -> Bool {
+        ownRow(in: .membersRemoved, dataDirectory, on: disk) != nil
+    }
+
+    /// This member's peer URLs in the database, which lags behind the log. Empty if it has none, or cannot be read.
+    package func checkpointedPeerURLs(dataDirectory: String, on disk: any Disk) -> [String] {
+        guard let row = ownRow(in: .members, dataDirectory, on: disk) else { return [] }
+        return (try? ClusterMember(JSON.parse(row)))?.peerURLs ?? []
+    }
+
+    private func ownRow(in bucket: BackendBucket, _ dataDirectory: String, on disk: any Disk) -> [UInt8]? {
         // A check of all pages would double the time of each start. Damage is for the server to repair or to report.
         var options: Database.Options = Database.Options()
         options.isSecondLook = true
         let path: String = DatabaseFile(inDirectory: dataDirectory, patience: .zero).path
-        guard let database = try? Database.open(path, on: disk, options: options) else { return false }
+        guard let database = try? Database.open(path, on: disk, options: options) else { return nil }
         defer { try? database.close() }
-        guard let version = try? database.beginRead() else { return false }
+        guard let version = try? database.beginRead() else { return nil }
         defer { version.close() }
         let key: [UInt8] = Array(String(member, radix: 16).utf8)
-        return (try? version.bucket(BackendBucket.membersRemoved.nameBytes)?.get(key)) != nil
+        return try? version.bucket(bucket.nameBytes)?.get(key)
     }
 
     /// A restore writes a snapshot in term 1, and the first election begins term 2. So this reads only a few records.

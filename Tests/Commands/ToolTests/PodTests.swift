@@ -84,6 +84,41 @@ import Testing
         }
     }
 
+    @Test(arguments: ["database", "log", "record"]) func aCopiedVolumeStartsNoMember(evidence: String) async throws {
+        guard let martlet = Programs.martlet(for: "martletctl kubernetes") else { return }
+        try await withDirectory { directory in
+            let data = directory + "/data"
+            func url(_ namespace: String) -> String { "http://db-0.db-headless.\(namespace).svc.invalid:2380" }
+            func start(in namespace: String) async throws -> Subprocess.Result {
+                var words = arguments(data, replicas: 1)
+                words[4] = "--domain=db-headless.\(namespace).svc.invalid"
+                return try await Subprocess.run(tool("martletctl"), words)
+            }
+            let server = try await TestServer.start(martlet, .init(dataDirectory: data))
+            let ctl = EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
+            let id = String(try await ctl.run(["member", "list"]).succeeded().prefix { $0 != "," })
+            let database = URL(fileURLWithPath: data + "/member/snap/db")
+            await server.stop()
+            let checkpoint = try Data(contentsOf: database)
+            let again = try await TestServer.start(martlet, server.options)
+            try await ctl.run(["member", "update", id, "--peer-urls", url("production")]).succeeded()
+            await again.stop()
+            if evidence == "log" { try checkpoint.write(to: database) }
+            if evidence == "record" {
+                try await start(in: "production").succeeded()
+                try FileManager.default.removeItem(at: database)
+            }
+            let refusal = try await start(in: "copy")
+            #expect(refusal.status == 1 && refusal.text.isEmpty && refusal.errorText.contains(url("production")))
+            try await start(in: "production").succeeded()
+            guard evidence == "database" else { return }
+            let advised = ["--name=db-0", "--initial-advertise-peer-urls=\(url("copy"))"]
+            #expect(refusal.errorText.contains(advised.joined(separator: " ")))
+            try await Subprocess.run(tool("martletutl"), ["recover", data, "--yes"] + advised).succeeded()
+            try await start(in: "copy").succeeded()
+        }
+    }
+
     @Test func aWaitingPodFollowsItsRelease() async throws {
         try await withStoppedMember { directory in
             func write(_ text: String, _ key: String) throws {

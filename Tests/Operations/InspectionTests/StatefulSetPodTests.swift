@@ -29,6 +29,20 @@ import Testing
         #expect(pod.surplus(among: [member(0), member(1), outside]).isEmpty)
     }
 
+    @Test(arguments: [
+        ("http://db-1.db-headless.copy.svc.cluster.local:2380", false),
+        ("https://DB-1.db-headless.copy.svc.cluster.local.:2380", false),
+        ("http://db-1.db-headless.copy.svc:2380", false), ("http://localhost:2380", false), ("", false),
+        ("http://db-1.db-headless.production.svc.cluster.local:2380", true),
+        ("http://db-1.db-headless.cop.svc:2380", true), ("http://db-1.db-headless.copy.svc.other.local:2380", true),
+        ("http://db-11.db-headless.copy.svc.cluster.local:2380", true),
+    ])
+    func anotherPodsAddressIsForeign(url: String, isForeign: Bool) throws {
+        let pod = try StatefulSetPod("db-1", of: 3, in: "db-headless.copy.svc.cluster.local", peerScheme: "http")
+        #expect(pod.foreignURL(among: [url]) == (isForeign ? url : nil))
+        #expect(pod.foreignURL(among: [url, pod.peerURL]) == nil)
+    }
+
     @Test func onlyAPodWithALeaderRaisesADoubt() {
         func page(leader: Int) -> MetricSamples {
             MetricSamples(

@@ -114,7 +114,7 @@ enum LayerRules {
         ]),
         "Administration": [
             "Base", "EtcdProto", "Usage", "Membership", "MemberCore", "MartletClient", "SwiftProtobuf", "NIOCore",
-            "NIOPosix", "NIOSSL", "HTTP2", "Logging", "FoundationEssentials", "Synchronization",
+            "NIOPosix", "NIOSSL", "HTTP2", "Logging", "FoundationEssentials", "Glibc", "Synchronization",
         ],
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",

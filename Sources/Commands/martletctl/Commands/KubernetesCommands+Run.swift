@@ -59,6 +59,7 @@ extension KubernetesCommands {
             case .start(let found): start = found
             case .changed(let wish): try beginAgain(for: wish)
             }
+            PodVolume(directory: dataDir).recordOwner(pod)
             let promotion: [String] =
                 pod.others.isEmpty ? [] : start.id.map { ["--promote=\(String($0, radix: 16))"] } ?? []
             let companion: [String] = ["/proc/self/exe", "--beside=\(getpid())"] + promotion
@@ -114,6 +115,7 @@ extension KubernetesCommands {
         private func awaitStart(_ pod: StatefulSetPod, _ session: Session) async throws -> Start {
             let volume: PodVolume = PodVolume(directory: dataDir)
             if let stored = try volume.identity() {
+                try volume.requireOwner(pod, of: stored)
                 if stored.isNewClusterOfOne {
                     // It is a quorum by itself, and so would serve beside a cluster of the other pods.
                     try await repeating("to start a restored cluster") { () -> Void? in
@@ -137,8 +139,7 @@ extension KubernetesCommands {
             guard pod.ordinal < pod.replicas else {
                 throw CommandFailure(.failed, "\(pod.name) is beyond --replicas; raise that, or delete the pod")
             }
-            let client: EtcdClient? = try session.client(of: pod, pod.others)
-            return try await BlankPods.announcing(pod.host(of: pod.ordinal)) { try await enter(pod, volume, client) }
+            return try await BlankPods.announcing(pod.host(of: pod.ordinal)) { try await enter(pod, volume, session) }
         }
 
         /// A shrink removes members before their pods are deleted. One that joined again would take the quorum with it.
@@ -152,7 +153,8 @@ extension KubernetesCommands {
             try await Task.sleep(for: .seconds(30))
         }
 
-        private func enter(_ pod: StatefulSetPod, _ volume: PodVolume, _ client: EtcdClient?) async throws -> Start {
+        private func enter(_ pod: StatefulSetPod, _ volume: PodVolume, _ session: Session) async throws -> Start {
+            let client: EtcdClient? = try session.client(of: pod, pod.others)
             let objection: String? = joinOnly ? "--join-only is set" : PodRelease(of: pod).objectionToFounding
             if pod.ordinal == 0, let objection { Terminal.note("This pod founds no cluster: \(objection).") }
             return try await repeating("to enter the cluster") {
@@ -163,6 +165,12 @@ extension KubernetesCommands {
                 guard let client else { throw ClientError(.unavailable, "there are no data, and no other pods") }
                 switch pod.step(among: try await client.members()) {
                 case .remove(let id):
+                    let probes = await PodProbe.all((0..<pod.replicas).map(pod.host), try session.settings)
+                    guard case .serving = QuorumEvidence(probes), !probes.contains(where: { $0.seesAlive(id) }) else {
+                        throw ClientError(
+                            .unavailable,
+                            "member \(String(id, radix: 16)) has this pod's address, and is not known to be down")
+                    }
                     try await client.removeMember(id)
                     Terminal.note("Removed member \(String(id, radix: 16)), whose data are lost.")
                 case .addLearner: try await client.addMember(peerURLs: [pod.peerURL], asLearner: true)

@@ -6,6 +6,8 @@ internal import MartletCommandSupport
 
 extension KubernetesCommands {
     struct Shrink: ClientCommand {
+        private typealias Listing = Result<[Member], ClientError>
+
         /// When the chart runs the hook.
         private enum Occasion: String {
             case beforeUpgrade = "before-upgrade"
@@ -42,30 +44,40 @@ extension KubernetesCommands {
             }
             let size: Int = min(variables["MARTLET_RUNNING_REPLICAS"].flatMap { Int($0) } ?? 0, 99)
             let isShrinking: Bool = size > pod.replicas
-            guard let client = try session.client(of: pod, Array(0..<max(size, pod.replicas))) else { return }
+            let ordinals: [Int] = Array(0..<max(size, pod.replicas))
+            guard let client = try session.client(of: pod, ordinals) else { return }
             try await untilSignal {
-                if let members = try await Self.members(client, within: occasion.patience(isShrinking: isShrinking)) {
+                switch try await Self.members(client, within: occasion.patience(isShrinking: isShrinking)) {
+                case .success(let members):
                     if !pod.surplus(among: members).isEmpty { try await Self.removeSurplus(of: pod, client) }
-                } else if isShrinking, occasion == .beforeUpgrade {
-                    // The cluster may serve, and only be out of this pod's reach. Fewer pods would take its quorum.
-                    throw CommandFailure(
-                        .failed,
-                        "members cannot be removed without a quorum: keep replicas=\(size) until the cluster serves")
-                } else {
-                    // This step may be the one that ends an outage.
+                case .failure(let error):
+                    let evidence = QuorumEvidence(await PodProbe.all(ordinals.map(pod.host), try session.settings))
+                    let isDown = evidence == .lost && error.isPassing
+                    var needed = size
+                    if case .serving(let members) = evidence { needed = max(size, members) }
+                    // A rollback may be the step that ends an outage. It must not begin one.
+                    if needed > pod.replicas, !isDown || occasion == .beforeUpgrade {
+                        let cause = isDown ? "without a quorum" : "by this job, although the cluster may serve"
+                        throw CommandFailure(
+                            .failed,
+                            "members cannot be removed \(cause): \(error). Keep replicas=\(needed) until the job can "
+                                + "reach a quorum and log in")
+                    }
                     Terminal.note(
-                        "No quorum answers, so no member is removed. If the cluster has more than \(pod.replicas) "
-                            + "members and stays down, give it as many replicas as it had, and shrink it then.")
+                        "No member is removed: \(error). If the cluster has more than \(pod.replicas) members and "
+                            + "stays down, give it as many replicas as it had, and shrink it then.")
                 }
             }
         }
 
-        /// Nil if no quorum has answered in time.
-        private static func members(_ client: EtcdClient, within patience: Duration) async throws -> [Member]? {
+        /// The members, or the last error once the login is refused or the time is over.
+        private static func members(_ client: EtcdClient, within patience: Duration) async throws -> Listing {
             let end: ContinuousClock.Instant = .now + patience
-            return try await repeating("for the list of members") { () -> [Member]?? in
-                guard ContinuousClock.now < end else { return .some(nil) }
-                return .some(try await client.members())
+            return try await repeating("for the list of members") { () -> Listing? in
+                do { return .success(try await client.members()) } catch let error as ClientError {
+                    guard error.code == .unauthenticated || ContinuousClock.now >= end else { throw error }
+                    return .failure(error)
+                }
             }
         }
 

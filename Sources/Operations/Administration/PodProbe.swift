@@ -1,0 +1,82 @@
+internal import Glibc
+package import MartletClient
+internal import NIOCore
+internal import NIOPosix
+
+/// What a pod's metrics show of its member. They need neither a login nor a quorum.
+package enum PodProbe: Sendable {
+    case running(MetricSamples)
+    /// The pod has no address, or refuses connections.
+    case stopped
+    /// A timeout, a failed handshake or a proxy's answer: the member may be serving.
+    case unreachable
+
+    private static let timeout: Duration = .seconds(3)
+
+    /// Probes pods concurrently, and returns the results in any order. A NetworkPolicy may close the metrics port,
+    /// and the client port may refuse this certificate, so both are tried.
+    package static func all(_ hosts: [String], _ settings: EtcdClient.Configuration) async -> [PodProbe] {
+        await withTaskGroup(of: PodProbe.self) { group in
+            for host in hosts { group.addTask { await one(at: ["\(host):2379", "http://\(host):2381"], settings) } }
+            var probes: [PodProbe] = []
+            for await probe in group { probes.append(probe) }
+            return probes
+        }
+    }
+
+    /// - Parameter endpoints: of one pod, its client port first.
+    package static func one(at endpoints: [String], _ settings: EtcdClient.Configuration) async -> PodProbe {
+        var brief = settings
+        brief.timeout = timeout
+        for endpoint in endpoints {
+            do {
+                let page = try await MemberHTTP(endpoint, brief).get("/metrics")
+                let samples = MetricSamples(String(decoding: page.body, as: UTF8.self))
+                if samples["etcd_server_has_leader"] != nil { return .running(samples) }
+            } catch {
+                if endpoint == endpoints.first, showsNoServer(error) { return .stopped }
+            }
+        }
+        return .unreachable
+    }
+
+    private static func showsNoServer(_ error: any Error) -> Bool {
+        // For a name without an address the list of attempts is empty.
+        let attempts: [any Error] = (error as? NIOConnectionError)?.connectionErrors.map(\.error) ?? [error]
+        return attempts.allSatisfy { ($0 as? IOError)?.errnoCode == ECONNREFUSED }
+    }
+
+    /// Whether the pod runs this member, or has a connection to it.
+    package func seesAlive(_ member: UInt64) -> Bool {
+        guard case .running(let samples) = self, let own = samples.label("server_id", of: "etcd_server_id") else {
+            return false
+        }
+        let id = String(member, radix: 16)
+        return own == id || samples[#"etcd_network_active_peers{Local="\#(own)",Remote="\#(id)"}"#] == 1
+    }
+}
+
+/// Whether a cluster serves, for a hook whose own requests fail.
+package enum QuorumEvidence: Equatable, Sendable {
+    case serving(members: Int)
+    /// The members that answer have no leader, or all pods are stopped.
+    case lost
+    case unknown
+
+    package init(_ probes: [PodProbe]) {
+        var (pages, hasUnreachable): ([MetricSamples], Bool) = ([], false)
+        for probe in probes {
+            switch probe {
+            case .running(let samples): pages.append(samples)
+            case .unreachable: hasUnreachable = true
+            case .stopped: break
+            }
+        }
+        let sizes = pages.filter { $0["etcd_server_has_leader"] == 1 }.map { $0.all("etcd_network_known_peers").count }
+        if let size = sizes.max() {
+            self = .serving(members: size)
+        } else {
+            self = pages.isEmpty && hasUnreachable ? .unknown : .lost
+        }
+    }
+}

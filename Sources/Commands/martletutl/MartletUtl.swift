@@ -16,17 +16,20 @@ internal import MartletCommandSupport
     static func main() {
         do {
             var command: any ParsableCommand = try read(Terminal.words)
-            guard let job = try RestoreJob(command, ProcessInfo.processInfo.environment) else {
-                return try command.run()
-            }
-            try job.run { directory in
-                // Of a flag that is given twice, the last counts.
-                command = try read(Terminal.words + [Array("--data-dir=\(directory)".utf8)])
-                try command.run()
-            }
+            guard let volume = RestoreVolume(command) else { return try command.run() }
+            let variables = ProcessInfo.processInfo.environment
+            if let job = InstallRestore(volume, variables) { return try job.run(restore(into:)) }
+            if let job = try RestoreJob(volume, variables) { return try job.run(restore(into:)) }
+            try command.run()
         } catch {
             Terminal.fail(error)
         }
+    }
+
+    private static func restore(into directory: String) throws {
+        // Of a flag that is given twice, the last counts.
+        var command = try read(Terminal.words + [Array("--data-dir=\(directory)".utf8)])
+        try command.run()
     }
 
     private static func read(_ words: [[UInt8]]) throws -> any ParsableCommand {

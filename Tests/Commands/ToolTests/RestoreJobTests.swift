@@ -48,6 +48,13 @@ import Testing
                     + target + [directory + "/backup"], environment: variables)
         }
 
+        /// The job of `restore`, into the volume `new`.
+        func install(_ variables: [String: String] = [:]) async throws -> Subprocess.Result {
+            try await Subprocess.run(
+                tool("martletutl"), ["backup", "restore", "--data-dir=\(directory)/new", directory + "/backup"],
+                environment: variables.merging(["MARTLET_RESTORE_SOURCE": "claim=c"]) { own, _ in own })
+        }
+
         func has(_ path: String) -> Bool { FileManager.default.fileExists(atPath: "\(directory)/\(path)") }
     }
 
@@ -65,6 +72,28 @@ import Testing
         _ result: Subprocess.Result, _ reason: String, at place: SourceLocation = #_sourceLocation
     ) {
         #expect(result.status == 1 && result.errorText.contains(reason), "\(result.errorText)", sourceLocation: place)
+    }
+
+    @Test func onlyANewReleaseIsRestored() async throws {
+        try await withSite { site in
+            let synced = ["MARTLET_STATEFUL_SET": "db", "MARTLET_RESTORED_SOURCE": "claim=c"]
+            let uninstalled = ["MARTLET_EARLIER_RELEASE": "db-last"]
+            expectRefusal(try await site.install(synced), "only at installation")
+            expectRefusal(try await site.install(uninstalled), "has run under")
+            expectRefusal(
+                try await site.install(["MARTLET_BACKUP_LOCATION": site.directory + "/backup"]), "already has")
+            #expect(!site.has("new"))
+            try await site.install(["MARTLET_BACKUP_LOCATION": site.directory]).succeeded()
+            // An attempt that has never served is made anew.
+            try await site.serve("first", putting: "April")
+            try await site.install(uninstalled).succeeded()
+            #expect(try await site.serve("new") == "April")
+            try await site.serve("first", putting: "May")
+            try await site.install(synced).succeeded()
+            expectRefusal(try await site.install(["MARTLET_STATEFUL_SET": "db"]), "only at installation")
+            expectRefusal(try await site.install(), "has run under")
+            #expect(try await site.serve("new") == "April")
+        }
     }
 
     @Test func dataThatHaveServedAreNeverChanged() async throws {

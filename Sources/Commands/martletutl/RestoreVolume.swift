@@ -1,0 +1,89 @@
+internal import ArgumentParser
+internal import FoundationEssentials
+internal import MartletCommandSupport
+internal import MartletOperations
+internal import MartletPlatformLinux
+internal import Platform
+
+/// The volume of a cluster's first pod, as a job of the Helm chart fills it. Data that have served are never changed.
+struct RestoreVolume {
+    /// What the job leaves beside the data that it has made.
+    struct Receipt: Codable {
+        let cluster: UInt64
+        let entry: String
+    }
+
+    let options: RestoreOptions
+    let isFromBackup: Bool
+    let directory: String
+    private let disk: LinuxDisk = LinuxDisk()
+
+    /// Nil unless the command is a restore with usable flags. The command itself reports wrong ones.
+    init?(_ command: any ParsableCommand) {
+        guard let options = (command as? Backup.Restore)?.options ?? (command as? Snapshot.Restore)?.options,
+            let settings = try? options.settings()
+        else { return nil }
+        (self.options, isFromBackup, directory) = (options, command is Backup.Restore, settings.dataDirectory)
+    }
+
+    private var receiptPath: String { directory + "/restore-receipt" }
+
+    func hasData() throws -> Bool { try disk.exists(directory + "/member") }
+
+    /// Whether the data are this job's own, and have never had a leader. A recovery gives another cluster ID.
+    func isUnused() throws -> Bool {
+        guard let made = try receipt(), let stored = try StoredIdentity(dataDirectory: directory, on: disk) else {
+            return false
+        }
+        return stored.isNewClusterOfOne && stored.cluster == made.cluster
+    }
+
+    /// Restores into a staging directory, and moves the result into place unless `check` throws.
+    func fill(
+        from entry: String, by restore: (_ staging: String) throws -> Void,
+        check: (StoredIdentity, _ staging: String) throws -> Void
+    ) throws {
+        let staging: String = directory + ".new"
+        if try disk.exists(staging) { try disk.removeTree(staging) }
+        defer { try? disk.removeTree(staging) }
+        try restore(staging)
+        guard let made = try StoredIdentity(dataDirectory: staging, on: disk) else {
+            throw CommandFailure(.arguments, "remove --wal-dir: the log must stay in --data-dir")
+        }
+        try check(made, staging)
+        try publish(staging, Receipt(cluster: made.cluster, entry: entry))
+    }
+
+    /// Nil for the volume of an older job, or of a pod that has joined.
+    func receipt() throws -> Receipt? {
+        guard try disk.exists(receiptPath) else { return nil }
+        let data: Data = try Data(contentsOf: URL(filePath: receiptPath))
+        guard let receipt = try? JSONDecoder().decode(Receipt.self, from: data) else {
+            throw CommandFailure(
+                .failed,
+                "\(receiptPath) is damaged. To use the data as they are, remove `restore` from the values, "
+                    + "or set `done` in the entry of `restores`")
+        }
+        return receipt
+    }
+
+    /// The receipt comes before the data, so no data of this job are ever without theirs.
+    private func publish(_ staging: String, _ receipt: Receipt) throws {
+        let bytes: [UInt8] = Array(try JSONEncoder().encode(receipt))
+        let file: any DiskFile = try disk.open(staging + "/receipt", .truncate)
+        try file.write(bytes.span.bytes, at: 0)
+        try file.sync()
+        try file.close()
+        try disk.createDirectories(directory)
+        if try disk.exists(directory + "/member") {
+            guard try isUnused() else {
+                throw CommandFailure(.failed, "a member has started in \(directory) meanwhile")
+            }
+            try disk.rename(directory + "/member", to: staging + "/unused")
+        }
+        try disk.rename(staging + "/receipt", to: receiptPath)
+        try disk.syncDirectory(directory)
+        try disk.rename(staging + "/member", to: directory + "/member")
+        try disk.syncDirectory(directory)
+    }
+}

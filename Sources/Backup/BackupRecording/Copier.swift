@@ -174,7 +174,12 @@ package final class Copier: Sendable {
     /// - Throws: the first failure.
     private func each(_ paths: [String], _ work: (String) throws -> Void) throws {
         var (first, inRow): ((any Error)?, Int) = (nil, 0)
-        for path in byLastFailure(paths) where inRow < Self.failureLimit {
+        let ordered = byLastFailure(paths)
+        let firstRetry = failures.withLock { failed in ordered.first { failed[$0] != nil } }
+        for path in ordered {
+            // New objects that a retention policy still locks must not use up the attempts of the older ones.
+            if path == firstRetry { inRow = 0 }
+            guard inRow < Self.failureLimit else { continue }
             do {
                 try work(path)
                 inRow = 0

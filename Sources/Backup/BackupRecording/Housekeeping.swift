@@ -24,7 +24,7 @@ struct Housekeeping: Sendable {
     private var thinning: Thinning
     private var checked: Checked = Checked()
     private var pass: FullPass = FullPass()
-    private var nextScrub: ContinuousClock.Instant = .now
+    private var nextScrub: ContinuousClock.Instant?
 
     private var file: URL { URL(filePath: writer.directory + "/checked") }
 
@@ -76,7 +76,7 @@ struct Housekeeping: Sendable {
                 status.failed("\(damage)")
             }
         }
-        if all != nil, nextScrub <= .now { attempt("check older files") { try scrub(interrupt) } }
+        if all != nil, nextScrub ?? .now <= .now { attempt("check older files") { try scrub(interrupt) } }
         guard checked != before, let bytes = try? Array(JSONEncoder().encode(checked)) else { return }
         try? writer.location.store.write(BufferedSource(holding: bytes), size: 0, to: file.lastPathComponent)
     }
@@ -102,7 +102,7 @@ struct Housekeeping: Sendable {
     private mutating func scrub(_ interrupt: () throws -> Void) throws {
         var isIntact = false
         defer { status.update { $0.isIntact = isIntact } }
-        let problems = try checked.scrub.round(at: writer.location, interrupt: interrupt)
+        let problems = try checked.scrub.round(at: writer.location, advancing: nextScrub != nil, interrupt: interrupt)
         for problem in problems { status.failed("older states are lost: \(problem)") }
         let current = try LineEnd.current(among: writer.location.lines().map(LineEnd.init)).map(\.line.path)
         if current.count > 1 { status.failed("a restore cannot choose between \(current.joined(separator: " and "))") }

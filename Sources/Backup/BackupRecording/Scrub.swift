@@ -28,12 +28,15 @@ package struct Scrub: Codable, Equatable, Sendable {
         }
     }
 
+    /// - Parameter advancing: false reads only the files that were damaged, as after a restart.
     /// - Returns: why some states cannot be restored, with the findings of earlier rounds that still hold.
-    package mutating func round(at location: BackupLocation, interrupt: () throws -> Void = {}) throws -> [String] {
+    package mutating func round(at location: BackupLocation, advancing: Bool = true, interrupt: () throws -> Void = {})
+        throws -> [String]
+    {
         let sizes = try location.store.sizes().filter { BackupName.file(of: $0.key) != nil }
         var (paths, budget) = (Set(damaged.keys), max(Self.leastBytes, sizes.values.reduce(0, +) / Self.rounds))
         let sorted = sizes.keys.sorted()
-        for path in sorted.filter({ $0 > cursor }) + sorted.filter({ $0 <= cursor }) where budget > 0 {
+        for path in sorted.filter({ $0 > cursor }) + sorted.filter({ $0 <= cursor }) where advancing && budget > 0 {
             paths.insert(path)
             (cursor, budget) = (path, budget - sizes[path, default: 0])
         }

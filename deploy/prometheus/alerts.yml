@@ -1,4 +1,4 @@
-# The alerts of docs/operating/monitor.md. etcd's own rules work with Martlet unchanged.
+# The alerts of docs/operating/monitor.md.
 groups:
   - name: martlet
     rules:

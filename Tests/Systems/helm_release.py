@@ -15,7 +15,7 @@ from sandbox import check, make_certificate
 REPOSITORY: str = "registry.example.com/martlet"
 PAGE: Page = Page(ROOT / "docs/operating/chart.md")
 UPGRADE: str = "helm upgrade db deploy/chart --reuse-values"
-MEMBERS: str = "app.kubernetes.io/instance=db,app.kubernetes.io/component notin (backup,shrink,restore)"
+MEMBERS: str = "app.kubernetes.io/name=martlet,app.kubernetes.io/component notin (backup,shrink,restore)"
 
 
 class Release:
@@ -27,7 +27,8 @@ class Release:
         (self.folder / "config").write_bytes(self.node.kubeconfig.read_bytes())
         (self.folder / "config").chmod(0o600)
         self.prelude = f"cd {self.folder}; export KUBECONFIG={self.folder}/config\n"
-        # The members' StatefulSet, and how a writer gets in.
+        # The release that serves, its members' StatefulSet, and how a writer gets in.
+        self.name: str = "db"
         self.set: str = "db"
         self.tls: tuple[Path, Path, Path] | None = None
         self.login: tuple[str, str] | None = None
@@ -79,15 +80,20 @@ class Release:
         self.run(f"helm install db {chart} --wait --timeout 9m --set image.repository={REPOSITORY},{values}")
 
     def uninstall(self) -> None:
-        self.run("helm uninstall db")
-        wait_for("the end of the pods", lambda: not self.get("pods")["items"])
+        self.run(f"helm uninstall {self.name} --cascade foreground")
+        # Helm 4's --wait can return while the pods still run.
+        self.run(f"kubectl wait --for=delete statefulset -l app.kubernetes.io/instance={self.name} --timeout 5m")
+
+    def add_certificates(self) -> None:
+        """Makes the three secrets for TLS. They are also valid for the service `db`."""
+        names = ",".join(f"DNS:{host}.{self.namespace}.svc.cluster.local" for host in (f"*.{self.name}-headless", "db"))
+        for role, subject in (("server", "/O=martlet"), ("peer", f"/CN={self.name}-peer"), ("tools", "/CN=tools")):
+            make_certificate(self.folder / role, self.folder, subject, names)
+            self.run(f"kubectl create secret generic {self.name}-{role} --from-file={role}")
 
     def secure(self) -> str:
         """Makes the secrets for TLS and authentication, and returns the values that name them."""
-        names = f"DNS:*.db-headless.{self.namespace}.svc.cluster.local"
-        for role, subject in (("server", "/O=martlet"), ("peer", "/CN=db-peer"), ("tools", "/CN=tools")):
-            make_certificate(self.folder / role, self.folder, subject, names)
-            self.run(f"kubectl create secret generic db-{role} --from-file={role}")
+        self.add_certificates()
         self.run("kubectl create secret generic db-root --from-literal='password=se cret'")
         # The gateway refuses a common name.
         make_certificate(self.folder / "writer", self.folder, "/O=writer")
@@ -123,16 +129,13 @@ class Release:
             and ("Ready", "True") in [(each["type"], each["status"]) for each in pod["status"].get("conditions", [])]
         )
 
-    def await_voters(self, what: str, replicas: int, beside_others: bool = False) -> list[str]:
-        """Each pod is ready and votes, and there is no other member. Returns their IDs.
-
-        With `beside_others`, pods of other StatefulSets may exist.
-        """
+    def await_voters(self, what: str, replicas: int) -> list[str]:
+        """Each pod is ready and votes, and there is no other member. Returns their IDs."""
         wanted = [f"{self.set}-{i}" for i in range(replicas)]
 
         def members() -> list[str]:
             for pods in (sorted(self.pods()), self.ready()):
-                if [pod for pod in pods if not beside_others or pod.rpartition("-")[0] == self.set] != wanted:
+                if pods != wanted:
                     raise Failure(f"the pods {pods}")
             rows = sorted((line.split(", ") for line in self.ctl("member list").splitlines()), key=lambda row: row[2])
             if [(row[2], row[-1]) for row in rows] != [(name, "false") for name in wanted]:
@@ -141,9 +144,9 @@ class Release:
 
         return wait_for(what, members, 400)
 
-    def expect_whole(self, what: str, replicas: int = 3, beside_others: bool = False) -> list[str]:
+    def expect_whole(self, what: str, replicas: int = 3) -> list[str]:
         """As `await_voters`, and each has the key `a`."""
-        ids = self.await_voters(what, replicas, beside_others)
+        ids = self.await_voters(what, replicas)
         if what == "founded":
             self.ctl("put a kept")
         values = {self.ctl("get a --print-value-only", i) for i in range(replicas)}

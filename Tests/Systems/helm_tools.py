@@ -1,6 +1,7 @@
 """The tools that put the chart's values into effect: Helm, and a stand-in for Argo CD, which only renders."""
 
 import json
+import os
 import time
 from dataclasses import dataclass
 from typing import Any
@@ -12,7 +13,7 @@ Values = dict[str, Any]
 Manifest = dict[str, Any]
 SECONDS: int = 420
 # For a step that is to fail by waiting. Helm gives its rollback the same time.
-SHORT_SECONDS: int = 150
+SHORT_SECONDS: int = int(os.environ.get("FAILING_SECONDS", 150))
 
 
 @dataclass(frozen=True)
@@ -33,7 +34,7 @@ class Tool:
 
     def arguments(self, values: Values) -> str:
         (self.release.folder / "values.json").write_text(json.dumps(values))
-        return f"db {self.chart} --values values.json"
+        return f"{self.release.name} {self.chart} --values values.json"
 
     def apply(self, values: Values) -> Outcome:
         raise NotImplementedError
@@ -45,7 +46,7 @@ class Tool:
     def revision(self) -> int:
         raise NotImplementedError
 
-    def roll_back(self, revision: int, values: Values) -> Outcome:
+    def roll_back(self, revision: int, values: Values, seconds: int = SECONDS) -> Outcome:
         raise NotImplementedError
 
     def uninstall(self) -> Outcome:
@@ -61,16 +62,16 @@ class Helm(Tool):
         return outcome, Outcome(self.last()["status"] == "deployed", outcome.text)
 
     def last(self) -> Any:
-        return json.loads(self.release.run(f"{self.helm} history db --output json"))[-1]
+        return json.loads(self.release.run(f"{self.helm} history {self.release.name} --output json"))[-1]
 
     def revision(self) -> int:
         return int(self.last()["revision"])
 
-    def roll_back(self, revision: int, values: Values, flags: str = "") -> Outcome:
-        return self.attempt(f"{self.helm} rollback db {revision} --wait --timeout {SECONDS}s {flags}")
+    def roll_back(self, revision: int, values: Values, seconds: int = SECONDS) -> Outcome:
+        return self.attempt(f"{self.helm} rollback {self.release.name} {revision} --wait --timeout {seconds}s")
 
     def uninstall(self) -> Outcome:
-        return self.attempt(f"{self.helm} uninstall db --ignore-not-found")
+        return self.attempt(f"{self.helm} uninstall {self.release.name} --ignore-not-found")
 
 
 def note(manifest: Manifest, key: str) -> str:
@@ -117,7 +118,8 @@ class Sync(Tool):
         return manifests
 
     def tracked(self) -> list[Manifest]:
-        found: list[Manifest] = self.release.get(f"{self.KINDS} -l app.kubernetes.io/instance=db")["items"]
+        label = f"app.kubernetes.io/instance={self.release.name}"
+        found: list[Manifest] = self.release.get(f"{self.KINDS} -l {label}")["items"]
         sets = {each["metadata"]["name"] for each in found if each["kind"] == "StatefulSet"}
         return [
             each
@@ -187,11 +189,11 @@ class Sync(Tool):
     def revision(self) -> int:
         return 0
 
-    def roll_back(self, revision: int, values: Values) -> Outcome:
-        return self.apply(values)
+    def roll_back(self, revision: int, values: Values, seconds: int = SECONDS) -> Outcome:
+        return self.apply(values, seconds)
 
     def uninstall(self) -> Outcome:
-        self.release.printed(PAGE.commands("Under Argo CD"))
+        self.release.printed(PAGE.commands("Under Argo CD"), {"instance=db": f"instance={self.release.name}"})
         # The claims are the application's only once their StatefulSets are gone.
         for _ in range(2):
             self.delete([x for x in self.tracked() if "Delete=false" not in note(x, "argocd.argoproj.io/sync-options")])

@@ -1,4 +1,8 @@
 # The manual is docs/operating/chart.md. values.schema.json refuses settings that are not here.
+# A parent chart's values apply where this chart's say nothing:
+#   global.imageRegistry     goes before an image.repository that names no registry
+#   global.imagePullSecrets  are added to image.pullSecrets
+#   global.storageClass      or global.defaultStorageClass: the className of a new StatefulSet
 image:
   # Where you have pushed the archive of `make image`.
   repository: ""
@@ -32,14 +36,14 @@ autoCompactionMode: ""
 # Further flags of the server, such as --quota-backend-bytes=4294967296. --wal-dir and --config-file are refused.
 flags: []
 
-# It can be changed here only with a restore; otherwise enlarge the claims themselves.
+# To change it, see "Enlarge the volumes" in the manual.
 storage:
   size: 8Gi
-  # The cluster's default if empty.
+  # The cluster's default if empty; "-" for no class.
   className: ""
 
 tls:
-  # It cannot be changed after the installation.
+  # It cannot be changed after the installation. Renewed secrets need no restart.
   enabled: false
   # Secrets with tls.crt, tls.key and ca.crt; RELEASE-server, RELEASE-peer and RELEASE-tools if empty.
   # The first two must be valid for *.RELEASE-headless.NAMESPACE.svc.CLUSTERDOMAIN, the first also for the service.
@@ -53,9 +57,12 @@ tls:
   # An issuer of cert-manager that makes these secrets, such as {name: db-ca}. It must provide ca.crt. Give the cluster
   # one of its own: whoever may use it can get the certificate of root or of a member.
   issuerRef: {}
+  # Further names in the server certificate of that issuer, such as a former release's service.
+  extraDnsNames: []
 
 auth:
   # A secret whose key `password` is root's password, without a line end. A new cluster starts with authentication.
+  # It does not turn authentication on in an existing or restored cluster.
   # Pods join, and the backup runs, with it. After a change of the password, change the secret and restart the pods.
   rootPasswordSecret: ""
 
@@ -68,11 +75,11 @@ backup:
   # A secret with variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   environmentSecret: ""
   # For a bucket's role in place of keys: the name of an existing account, or annotations. With these the chart makes
-  # the accounts RELEASE-backup and, for a restore from a bucket, RELEASE-restore.
+  # the accounts RELEASE-backup and, for a restore that uses a bucket, RELEASE-restore.
   serviceAccount:
     name: ""
     annotations: {}
-  # Further volumes and their mounts, as in a pod, such as for a bucket's CA. A restore from a bucket has them, too.
+  # Further volumes and their mounts, as in a pod, such as for a bucket's CA. Such a restore has them, too.
   volumes: []
   volumeMounts: []
   storage:
@@ -80,21 +87,25 @@ backup:
     className: ""
   resources: {}
 
-# Restores, by number. A higher number founds a new cluster on new volumes: the StatefulSet RELEASE-rNUMBER. Keep the
-# last entry in later upgrades. `--set restores.1.claim=backup-db-backup-0` is short for:
-#   1:
-#     # One source: a backup's claim, or `bucket: s3://BUCKET/PREFIX` with backup.environmentSecret, or `snapshot: "-"`
-#     # for a snapshot that `kubectl attach` sends. With `snapshot: PATH` the source is that file of the claim.
-#     claim: backup-db-backup-0
-# An entry may also have:
-#     time, revision, history   as the flags of `martletutl backup restore`; without them, the newest state
-#     identitySecret            a secret whose key `backup.key` opens encrypted files
-#     bumpRevision              1000000000 for restore 1, doubled for each further number; 0 for no bump
-#     flags                     further flags of the restore, such as --lease-ttl=5m
-#     done                      true: runs no job, and uses the volumes that this restore has made
+# The data of a new release. It acts only at the installation, and needs one source:
+#   claim                    a backup's PVC; with `snapshot: PATH`, a snapshot file in any PVC
+#   bucket                   s3://BUCKET/PREFIX, reached with the backup's secret, account and volumes
+#   snapshot: "-"            a snapshot that `kubectl attach` sends
+# It may also have:
+#   time, revision, history  as the flags of `martletutl backup restore`; without them, the newest state
+#   identitySecret           a secret whose key `backup.key` opens encrypted files
+#   bumpRevision             1000000000 by default; 0 for no bump
+#   flags                    further flags of the restore, such as --lease-ttl=5m
+restore: {}
+
+# Deprecated: a rollback changes which data serve. Restores within the release, by number, with the settings of
+# `restore`, as in restores.1.claim. A higher number starts the StatefulSet RELEASE-rNUMBER on new volumes, with twice
+# the bump. Other members stop within 90 s, at the kubelet's default syncFrequency; their PVCs stay. Keep the last
+# entry. Under Argo CD give it `done: true` afterwards, which runs no job, and delete the replaced StatefulSets.
 restores: {}
-# Lets a Helm command go back from the restore with this number to an earlier cluster. A rollback needs none.
+# Deprecated. Lets a Helm command go back from the restore with this number to an earlier cluster.
 leaveRestore: 0
+
 # Lets Argo CD prune StatefulSets. If it tracks by the label app.kubernetes.io/instance, it then prunes their claims.
 pruneStatefulSets: false
 
@@ -105,13 +116,18 @@ monitoring:
 
 resources: {}
 podAnnotations: {}
+# Further labels, volumes and mounts of the members' pods, such as for the key of --auth-token=jwt.
+podLabels: {}
+volumes: []
+volumeMounts: []
 # For the pods of the hooks, which shrink and restore, and which a mesh's sidecar would keep from ending.
 shrinkAnnotations: {}
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
-# If empty, members prefer different nodes.
+# If empty, members prefer different nodes. Select them by their own label, `martlet/member-of: RELEASE`.
 affinity: {}
+topologySpreadConstraints: []
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

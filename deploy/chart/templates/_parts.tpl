@@ -7,26 +7,6 @@
 {{- $name }}
 {{- end }}
 
-{{/*
-The cluster that the release runs: 0, or the number of its last restore. Each has its own StatefulSets, volumes, peer
-URLs and label, and the services select one label. So pods of two clusters are never behind a service together.
-With --reuse-values a release of an older chart lacks the newer defaults, here and elsewhere.
-*/}}
-{{- define "martlet.generation" -}}
-{{- $last := 0 }}
-{{- range $number, $_ := .Values.restores }}
-{{- if not (regexMatch "^[1-9][0-9]?$" (toString $number)) }}
-{{- fail "a restore has a number from 1 to 99, as in restores.1.claim" }}
-{{- end }}
-{{- $last = max $last (atoi (toString $number)) }}
-{{- end }}
-{{- $last }}
-{{- end }}
-
-{{- define "martlet.suffix" -}}
-{{- $generation := include "martlet.generation" . }}{{ if ne $generation "0" }}-r{{ $generation }}{{ end }}
-{{- end }}
-
 {{/* The members' StatefulSet. Its name has at most 44 characters, too. */}}
 {{- define "martlet.set" -}}
 {{- $name := include "martlet.name" . }}{{ $suffix := include "martlet.suffix" . }}
@@ -49,12 +29,6 @@ With --reuse-values a release of an older chart lacks the newer defaults, here a
 {{- if has (toString .Values.image.tag) (list "0.1.0" "0.2.0") }}true{{ end }}
 {{- end }}
 
-{{/* Not empty if this upgrade replaces the release's cluster by another. */}}
-{{- define "martlet.isSwitch" -}}
-{{- $before := include "martlet.before" . | fromJson }}
-{{- if and $before (ne (dig "generation" "0" $before) (include "martlet.generation" .)) }}true{{ end }}
-{{- end }}
-
 {{/* Not empty if the chart is only rendered, so that `lookup` finds nothing, not even an empty list. */}}
 {{- define "martlet.isBlind" -}}
 {{- if not (lookup "v1" "ConfigMap" .Release.Namespace "") }}true{{ end }}
@@ -66,8 +40,17 @@ With --reuse-values a release of an older chart lacks the newer defaults, here a
 {{- if lookup "v1" "PersistentVolumeClaim" $root.Release.Namespace $claim }}true{{ end }}
 {{- end }}
 
+{{/*
+The members' DNS domain, for a container that has `martlet.namespace`. With a constant namespace, a copy of the objects
+in another one would act on the original cluster.
+*/}}
 {{- define "martlet.domain" -}}
-{{ include "martlet.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{ include "martlet.name" . }}-headless.$(NAMESPACE).svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "martlet.namespace" -}}
+- name: NAMESPACE
+  valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
 {{- end }}
 
 {{- define "martlet.scheme" -}}{{ ternary "https" "http" .Values.tls.enabled }}{{- end }}
@@ -80,6 +63,31 @@ app.kubernetes.io/instance: {{ include "martlet.name" . | quote }}
 {{- define "martlet.members" -}}
 {{ include "martlet.labels" . }}
 app.kubernetes.io/component: member{{ include "martlet.suffix" . }}
+{{- end }}
+
+{{/* The labels of the members' pods. No other pod has martlet/member-of. A StatefulSet's selector cannot gain it. */}}
+{{- define "martlet.memberLabels" -}}
+{{- $labels := set (include "martlet.members" . | fromYaml) "martlet/member-of" (include "martlet.name" .) }}
+{{- range $key, $value := .Values.podLabels }}
+{{- if hasKey $labels $key }}{{ fail (printf "podLabels cannot replace the chart's label %s" $key) }}{{ end }}
+{{- $_ := set $labels $key $value }}
+{{- end }}
+{{- toJson $labels }}
+{{- end }}
+
+{{/*
+The members' affinity. A required anti-affinity also keeps the pods that it selects off the members' nodes. So the hooks
+are exempted: with a member on each node they would stay Pending, and no rollback could end an outage.
+*/}}
+{{- define "martlet.affinity" -}}
+{{- $affinity := deepCopy .Values.affinity }}
+{{- $noHook := dict "key" "app.kubernetes.io/component" "operator" "NotIn" "values" (list "shrink" "restore") }}
+{{- range ($affinity.podAntiAffinity).requiredDuringSchedulingIgnoredDuringExecution }}
+{{- if kindIs "map" .labelSelector }}
+{{- $_ := set .labelSelector "matchExpressions" (append (.labelSelector.matchExpressions | default list) $noHook) }}
+{{- end }}
+{{- end }}
+{{- toJson $affinity }}
 {{- end }}
 
 {{/*
@@ -121,7 +129,11 @@ automountServiceAccountToken: false
 # Services would add variables that begin with ETCD_.
 enableServiceLinks: false
 securityContext: {{ toJson .Values.podSecurityContext }}
-imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+{{- $secrets := list }}
+{{- range concat (.Values.image.pullSecrets | default list) ((.Values.global).imagePullSecrets | default list) }}
+{{- $secrets = append $secrets (kindIs "string" . | ternary (dict "name" .) .) }}
+{{- end }}
+imagePullSecrets: {{ uniq $secrets | toJson }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 {{- with .Values.priorityClassName }}
@@ -130,7 +142,12 @@ priorityClassName: {{ quote . }}
 {{- end }}
 
 {{- define "martlet.container" -}}
-image: "{{ required "set image.repository" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+{{- $repository := required "set image.repository" .Values.image.repository }}
+{{- /* As for a container runtime, the first component is a registry if it has a dot or a port, or is localhost. */}}
+{{- if and (.Values.global).imageRegistry (not (regexMatch "^([^/]*[.:][^/]*|localhost)/" $repository)) }}
+{{- $repository = print (trimSuffix "/" .Values.global.imageRegistry) "/" $repository }}
+{{- end -}}
+image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false
@@ -166,13 +183,5 @@ securityContext:
     {{- if .areSecretsOptional }}
     optional: true
     {{- end }}
-{{- end }}
-{{- end }}
-
-{{- define "martlet.claim" -}}
-accessModes: [ReadWriteOnce]
-resources: {requests: {storage: {{ quote .size }}}}
-{{- with .className }}
-storageClassName: {{ quote . }}
 {{- end }}
 {{- end }}

@@ -22,50 +22,194 @@
 {{- if and (hasKey . "time") (hasKey . "revision") }}{{ fail "give a restore a time or a revision, not both" }}{{ end }}
 {{- end }}
 
+{{/* A restore's source and target as one line, by which a repeated job recognises it. */}}
+{{- define "martlet.restoreSource" -}}
+{{- $parts := list }}
+{{- range $key, $value := pick . "claim" "bucket" "snapshot" "time" "revision" "history" }}
+{{- $parts = append $parts (print $key "=" (toJson $value | trimAll `"`)) }}
+{{- end }}
+{{- join "," $parts }}
+{{- end }}
+
 {{/*
-Catches slips in the values of a Helm command, before Helm records or changes anything. No pod relies on it: neither a
-rollback nor a tool that only renders gets here.
+The first member's claim, and the job that fills it. It takes a dict: the root, the restore's settings, the claim to
+mount as its source, the revision bump, the cluster token, whether it uses a bucket, and further variables as YAML.
 */}}
-{{- define "martlet.checkRestores" -}}
-{{- $generation := include "martlet.generation" . | atoi }}
-{{- range .Values.restores }}{{ include "martlet.checkRestore" . }}{{ end }}
-{{- $before := include "martlet.before" . | fromJson }}
-{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "martlet.name" .) "-last") }}
-{{- $last := $before | default (dig "data" dict $record) | dig "generation" "0" | atoi }}
-{{- $name := include "martlet.name" . }}
-{{- if and (not $before) (ne $name .Release.Name) }}
-{{- $former := lookup "v1" "ConfigMap" .Release.Namespace .Release.Name }}
-{{- if eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $former) "martlet" }}
-{{- fail "the release's cluster has its name, and another has no data: remove nameOverride and fullnameOverride" }}
+{{- define "martlet.restoreJob" }}
+{{- $restore := .restore }}{{ $source := .source }}{{ $bump := .bump }}{{ $token := .token }}
+{{- $usesBucket := .usesBucket }}{{ $variables := .variables }}
+{{- with .root }}
+{{- $set := include "martlet.set" . }}
+{{- $job := print (include "martlet.name" .) "-restore" }}
+{{- $isBlind := include "martlet.isBlind" . }}
+{{- $hasFirst := include "martlet.hasClaim" (list . 0) }}
+{{- $peer := printf "%s://%s-0.%s:2380" (include "martlet.scheme" .) $set (include "martlet.domain" .) }}
+{{- if not $hasFirst }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ $set }}-0
+  labels: {{- include "martlet.members" . | nindent 4 }}
+  annotations:
+    {{- /* A hook that exists is deleted before it is created, so this is one only if it is known to be missing. */}}
+    {{- if $isBlind }}
+    # In the job's wave, because a claim may wait for its first pod.
+    argocd.argoproj.io/sync-wave: "-2"
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    helm.sh/resource-policy: keep
+    {{- else }}
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-1"
+    {{- end }}
+spec: {{- include "martlet.claim" (list . .Values.storage $set) | nindent 2 }}
 {{- end }}
+{{- $account := .Values.backup.serviceAccount | default dict }}
+{{- if and $usesBucket $account.annotations }}
+---
+# At an installation the backup's own account does not exist yet.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ quote $job }}
+  labels: {{- include "martlet.labels" . | nindent 4 }}
+  annotations: {{ toJson (merge (dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-weight" "-1")
+    $account.annotations) }}
 {{- end }}
-{{- /* Chart 0.2.0 has left no record, only claims. */}}
-{{- if not (or $before $record) }}
-{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-{{- $labels := .metadata.labels | default dict }}
-{{- $number := get $labels "app.kubernetes.io/component" | trimPrefix "member-r" | atoi }}
-{{- if and (eq (get $labels "app.kubernetes.io/instance") $name) (gt $number $generation)
-    (gt $number (int $.Values.leaveRestore)) }}
-{{- fail (cat (printf "the claim %s is of restore %d." .metadata.name $number)
-    (printf "If that cluster ran last, keep restores.%d." $number)
-    (printf "If the restore failed, or you went back from it, set leaveRestore=%d" $number)) }}
-{{- end }}
-{{- end }}
-{{- end }}
-{{- if and (dig (toString $generation) "done" false (.Values.restores | default dict)) (include "martlet.isSwitch" .)
-    (not (include "martlet.hasClaim" (list . 0))) (not (include "martlet.hasClaim" (list . 1))) }}
-{{- fail (printf "restore %d is not done: it has no claims" $generation) }}
-{{- end }}
-{{- if and (lt $generation $last) (ne (int .Values.leaveRestore) $last) }}
-{{- fail (cat (printf "the cluster of restore %d has run last: keep restores.%d." $last $last)
-    (printf "To go back to an earlier cluster, which lacks all writes since, set leaveRestore=%d" $last)) }}
-{{- end }}
-{{- range $number, $restore := .Values.restores }}
-{{- $known := get (dig "restores" "{}" $before | fromJson) $number | default dict }}
-{{- if and $before (le (atoi $number) $last) (not $restore.done) (not $known.done)
-    (ne (toJson (omit $restore "done")) (toJson (omit $known "done"))) }}
-{{- fail (printf "restore %s is over, and its settings cannot be changed: give a new restore the number %d"
-    $number (add1 $last)) }}
-{{- end }}
+---
+# Fills the first pod's volume, unless that has been done. It is a hook, so that the release changes only if it
+# succeeds, and no member's pod can restore anything.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ quote $job }}
+  labels: {{- include "martlet.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    # Even a pod that has ended keeps its claims from being deleted.
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
+    # Argo CD creates no claim before its PreSync hooks.
+    argocd.argoproj.io/hook: Sync
+    argocd.argoproj.io/sync-wave: "-2"
+spec:
+  backoffLimit: 0
+  ttlSecondsAfterFinished: 3600
+  template:
+    metadata:
+      labels:
+        {{- include "martlet.labels" . | nindent 8 }}
+        app.kubernetes.io/component: restore
+        # See the affinity.
+        statefulset.kubernetes.io/pod-name: {{ quote $job }}
+      annotations: {{ toJson .Values.shrinkAnnotations }}
+    spec:
+      {{- include "martlet.pod" . | nindent 6 }}
+      restartPolicy: Never
+      {{- with and $usesBucket (include "martlet.account" (list . "restore")) }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- $affinity := pick (.Values.affinity | default dict) "nodeAffinity" }}
+      {{- /* A claim that is in use can be mounted only on the same node. */}}
+      {{- range (and $restore.claim (lookup "v1" "Pod" .Release.Namespace "").items) | default list }}
+      {{- $pod := . }}
+      {{- range .spec.volumes }}
+      {{- if and (eq (dig "persistentVolumeClaim" "claimName" "" .) $restore.claim) (eq $pod.status.phase "Running") }}
+      {{- $node := dict "key" "metadata.name" "operator" "In" "values" (list $pod.spec.nodeName) }}
+      {{- $terms := dict "nodeSelectorTerms" (list (dict "matchFields" (list $node))) }}
+      {{- $affinity = dict "nodeAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" $terms) }}
+      {{- end }}
+      {{- end }}
+      {{- end }}
+      affinity:
+        {{- with $affinity.nodeAffinity }}
+        nodeAffinity: {{ toJson . }}
+        {{- end }}
+        # The pods that may have its claims, for tools that only render. Where none of them runs, a pod that matches
+        # its own term goes to any node.
+        podAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchExpressions:
+                  - key: statefulset.kubernetes.io/pod-name
+                    operator: In
+                    values:
+                      - {{ quote $job }}
+                      - {{ $set }}-0
+                      {{- if regexMatch "^backup-[a-z0-9][-a-z0-9]{0,50}-backup-0$" (toString $source) }}
+                      - {{ trimPrefix "backup-" $source | quote }}
+                      {{- end }}
+      containers:
+        - name: restore
+          {{- include "martlet.container" . | nindent 10 }}
+          command: [martletutl, {{ ternary "snapshot" "backup" (hasKey $restore "snapshot") }}, restore]
+          args:
+            - --data-dir=/var/lib/etcd/data
+            - --name={{ $set }}-0
+            - --initial-cluster={{ $set }}-0={{ $peer }}
+            - --initial-advertise-peer-urls={{ $peer }}
+            - --initial-cluster-token={{ $token }}
+            {{- if $bump }}
+            - --bump-revision={{ $bump }}
+            - --mark-compacted
+            {{- end }}
+            {{- if hasKey $restore "revision" }}
+            - --revision={{ int64 $restore.revision }}
+            {{- end }}
+            {{- range $key, $value := pick $restore "time" "history" }}
+            - {{ printf "--%s=%v" $key $value | quote }}
+            {{- end }}
+            {{- if $restore.identitySecret }}
+            - --identity=/etc/martlet/identity/backup.key
+            {{- end }}
+            {{- range $restore.flags }}
+            - {{ quote . }}
+            {{- end }}
+            {{- if $restore.claim }}
+            - {{ printf "/source/%v" ($restore.snapshot | default "files") | quote }}
+            {{- else }}
+            - {{ $restore.bucket | default "-" | quote }}
+            {{- end }}
+          {{- if eq (toString $restore.snapshot) "-" }}
+          stdin: true
+          stdinOnce: true
+          {{- end }}
+          env:
+            {{- include "martlet.namespace" . | nindent 12 }}
+            - name: UID
+              valueFrom: {fieldRef: {fieldPath: metadata.uid}}
+            {{- $variables | trim | nindent 12 }}
+          {{- if and $usesBucket .Values.backup.environmentSecret }}
+          envFrom:
+            - secretRef: {name: {{ quote .Values.backup.environmentSecret }}}
+          {{- end }}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/etcd}
+            {{- range and $usesBucket .Values.backup.volumeMounts | default list }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- if $source }}
+            - {name: source, mountPath: /source, readOnly: true}
+            {{- end }}
+            {{- if $restore.identitySecret }}
+            - {name: identity, mountPath: /etc/martlet/identity, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: data
+          persistentVolumeClaim: {claimName: data-{{ $set }}-0}
+        {{- range and $usesBucket .Values.backup.volumes | default list }}
+        - {{ toJson . }}
+        {{- end }}
+        {{- with $source }}
+        - name: source
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- with $restore.identitySecret }}
+        # The key may be gone once the restore has been made.
+        - name: identity
+          secret: {secretName: {{ quote . }}, optional: true}
+        {{- end }}
 {{- end }}
 {{- end }}

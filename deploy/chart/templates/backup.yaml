@@ -59,6 +59,7 @@ spec:
             - {{ quote . }}
             {{- end }}
           env:
+            {{- include "martlet.namespace" . | nindent 12 }}
             - {name: ETCDCTL_ENDPOINTS, value: {{ join "," $endpoints | quote }}}
             - {name: TMPDIR, value: /backup}
             {{- include "martlet.access" . | indent 12 }}
@@ -81,5 +82,5 @@ spec:
         {{- end }}
   volumeClaimTemplates:
     - metadata: {name: backup}
-      spec: {{- include "martlet.claim" .Values.backup.storage | nindent 8 }}
+      spec: {{- include "martlet.claim" (list . .Values.backup.storage (print $name "-backup")) | nindent 8 }}
 {{- end }}

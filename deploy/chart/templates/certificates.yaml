@@ -2,6 +2,7 @@
 {{- if .Values.tls.issuerRef }}
 {{- $name := include "martlet.name" . }}
 {{- $service := printf "%s.%s.svc" $name .Release.Namespace }}
+{{- $domain := include "martlet.domain" . | replace "$(NAMESPACE)" .Release.Namespace }}
 {{- range list "server" "peer" "tools" }}
 ---
 apiVersion: cert-manager.io/v1
@@ -19,15 +20,18 @@ spec:
   {{- else if eq . "peer" }}
   commonName: {{ include "martlet.peerName" $ | quote }}
   usages: [digital signature, server auth, client auth]
-  dnsNames: ["*.{{ include "martlet.domain" $ }}"]
+  dnsNames: ["*.{{ $domain }}"]
   {{- else }}
   usages: [digital signature, server auth]
   dnsNames:
-    - "*.{{ include "martlet.domain" $ }}"
+    - "*.{{ $domain }}"
     - {{ quote $name }}
     - {{ $name }}.{{ $.Release.Namespace }}
     - {{ $service }}
     - {{ $service }}.{{ $.Values.clusterDomain }}
+    {{- range $.Values.tls.extraDnsNames }}
+    - {{ quote . }}
+    {{- end }}
   {{- end }}
 {{- end }}
 {{- end }}

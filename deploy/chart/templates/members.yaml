@@ -7,15 +7,42 @@
 {{- $set := include "martlet.set" . }}
 {{- $generation := include "martlet.generation" . }}
 {{- $fixed := dict "tls" .Values.tls.enabled "clusterDomain" .Values.clusterDomain "storage" .Values.storage }}
-{{- $before := include "martlet.before" . | fromJson | dig "fixed" (toJson $fixed) | fromJson }}
-{{- if include "martlet.isSwitch" . }}{{ $_ := set $before "storage" .Values.storage }}{{ end }}
-{{- if ne (toJson $before) (toJson $fixed) }}
-{{- fail (print "these settings cannot be changed: " (toJson $before)) }}
+{{- $before := include "martlet.before" . | fromJson }}
+{{- /* The storage is recorded for earlier charts. This one compares it with the StatefulSet's. */}}
+{{- $wasFixed := omit (dig "fixed" (toJson $fixed) $before | fromJson) "storage" | toJson }}
+{{- if ne $wasFixed (omit $fixed "storage" | toJson) }}
+{{- fail (print "these settings cannot be changed: " $wasFixed) }}
+{{- end }}
+{{- if and (not $before) (ne $name .Release.Name) }}
+{{- $former := lookup "v1" "ConfigMap" .Release.Namespace .Release.Name }}
+{{- if eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $former) "martlet" }}
+{{- fail "the release's cluster has its name, and another has no data: remove nameOverride and fullnameOverride" }}
+{{- end }}
+{{- end }}
+{{- /* Over another chart's release, Helm would change the services, and fail at the StatefulSet or replace it. */}}
+{{- range (and (not $before) (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items) | default list }}
+{{- if and (eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name)
+    (or (eq .metadata.name $set) (not (contains "/charts/" $.Template.BasePath))) }}
+{{- $former := dig "labels" "app.kubernetes.io/instance" "" .metadata }}
+{{- if ne (dig "labels" "app.kubernetes.io/name" "" .metadata) "martlet" }}
+{{- fail (printf "the StatefulSet %s is another chart's: see docs/operating/bitnami.md" .metadata.name) }}
+{{- else if ne $former $name }}
+{{- fail (printf "the release's cluster is named %s, and another name has other volumes" $former) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $set }}
 {{- if and (lt (int (dig "status" "readyReplicas" 0 $running)) (int (dig "spec" "replicas" 0 $running)))
     (not .Values.allowUnready) (not (include "martlet.isSwitch" .)) }}
 {{- fail "a member is not ready, and an upgrade could take the quorum; mend it first, or set allowUnready" }}
+{{- end }}
+{{- range .Values.volumeMounts }}
+{{- if regexMatch "^/var/lib/etcd($|/data($|/))" (toString .mountPath | clean) }}
+{{- fail (printf "the mount at %s would hide the member's data" .mountPath) }}
+{{- end }}
+{{- end }}
+{{- range .Values.volumes }}
+{{- if eq (toString .name) "data" }}{{ fail "the volume `data` is the member's claim: choose another name" }}{{ end }}
 {{- end }}
 {{- define "martlet.place" }}
 - --pod=$(POD)
@@ -25,6 +52,7 @@
 - --data-dir=/var/lib/etcd/data
 {{- end }}
 {{- define "martlet.environment" }}
+{{ include "martlet.namespace" . }}
 - name: POD
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 - name: REPLICAS
@@ -43,7 +71,7 @@ metadata:
   labels: {{- include "martlet.labels" . | nindent 4 }}
 data:
   replicas: {{ int .Values.replicas | quote }}
-  joinOnly: {{ or (ne $generation "0") .Values.joinOnly | quote }}
+  joinOnly: {{ or (ne $generation "0") (not (empty .Values.restore)) .Values.joinOnly | quote }}
   fixed: {{ toJson $fixed | quote }}
   # The members of any other StatefulSet stop when they read this.
   statefulSet: {{ quote $set }}
@@ -66,12 +94,15 @@ spec:
     matchLabels: {{- include "martlet.members" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "martlet.members" . | nindent 8 }}
+      labels: {{ include "martlet.memberLabels" . }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "martlet.pod" . | nindent 6 }}
-      {{- with .Values.affinity }}
-      affinity: {{ toJson . }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
+      {{- end }}
+      {{- if .Values.affinity }}
+      affinity: {{ include "martlet.affinity" . }}
       {{- else }}
       affinity:
         podAntiAffinity:
@@ -184,6 +215,9 @@ spec:
             {{- if .Values.auth.rootPasswordSecret }}
             - {name: root, mountPath: /etc/martlet/root, readOnly: true}
             {{- end }}
+            {{- range .Values.volumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: release
           configMap: {name: {{ quote $name }}}
@@ -198,9 +232,12 @@ spec:
         - name: root
           secret: {secretName: {{ quote . }}}
         {{- end }}
+        {{- range .Values.volumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
-      spec: {{- include "martlet.claim" .Values.storage | nindent 8 }}
+      spec: {{- include "martlet.claim" (list . .Values.storage $set) | nindent 8 }}
 {{- $hasBudget := gt (int .Values.replicas) 2 }}
 {{- /* Without a selector the budget is for no pod. Helm 3 needs it in every revision to roll back a failed step. */}}
 {{- $isKept := and (include "martlet.isHelm3" .) (not (include "martlet.isBlind" .)) }}

@@ -6,7 +6,9 @@ after the jobs, so a step that a job has stopped leaves no record.
 */}}
 {{- $generation := include "martlet.generation" . }}
 {{- $records := dict "last" "pre-install,pre-upgrade,pre-rollback" }}
-{{- if ne $generation "0" }}{{ $_ := set $records "restored" "pre-install,pre-upgrade" }}{{ end }}
+{{- if or (ne $generation "0") (and .Values.restore (not (include "martlet.before" . | fromJson))) }}
+{{- $_ := set $records "restored" "pre-install,pre-upgrade" }}
+{{- end }}
 {{- range $record, $events := $records }}
 {{- $name := print (include "martlet.name" $) "-" $record }}
 ---
@@ -25,4 +27,7 @@ metadata:
 data:
   name: {{ quote $name }}
   generation: {{ quote $generation }}
+  {{- with and (eq $record "restored") $.Values.restore }}
+  source: {{ include "martlet.restoreSource" . | quote }}
+  {{- end }}
 {{- end }}

@@ -66,6 +66,7 @@ spec:
             - --domain={{ include "martlet.domain" $ }}
             - --peer-scheme={{ include "martlet.scheme" $ }}
           env: {{- include "martlet.access" $root | indent 12 }}
+            {{- include "martlet.namespace" $ | nindent 12 }}
             - {name: MARTLET_SHRINK_OCCASION, value: {{ index . 1 }}}
             {{- include "martlet.optional" (list "MARTLET_STATEFUL_SET" $name "statefulSet") | nindent 12 }}
             {{- include "martlet.optional" (list "MARTLET_RUNNING_REPLICAS" $name "replicas") | nindent 12 }}

@@ -1,0 +1,133 @@
+"""The parts of Tests/Systems/chart that restore: into a new release, and by the deprecated `restores`."""
+
+import json
+import time
+
+from helm_release import PAGE, REPOSITORY, UPGRADE, Release
+from nodes import wait_for
+from sandbox import check
+
+EXAMPLE_TIME: str = "2026-03-01T14:29:59Z"
+
+
+def cutover(release: Release) -> None:
+    """The page's steps with TLS and a password, from one member to three."""
+    release.install(release.secure() + ",backup.enabled=true,minReadySeconds=0,replicas=1")
+    old = release.expect_whole("founded", 1)
+    with release.writer() as writer:
+        writer.wait_for_put()
+    release.backed_up("precious")
+    # The target is a whole second between the put and the deletion.
+    second = int(time.time()) + 1
+    moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(second))
+    wait_for("the next second", lambda: time.time() > second + 1)
+    release.ctl("del precious")
+    release.backed_up("accident")
+    release.refuses(f"{UPGRADE} --set restore.claim=backup-db-backup-0", "only at installation")
+
+    stop, restore, move = PAGE.blocks("Restore")
+    release.printed(stop)
+    check(not release.get("pods")["items"], "the old release has stopped")
+    install = restore[0].text.replace(EXAMPLE_TIME, moment)
+    release.refuses(install.replace("install db2", "install db"), "a cluster has run under")
+    release.uninstall()
+    release.name = release.set = "db2"
+    release.add_certificates()
+    release.run("sed -i 's/^replicas: 1/replicas: 3/' db2.yaml")
+    release.refuses(install.replace(moment, "2999-01-01T00:00:00Z"), "db2-restore")
+    check("is in the future" in release.run("kubectl logs job/db2-restore"), "the job's log has the reason")
+    release.uninstall()
+    release.printed(restore + move, {EXAMPLE_TIME: moment})
+    new = release.expect_whole("restored to a time")
+    check(release.ctl("get precious --print-value-only") == "saved", "the deleted key is back")
+    check(release.revision() > 1_000_000_000, "the revision is bumped")
+    writer.addresses = release.writer().addresses
+    writer.check("the keys at the old service's name", pause=300)
+    address = f"db.{release.namespace}.svc.cluster.local"
+    curl = f"curl -sf --cacert ca.crt --cert writer/tls.crt --key writer/tls.key --connect-to ::{writer.addresses[0]}"
+    check("true" in release.run(f"{curl} https://{address}:2379/health"), "the certificate fits that name")
+
+    release.backed_up("later")
+    upgrade = "helm upgrade db2 deploy/chart"
+    release.refuses(f"{upgrade} --reuse-values --set restore.time={EXAMPLE_TIME}", "only at installation")
+    release.run(f"{upgrade} --reuse-values; {upgrade} -f db2.yaml; helm rollback db2 1 --wait")
+    check(release.expect_whole("upgraded with and without `restore`, and rolled back") == new, "the members stay")
+    check(release.ctl("get later --print-value-only") == "saved", "the later write stays")
+
+    release.printed(PAGE.commands("Go back"))
+    release.name = release.set = "db"
+    check(release.expect_whole("gone back", 1) == old and release.ctl("get precious") == "", "it is the old cluster")
+    release.refuses(install, "a cluster has run under")
+
+
+def snapshot(release: Release) -> None:
+    release.install("replicas=1,minReadySeconds=0")
+    release.expect_whole("founded", 1)
+    release.run("kubectl exec db-0 -c martlet -- martletctl snapshot save - >backup.db")
+    release.printed(PAGE.blocks("Restore")[0][1:])
+    (install,), send = PAGE.blocks("From a snapshot")
+    job = release.start_printed(install)
+    release.printed(send)
+    job.wait(900)
+    release.name = release.set = "db2"
+    release.expect_whole("restored from a snapshot", 1)
+    release.run("helm upgrade db2 deploy/chart -f db2.yaml")
+    release.lose_volumes(0)
+    wait_for("the pod to refuse an empty cluster", lambda: "founds no cluster" in release.log(0))
+
+
+def bucket(release: Release) -> None:
+    release.add_bucket("backups")
+    recipient = release.run("age-keygen -o backup.key; age-keygen -y backup.key")
+    values = "backup.enabled=true,backup.location=s3://backups/db,backup.environmentSecret=s3"
+    values += f",backup.flags[0]=--encrypt-to={recipient},backup.serviceAccount.annotations.role=backup"
+    release.install(f"{values},replicas=1,minReadySeconds=0")
+    release.expect_whole("founded", 1)
+
+    def lose_all_after(key: str) -> None:
+        release.backed_up(key)
+        command = f"kubectl exec -i {release.set}-backup-0 -- martletctl backup get s3://backups/{release.name} {key}"
+        wait_for(f"{key} in the bucket", lambda: "saved" in release.run(f"{command} --identity - <backup.key"))
+        release.uninstall()
+        release.run("kubectl delete pvc,configmap -l app.kubernetes.io/name=martlet")
+
+    release.run("helm get values db --output yaml >db2.yaml")
+    lose_all_after("last")
+    commands = PAGE.commands("From a bucket")
+    release.printed(commands)
+    release.name = release.set = "db2"
+    release.expect_whole("restored from the bucket", 1)
+    check(release.ctl("get last --print-value-only") == "saved", "it has the newest state")
+    lose_all_after("newer")
+    release.printed(commands[:1])
+    release.refuses(commands[1].text, "already has a backup")
+
+
+def deprecated(release: Release) -> None:
+    """`restores` works as in chart 0.3.0, and the page's command leaves no revision to go back to."""
+    release.install("replicas=1,minReadySeconds=0,backup.enabled=true")
+    release.expect_whole("founded", 1)
+    release.backed_up("last")
+    with release.one_cluster_at_a_time():
+        notes = release.run(f"{UPGRADE} --wait --timeout 9m --set restores.1.claim=backup-db-backup-0")
+    check("`restores` is deprecated" in notes, "Helm prints a warning")
+    release.set = "db-r1"
+    ids = release.expect_whole("restored within the release", 1)
+    release.ctl("put later kept")
+    release.refuses(f"helm upgrade db deploy/chart --set image.repository={REPOSITORY}", "keep restores.1")
+    release.refuses(f"{UPGRADE} --set restores.1.time={EXAMPLE_TIME}", "the number 2")
+
+    def revisions() -> list[int]:
+        return [row["revision"] for row in json.loads(release.run("helm history db -o json"))]
+
+    (forget,) = PAGE.commands("Restores within a release")
+    release.run("helm get values db --revision 1 --output yaml >db.yaml")
+    release.refuses(forget.text, "keep restores.1")
+    check(revisions() == [1, 2], "values from before the restore delete no revision")
+    release.run("helm get values db --output yaml >db.yaml")
+    release.printed([forget])
+    check(revisions() == [3], "one revision is left")
+    release.refuses("helm rollback db", "has no 2 version")
+    release.refuses(f"{UPGRADE} --set image.tag=typo --atomic --timeout 60s", "has been rolled back")
+    check(release.expect_whole("after --atomic", 1) == ids, "the restored cluster serves")
+    check(release.ctl("get later --print-value-only") == "kept", "the later write stays")

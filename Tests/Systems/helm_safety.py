@@ -1,0 +1,91 @@
+"""The parts of Tests/Systems/chart in which a copy, a hook or a changed setting must leave a cluster serving."""
+
+import json
+import subprocess
+from functools import partial
+
+from helm_release import PAGE, UPGRADE, Release
+from nodes import wait_for
+from sandbox import check
+
+
+def copies(release: Release) -> None:
+    """The release's objects in another namespace, as a tool for backups of namespaces puts them there."""
+    release.printed(PAGE.commands("The Helm chart"))
+    ids = release.expect_whole("founded")
+    copy, manifest = Release(release.cluster, "copy", processor="20m"), release.run("helm get manifest db")
+
+    def start_copy(text: str, line: str) -> None:
+        (copy.folder / "copy.yaml").write_text(text)
+        copy.run("kubectl apply -f copy.yaml")
+        for pod in range(3):
+            wait_for(f"`{line}` in the log", partial(lambda i: line in copy.log(i), pod))
+        check(not copy.ready(), f"the copy's pods log `{line}`")
+        copy.run("kubectl delete statefulset db db-backup --cascade=foreground")
+
+    with release.writer() as writer:
+        start_copy(manifest, f"db-headless.{copy.namespace}.svc")
+        # Charts up to 0.3.0 have the namespace as a constant.
+        start_copy(manifest.replace("$(NAMESPACE)", release.namespace), "is not known to be down")
+        for claim in (f"data-db-{i}" for i in range(3)):
+            source, target = (release.cluster.volume(claim, each.namespace) for each in (release, copy))
+            subprocess.run(["cp", "-a", source / "data", target], check=True)
+        start_copy(manifest, "belongs to another pod")
+    copy.remove()
+    writer.check("beside the copies", pause=30)
+    check(release.expect_whole("beside the copies") == ids, "the original's members are the same")
+
+    pods = {pod["metadata"]["uid"] for pod in release.pods().values()}
+    for value in ("storage.size=20Gi", "backup.storage.size=40Gi", "storage.className=other"):
+        release.refuses(f"{UPGRADE} --set {value}", "cannot be changed")
+    release.run(f"{UPGRADE} --dry-run=server --set storage.size=8192Mi,global.storageClass=other")
+    release.printed(PAGE.commands("Enlarge the volumes"))
+    check(pods == {pod["metadata"]["uid"] for pod in release.pods().values()}, "larger volumes restart no pod")
+    release.printed(PAGE.commands("Replace a lost volume"))
+    check(release.expect_whole("a lost volume")[1] != ids[1], "a member that is down is replaced")
+    check(release.get("pvc data-db-1")["spec"]["resources"]["requests"]["storage"] == "20Gi", "with the new size")
+
+
+def renaming(release: Release) -> None:
+    release.install("replicas=1,minReadySeconds=0,fullnameOverride=store")
+    for name in ("other", ""):
+        release.refuses(f"{UPGRADE} --set fullnameOverride={name}", "another name has other volumes")
+    release.refuses(f"{UPGRADE} --set fullnameOverride=other,restore.snapshot=-", "only at installation")
+    release.run(UPGRADE)
+
+
+def rollbacks(release: Release) -> None:
+    """A rollback from three members to one, whose hook has an old password, or cannot reach the pods."""
+    for name in ("old", "new"):
+        release.run(f"kubectl create secret generic {name} --from-literal=password={name}")
+    release.install("replicas=1,minReadySeconds=0,auth.rootPasswordSecret=old")
+    release.expect_whole("founded", 1)
+    release.run("echo new | kubectl exec -i db-0 -c martlet -- martletctl user passwd root --interactive=false")
+    for values in ("auth.rootPasswordSecret=new", "replicas=3"):
+        release.run(f"{UPGRADE} --wait --timeout 9m --set {values}; kubectl rollout status statefulset db")
+    ids = release.expect_whole("grown")
+    release.refuses("helm rollback db 1", "authentication failed")
+
+    # As under a NetworkPolicy that admits only the members and the kubelet.
+    pods = release.pods().values()
+    addresses = [pod["status"]["podIP"] for pod in pods]
+    admitted = ",".join([*addresses, *(address.rpartition(".")[0] + ".1" for address in addresses)])
+
+    def filter_pods(action: str) -> None:
+        for pod in pods:
+            (node,) = (each for each in release.cluster.nodes if each.name == pod["spec"]["nodeName"])
+            container = pod["status"]["containerStatuses"][0]["containerID"].rpartition("/")[2]
+            process = json.loads(node.run(f"runc --root /run/containerd/runc/k8s.io state {container}"))["pid"]
+            rule = f"nsenter --net --target {process} iptables {action} INPUT -p tcp --syn"
+            node.run(f"{rule} -s {admitted} -j ACCEPT; {rule} -j DROP")
+
+    filter_pods("-A")
+    release.refuses("helm rollback db 2", "the cluster may serve")
+    filter_pods("-D")
+    check(release.expect_whole("after the refusals") == ids, "all members serve")
+    release.run("helm rollback db 2 --wait")
+    release.expect_whole("rolled back with the right password", 1)
+    # Here the hook must go on: the only member is down, and the growth has added none.
+    release.run(f"{UPGRADE} --set replicas=3,image.tag=typo,shrinkHook=never; kubectl delete pod db-0")
+    release.run("helm rollback db 2 --wait")
+    release.expect_whole("rolled back to fewer pods during an outage", 1)

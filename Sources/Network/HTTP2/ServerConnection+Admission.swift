@@ -80,7 +80,10 @@ extension ServerConnection {
 
     /// Gives a unary call the window for its credit, and a streaming call what narrow windows take from it.
     func openWindow(_ slot: Int) {
-        let wanted: Int = streams[slot].isExchange ? Int(configuration.streamWindow) : account.window(of: slot)
+        var wanted: Int = streams[slot].isExchange ? Int(configuration.streamWindow) : account.window(of: slot)
+        if cannotWait, streams[slot].isReceivingMessage {
+            wanted = streams[slot].request.length + ClientLimits.narrowWindow
+        }
         let more: Int = min(wanted, Int(Int32.max - configuration.streamWindow)) - initialWindow - streams[slot].widened
         guard more > 0 else { return }
         streams[slot].widened += more
@@ -102,8 +105,13 @@ extension ServerConnection {
         readClock()
         let deadlocked: [Int] = account.takeDeadlocked(isReading: session.hasSendWindow, at: time)
         if deadlocked.isEmpty || hasAnsweredProbe == true {
-            if deadlocked.contains(where: { account.waitsForCredit($0) }) { cannotWait = true }
-            evict(deadlocked)
+            if !cannotWait, deadlocked.contains(where: { account.waitsForCredit($0) }) {
+                cannotWait = true
+                for slot in deadlocked { openWindow(slot) }
+                write()
+            } else {
+                evict(deadlocked)
+            }
             hasAnsweredProbe = nil
         } else if exchange(&hasAnsweredProbe, with: false) == nil {
             session.submitPing(Self.probePing)

@@ -119,7 +119,7 @@ extension ServerConnection {
         case .refusal(let status): return respond(to: slot, with: status)
         }
         askForAdmission(slot)
-        if account.isExcessive(slot, level) || cannotWait && account.waitsForCredit(slot) {
+        if account.isExcessive(slot, level) {
             respond(to: slot, with: refusalOfRequest())
         }
     }

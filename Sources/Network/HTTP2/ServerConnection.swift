@@ -40,7 +40,7 @@ public final class ServerConnection {
     var awaitsAdmission: Bool = false
     /// A client whose streams block each other answers a ping, and one that only pauses does not. Nil before the ping.
     var hasAnsweredProbe: Bool?
-    /// A request without credit has blocked the others. Further ones are refused at once, or each would do the same.
+    /// A request without credit has blocked the others. All get their windows now, and count as unasked.
     var cannotWait: Bool = false
     /// While the channel is full: the bytes that its socket has not accepted, and when it last took output.
     private(set) var blocked: (bytes: Int, since: NIODeadline)? {

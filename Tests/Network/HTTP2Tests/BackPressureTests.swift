@@ -111,7 +111,7 @@ import Testing
         #expect(quiet.statuses == [status: "0"] && quiet.connection.service.working.count < 8 * 150)
     }
 
-    @Test(arguments: [8, 40]) func aProxyThatKeepsTheOrderOfFramesIsRefusedOnlyAboveItsShare(calls: Int) throws {
+    @Test(arguments: [8, 60]) func aProxyThatKeepsTheOrderOfFramesGetsItsWindows(calls: Int) throws {
         let proxy = try client()
         proxy.keepsOrder = true
         for _ in 0..<calls { proxy.call(.work, bytes: 80_000) }
@@ -120,7 +120,8 @@ import Testing
             proxy.connection.service.finishWork()
             proxy.connection.loop.advanceTime(by: .milliseconds(100))
         }
-        #expect(proxy.isDone && Set(proxy.statuses.values) == (calls == 8 ? ["0"] : ["0", "8"]))
+        #expect(proxy.isDone && Set(proxy.statuses.values).isSubset(of: ["0", "8"]))
+        #expect(proxy.statuses.values.count { $0 == "0" } >= min(calls, 20))
         // The next burst does not stand still first.
         for _ in 0..<calls { proxy.call(.work, bytes: 80_000) }
         for _ in 0..<200 where !proxy.isDone {

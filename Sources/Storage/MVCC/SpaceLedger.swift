@@ -2,7 +2,7 @@ internal import Base
 internal import MartletEtcdProto
 
 /// Who holds the bytes of a store's rows, and how many of them a compaction would free. It is derived from the rows
-/// (``KeyValueStore/surveyRows(limit:isFetched:)``) and stored nowhere, so all members arrive at the same sums.
+/// (``KeyValueStore/surveyRows(limit:isFetched:)``), so all members arrive at the same sums. Only marks are stored.
 package struct SpaceLedger: Sendable {
     /// The rows of one prefix, with their history.
     package struct Account: Sendable, Equatable {
@@ -115,7 +115,7 @@ package struct SpaceLedger: Sendable {
         return record
     }
 
-    /// Takes recorded marks in place of those that were derived from the rows, unless they are damaged or outdated.
+    /// Takes recorded marks in place of those that were derived from the rows, unless they imply too much growth.
     /// - Parameter limit: the most that all accounts can have grown since the marks were set.
     package mutating func restoreMarks(from record: [UInt8], limit: Int) {
         var (cursor, prefix): (WireCursor, [UInt8]?) = (WireCursor(record.indices), nil)

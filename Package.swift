@@ -182,11 +182,12 @@ var targets: [Target] = [
             "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletConnections",
             "MartletPeerTransport", "MartletClientAPI", "MartletServerCore", logging, lifecycle,
         ]),
+    .target(name: "CMartletProcess", path: "Sources/Commands/Process"),
     .executableTarget(
         name: "martlet",
         dependencies: [
             "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletHTTP2",
-            "MartletServerCore",
+            "MartletServerCore", "CMartletProcess",
             "MartletConnections", "MartletTLS", "MartletProxy", "CMartletLibYAML", nioCore, nioPosix, logging,
         ], path: "Sources/Commands/martlet", swiftSettings: strict),
     .executableTarget(
@@ -268,6 +269,7 @@ var targets: [Target] = [
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletMVCC", "MartletMembership", "MartletMemberRuntime",
             "MartletOperations", "MartletBackupFormat", "MartletBackupRestoring", "MartletCommandSupport", arguments,
+            "CMartletProcess",
         ], path: "Sources/Commands/martletutl", swiftSettings: strict),
     .executableTarget(
         name: "martletctl",
@@ -276,7 +278,7 @@ var targets: [Target] = [
             "MartletStreams", "MartletBackupFormat", "MartletBackupStores", "MartletBackupRestoring",
             "MartletBackupRecording",
             "MartletCommandSupport", protobuf, algorithms, nioCore, nioPosix, logging, arguments,
-            "MartletUsage", "MartletAdministration",
+            "MartletUsage", "MartletAdministration", "CMartletProcess",
         ], path: "Sources/Commands/martletctl", swiftSettings: strict),
     .executableTarget(
         name: "leader-election", dependencies: ["MartletClient", "MartletServer", logging],

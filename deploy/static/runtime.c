@@ -15,7 +15,11 @@ __attribute__((constructor)) static void pass_arguments(int count, char **argume
     _swift_stdlib_overrideUnsafeArgvArgc(arguments, count);
 }
 
-/* Replaces the search for swift-backtrace, which aborts without /proc. crash.c does that program's work. */
+void martlet_report_crashes(void);
+
+__attribute__((constructor)) static void catch_crashes(void) { martlet_report_crashes(); }
+
+/* Replaces the search for swift-backtrace, which aborts without /proc. */
 char *__wrap_swift_copyAuxiliaryExecutablePath(const char *name) {
     (void)name;
     return NULL;

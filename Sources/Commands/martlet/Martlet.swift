@@ -4,17 +4,14 @@ internal import Glibc
 internal import Logging
 internal import MartletPlatformLinux
 internal import MartletServerCore
-internal import NIOCore
 
 /// The server's process: settings, log, member, listeners and clean shutdown.
 @main enum Martlet {
     static func main() async {
-        StartSettings.apply()
-        Parallelism.limitArenas()
-        // A hash of the backend takes a thread of NIO's shared pool for seconds, and must leave another one.
-        NIOSingletons.blockingPoolThreadCountSuggestion = max(2, Parallelism.threads)
+        ProcessSetup.apply()
         let arguments = Array(CommandLine.arguments.dropFirst())
         if let role = arguments.first.flatMap(ProxyFlags.Role.init) {
+            ProcessSetup.requireThreads(pools: 1)
             await ProxyProcess.run(role, arguments.dropFirst())
         }
         switch read(arguments) {
@@ -30,6 +27,8 @@ internal import NIOCore
                         isWarning: true, message: "using the data of an earlier image; set --data-dir to its directory",
                         fields: ["data-dir": former]))
             }
+            // Event loops, readers of ranges, and passwords.
+            ProcessSetup.requireThreads(pools: 3)
             await serve(configuration, notes)
         case .failure(let refusal):
             refuse(refusal)

@@ -80,7 +80,7 @@ enum LayerRules {
         "martlet": [
             "Admission", "Base", "Platform", "PlatformLinux", "MemberCore", "HTTP2", "ServerCore", "Connections", "TLS",
             "Proxy",
-            "NIOCore", "NIOPosix", "Logging", "CLibYAML",
+            "NIOCore", "NIOPosix", "Logging", "CLibYAML", "CProcess",
             "Dispatch", "FoundationEssentials", "Glibc", "Synchronization",
         ],
         "martlet-bench": sockets.union([

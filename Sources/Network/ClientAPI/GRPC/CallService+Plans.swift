@@ -10,7 +10,7 @@ internal import NIOPosix
 internal import Platform
 
 /// Not NIO's shared pool, in which a hash of the backend may take a thread for seconds.
-private let readers: NIOThreadPool = {
+let rangeReaders: NIOThreadPool = {
     let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: min(Parallelism.threads, MemberLimits.rangePlans))
     pool._start(threadNamePrefix: "range-")
     return pool
@@ -21,7 +21,9 @@ extension CallService {
     /// The call remains pending meanwhile.
     func read(_ plan: RangePlan, for callID: UInt64) {
         let limit: Int = limits.memory.parts.keptRange
-        let result: EventLoopFuture<[UInt8]?> = readers.runIfActive(eventLoop: eventLoop) { plan.read(limit: limit) }
+        let result: EventLoopFuture<[UInt8]?> = rangeReaders.runIfActive(eventLoop: eventLoop) {
+            plan.read(limit: limit)
+        }
         result.assumeIsolated().whenComplete { [self] result in
             if let message = try? result.get() {
                 return pass(ResponseBatch.Response(callID: callID, range: message.indices), message, nil, .now())

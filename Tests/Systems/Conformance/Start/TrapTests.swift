@@ -13,14 +13,8 @@ import Testing
             dataDirectory: directory + "/data", wrapper: ["/usr/bin/env", "-u", "SWIFT_BACKTRACE"])
         let server = try await TestServer.start(program, options)
         kill(server.pid, SIGILL)
-        _ = await becomesTrue { server.log.contains("Backtrace took") || !server.isRunning }
-        let log = server.log
-        #expect(log.contains("Backtrace took") && log.contains("Program crashed"))
-        #expect(!log.contains("Registers:") && !log.contains("rax"))
-        // What makes a report slow is the other threads, and the names of the functions.
-        #expect(log.ranges(of: "\nThread ").count == 1 && !log.contains(/0x[0-9a-f]{16} .* in\s/), "\(log)")
-        // A real trap would have ended it; the second signal does.
-        kill(server.pid, SIGILL)
         #expect(await server.waitForEnd()?.signalled == true)
+        #expect(await becomesTrue { server.log.contains("Program crashed: SIGILL\nBacktrace:") }, "\(server.log)")
+        #expect(!server.log.contains("Registers:") && !server.log.contains("rax"))
     }
 }

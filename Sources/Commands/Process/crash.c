@@ -1,5 +1,7 @@
 /* Prints where a program has crashed. The Swift runtime leaves that to swift-backtrace, which a single copied file
  * lacks. The report has addresses of code only, because registers and memory may hold clients' data. */
+#include "process.h"
+
 #include <poll.h>
 #include <signal.h>
 #include <stdint.h>
@@ -73,7 +75,7 @@ static void report(int number) {
     if (getpid() == 1) _exit(128 + number);
 }
 
-__attribute__((constructor)) static void catch_crashes(void) {
+void martlet_report_crashes(void) {
     struct sigaction action = {.sa_handler = report};
     sigfillset(&action.sa_mask);
     for (size_t number = 0; number < sizeof signal_names / sizeof *signal_names; number++) {

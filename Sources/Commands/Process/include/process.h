@@ -1,0 +1,13 @@
+/* What concerns a whole process, and is therefore left to the programs: no library product links this. */
+
+/* From now on a fatal signal prints the addresses of the crashed thread. */
+void martlet_report_crashes(void);
+
+/* Ignores the signals that would end this process, and do not end a program in Go. Children inherit that. */
+void martlet_ignore_stray_signals(void);
+
+/* Sets the name that `ps -C` and `pkill` look for. To be called on the main thread. */
+void martlet_name_process(const char *name);
+
+/* How many further threads can run at once, up to `wanted`. */
+int martlet_count_spare_threads(int wanted);

@@ -157,6 +157,21 @@ final class LinuxFile: DiskFile {
         }
     }
 
+    /// True also where the file system cannot tell, as NFS and FUSE.
+    func isCached(at offset: Int) -> Bool {
+        let answer: Bool? = try? use("read") { descriptor throws(DiskError) in
+            martlet_read_if_cached(descriptor, offset) >= 0 || errno != EAGAIN
+        }
+        return answer ?? true
+    }
+
+    /// Keeps reads from writing the inode, which may wait for the journal. Only the file's owner may ask for that.
+    func keepAccessTime() {
+        _ = try? use("fcntl") { descriptor throws(DiskError) in
+            fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | __O_NOATIME)
+        }
+    }
+
     func allocate(upTo length: Int64) throws(DiskError) {
         try use("fallocate") { descriptor throws(DiskError) in
             var status: stat = stat()
@@ -231,7 +246,7 @@ final class LinuxFile: DiskFile {
                 throw lastError("mmap", path)
             }
             // SAFETY: the mapping just made; only LinuxMapping unmaps it.
-            return LinuxMapping(base: UnsafeRawPointer(base), capacity: capacity)
+            return LinuxMapping(of: self, base: UnsafeRawPointer(base), capacity: capacity)
         }
     }
 

@@ -1,3 +1,4 @@
+internal import CMartletFileSystem
 internal import Glibc
 internal import Platform
 
@@ -6,15 +7,23 @@ internal import Platform
 /// The mapping as a whole gets no advice. Scans need the kernel's read-ahead, and since Linux 6.3 reads through a
 /// mapping with `MADV_RANDOM` no longer keep their pages in the cache.
 final class LinuxMapping: DiskMapping, @unchecked Sendable {
+    // SAFETY: all are constants; the memory is read-only and stays mapped for the life of this object.
+    let base: UnsafeRawPointer
+    let capacity: Int
+    private weak let file: LinuxFile?
+
     private static let pageSize: Int = sysconf(Int32(_SC_PAGESIZE))
     /// The kernel cuts a longer request to the device's read-ahead, of which this is the default.
     private static let longestPrefetch: Int = 128 << 10
+    /// A filter may end the process at `mincore`, as systemd's `@system-service` does, and cannot be read.
+    private static let avoidsMincore: Bool = martlet_has_call_filter()
+    /// Without `mincore` each page costs a call, so a long range has only some asked for.
+    private static let sampledPages: Int = 8
 
-    // SAFETY: both are constants; the memory is read-only and stays mapped for the life of this object.
-    let base: UnsafeRawPointer
-    let capacity: Int
-
-    init(base: UnsafeRawPointer, capacity: Int) {
+    // SAFETY: `base` is a mapping of `capacity` bytes, which this object takes over.
+    init(of file: LinuxFile, base: UnsafeRawPointer, capacity: Int) {
+        if Self.avoidsMincore { file.keepAccessTime() }
+        self.file = file
         self.base = base
         self.capacity = capacity
     }
@@ -23,6 +32,10 @@ final class LinuxMapping: DiskMapping, @unchecked Sendable {
 
     func isResident(_ range: Range<Int>) -> Bool {
         let (start, count): (Int, Int) = aligned(range)
+        if Self.avoidsMincore {
+            return stride(from: start + count - 1, through: start, by: -max(Self.pageSize, count / Self.sampledPages))
+                .allSatisfy { file?.isCached(at: $0) ?? true }
+        }
         var pages: [UInt8] = [UInt8](repeating: 0, count: (count + Self.pageSize - 1) / Self.pageSize)
         // SAFETY: the range is within the mapping, and the kernel writes one byte for each of its pages.
         guard mincore(UnsafeMutableRawPointer(mutating: base + start), count, &pages) == 0 else { return true }

@@ -24,4 +24,11 @@ extension FileSystem {
     func isLockedOut(_ description: Int, of node: Int, writing: Bool) -> Bool {
         !isLocal && file(node)?.locks.contains { $0.description != description && (writing || !$0.isShared) } == true
     }
+
+    /// On NFS the lack of space that a write reports may be that of any write since the last sync.
+    mutating func reportDeferredWrites(of node: Int) {
+        if isLocal { return }
+        let sequence: Int = takeSequence()
+        withFile(node) { $0.undoWrites(sequence: sequence) }
+    }
 }

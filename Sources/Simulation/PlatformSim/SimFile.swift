@@ -55,7 +55,13 @@ final class SimFile: DiskFile {
 
     func write(_ bytes: RawSpan, at offset: Int64) throws(DiskError) {
         precondition(offset >= 0)
-        let data = bytes.copyBytes()
+        do throws(DiskError) { try store(bytes.copyBytes(), at: offset) } catch {
+            if error.reason == .noSpace { disk.state.withLock { $0.reportDeferredWrites(of: node) } }
+            throw error
+        }
+    }
+
+    private func store(_ data: [UInt8], at offset: Int64) throws(DiskError) {
         try perform(.write, "write", changes: true, note: "\(path) \(offset)+\(data.count)") {
             state, disturbance throws(DiskError) in
             let sequence = state.takeSequence()

@@ -113,6 +113,16 @@ struct FileNode: Sendable {
         pending = current.size == durable.size ? [] : [FileChange(sequence: last.sequence, kind: .resize(current.size))]
     }
 
+    /// The writes since the last sync have not reached the file server, and the cache forgets them.
+    mutating func undoWrites(sequence: Int) {
+        for case .write(let offset, let bytes) in pending.map(\.kind) {
+            let shown: [UInt8] = current.read(at: offset, count: bytes.count)
+            var former: [UInt8] = (clean ?? durable).read(at: offset, count: shown.count)
+            former += repeatElement(0, count: shown.count - former.count)
+            if former != shown { write(former, at: offset, sequence: sequence) }
+        }
+    }
+
     mutating func map(_ memory: ReservedMemory, by description: Int) {
         current.forEachPage { offset, page in
             guard offset < memory.capacity else { return }

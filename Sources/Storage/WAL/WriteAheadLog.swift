@@ -81,6 +81,10 @@ public final class WriteAheadLog {
     private var unwrittenState: RecordEncoder.Mark?
     /// For the last segment, if its disk has one and the log is synced.
     private var appender: (any DiskAppender)?
+    /// The bytes before `offset` that no sync has covered; nil on a local disk. NFS reports at a later write that it
+    /// had no space for them.
+    private var unsynced: [UInt8]?
+    private var mayHaveLostUnsynced: Bool = false
     private var encoder: RecordEncoder
     private var hardState: HardState
     private var isUsable = true
@@ -116,6 +120,7 @@ public final class WriteAheadLog {
         metadata = opened.metadata
         hardState = opened.hardState
         lastIndex = opened.lastIndex
+        unsynced = disk.isLocal(directory) ? nil : []
         appender = makeAppender()
     }
 
@@ -203,15 +208,18 @@ public final class WriteAheadLog {
             if statistics.bytes == 0 { return statistics }
             try reserve(upTo: offset + Int64(statistics.bytes))
             unwrittenState = nil
+            try repeatLostWrites()
             directSince = try append(encoder.buffer)
             next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
         } catch {
+            mayHaveLostUnsynced = true
             if error.reason == .noSpace { throw .noSpace(error) }
             isUsable = false
             throw .disk(error)
         }
         offset += Int64(statistics.bytes)
         precondition(offset <= reserved, "a write beyond the allocated blocks")
+        if !(sync && options.syncs) { unsynced? += encoder.buffer }
         encoder.clear()
         let written = clock.now()
         statistics.writeDuration = written - start
@@ -219,7 +227,7 @@ public final class WriteAheadLog {
             try attempt { () throws(DiskError) in try cut(to: next) }
             statistics.isCut = true
         } else if sync && options.syncs {
-            try attempt { () throws(DiskError) in try tail.file.syncData() }
+            try attempt { () throws(DiskError) in try syncTail() }
             // Only a start reads the log. Its pages would push the backend's out of the cache.
             if offset >> 20 != (offset - Int64(statistics.bytes)) >> 20 {
                 tail.file.releaseCache(upTo: (offset >> 20) << 20)
@@ -332,7 +340,16 @@ public final class WriteAheadLog {
     private var tail: SegmentFile { segments[segments.count - 1] }
 
     private func syncTail() throws(DiskError) {
+        try repeatLostWrites()
         if options.syncs { try tail.file.syncData() }
+        unsynced?.removeAll()
+    }
+
+    private func repeatLostWrites() throws(DiskError) {
+        if mayHaveLostUnsynced, let unsynced, !unsynced.isEmpty {
+            try write(unsynced, to: tail.file, at: offset - Int64(unsynced.count))
+        }
+        mayHaveLostUnsynced = false
     }
 
     private func checkUsable() throws(WALError) {

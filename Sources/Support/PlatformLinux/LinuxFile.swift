@@ -225,9 +225,9 @@ final class LinuxFile: DiskFile {
                 return flock(descriptor, (isShared ? LOCK_SH : LOCK_EX) | LOCK_NB)
             }
             let name: String = kind == .flock ? "flock" : "fcntl"
-            // SMB reports a conflict as EACCES.
-            guard result == 0 else { throw systemError(errno == EACCES ? EAGAIN : errno, name, path) }
-            if hasLostPath(descriptor) { throw systemError(EAGAIN, name, path) }
+            // SMB reports a conflict as EACCES. At other calls its EAGAIN means that the server does not answer.
+            guard result == 0 || errno == EACCES || errno == EAGAIN else { throw lastError(name, path) }
+            if result != 0 || hasLostPath(descriptor) { throw DiskError(.locked, operation: name, path: path) }
         }
     }
 

@@ -20,7 +20,6 @@ private func reason(of number: Int32) -> DiskError.Reason {
     case ENOTDIR: .notADirectory
     case EISDIR: .isADirectory
     case ENOTEMPTY: .directoryNotEmpty
-    case EAGAIN: .locked
     case EIO: .io
     default: .system(errno: number, text: kernelText(number))
     }

@@ -38,7 +38,7 @@ private final class ThreadStart {
 /// - Parameters:
 ///   - name: shown by `top -H` and debuggers; the kernel keeps 15 bytes.
 ///   - body: owns its captures; no other thread may use them.
-/// - Throws: `.locked` (`EAGAIN`) if the process may have no more threads.
+/// - Throws: `EAGAIN` if the process may have no more threads.
 public func spawnThread(named name: String, body: sending @escaping () -> Void) throws(DiskError) -> ThreadHandle {
     let start = Unmanaged.passRetained(ThreadStart(name: name, body: body))
     var thread = pthread_t()

@@ -153,4 +153,21 @@ import Testing
         }
         #expect(try await Subprocess.run("/bin/umount", ["--lazy", directory + "/m"]).status == 0)
     }
+
+    @Test(arguments: 1...3) func aShareThatReportsAnEarlierWriteLeavesNoHole(failures: Int) throws {
+        let share = SimDisk(isLocal: false)
+        let log = try WriteAheadLog.create(
+            on: share, clock: StoppedClock(), directory: "wal", metadata: metadata, options: options)
+        try save(100, to: log)
+        for _ in 0..<2 {
+            let entry = Entry(term: Term(2), index: log.lastIndex.next(), data: [1, 2, 3])
+            try log.save(hardState: nil, entries: [entry], sync: false)
+        }
+        let written = try share.contents(of: Self.first)
+        share.inject(Fault(.write, times: failures, .fail(.noSpace)))
+        for _ in 0..<failures { #expect(throws: WALError.self) { try save(100, to: log) } }
+        try #require(try share.contents(of: Self.first) != written)
+        try save(100, to: log)
+        #expect(try open(on: share.crash(.loseUnsynced)).lastIndex == LogIndex(UInt64(4 + failures)))
+    }
 }

@@ -114,12 +114,12 @@ var targets: [Target] = [
         ]),
     layer(
         "MartletConnections", at: "Sources/Network/Connections",
-        ["MartletAdmission", nioCore, nioPosix, nioHTTP1, logging]),
+        ["MartletAdmission", "Base", "MartletPlatformLinux", nioCore, nioPosix, nioHTTP1, logging]),
     layer(
         "MartletTLS", at: "Sources/Network/TLS",
         [
             "Base", "Platform", "MartletConnections", crypto, cryptoExtras, asn1, nioCore, nioPosix, nioTLS, nioSSL,
-            logging,
+            logging, "MartletPlatformLinux",
         ]),
     layer(
         "MartletPeerTransport", at: "Sources/Network/PeerTransport",
@@ -205,6 +205,7 @@ var targets: [Target] = [
         [
             "Base", "MartletEtcdProto", protobuf, grpc, transport, nioCore, nioPosix, nioHTTP2, nioSSL, algorithms,
             logging, lifecycle, tracing, metrics, .byName(name: "MartletTLS", condition: .when(platforms: [.linux])),
+            .byName(name: "MartletConnections", condition: .when(platforms: [.linux])),
             .byName(name: "MartletPlatformLinux", condition: .when(platforms: [.linux])),
         ]),
     layer(
@@ -235,7 +236,7 @@ var targets: [Target] = [
         "MartletBackupStores", at: "Sources/Backup/BackupStores",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletStreams", "MartletOperations", "MartletBackupFormat",
-            "MartletTLS", crypto, nioCore, nioHTTP1, nioSSL,
+            "MartletConnections", "MartletTLS", crypto, nioCore, nioPosix, nioHTTP1, nioSSL,
             .product(name: "AsyncHTTPClient", package: "async-http-client"),
         ]),
     layer(
@@ -256,7 +257,7 @@ var targets: [Target] = [
         "MartletAdministration", at: "Sources/Operations/Administration",
         [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletMemberCore", "MartletClient",
-            "MartletHTTP2", protobuf, nioCore, nioPosix, nioSSL, logging,
+            "MartletConnections", "MartletHTTP2", protobuf, nioCore, nioPosix, nioSSL, logging,
         ]),
     layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",
@@ -414,7 +415,10 @@ var targets: [Target] = [
         ]),
     tests(
         "ConnectionsTests", in: "Network",
-        ["MartletConnections", "LoggingTestSupport", "TestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging]),
+        [
+            "Base", "MartletPlatformLinux", "MartletConnections", "LoggingTestSupport", "TestSupport", nioCore,
+            nioPosix, nioEmbedded, nioHTTP1, logging,
+        ]),
     tests(
         "TLSTests", in: "Network",
         [

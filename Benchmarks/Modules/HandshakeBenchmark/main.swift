@@ -74,7 +74,7 @@ func serve(_ words: Words) async throws {
         settings.trustedCAFile = authorities == "system" ? "" : authorities
     }
     let tls = try ServerTLS(
-        settings, offering: [], disk: LinuxDisk(), names: LinuxHostNames(), logger: silent)
+        settings, offering: [], disk: LinuxDisk(), logger: silent)
     let channel = try await ServerBootstrap(group: group)
         .serverChannelOption(.backlog, value: 128)
         .childChannelInitializer { channel in

@@ -1,11 +1,13 @@
 internal import AsyncHTTPClient
 internal import Dispatch
 internal import Glibc
+internal import MartletConnections
 internal import MartletOperations
 internal import MartletPlatformLinux
 internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
+internal import NIOPosix
 internal import NIOSSL
 internal import Synchronization
 
@@ -22,7 +24,29 @@ package final class HTTPTransport: Sendable {
     /// A body is written in pieces, so that its progress shows. The kernel holds about as much unsent.
     private static let pieceBytes: Int = 128 << 10
 
-    private let client: HTTPClient
+    /// The client for one host. The library takes no resolver and no exceptions from its proxy, but a fixed address.
+    private final class Route: Sendable {
+        let client: HTTPClient
+        let expiry: ContinuousClock.Instant = .now + .seconds(60)
+
+        init(for request: HTTPClient.Request, _ options: HTTPClient.Configuration) throws {
+            var options: HTTPClient.Configuration = options
+            let (host, port): (String, Int) = (request.host.filter { !"[]".contains($0) }, request.port)
+            if request.useTLS, let proxy = ForwardProxy.ofProcess, try proxy.carries(.https, to: host, port: port) {
+                options.proxy = .server(
+                    host: try ClientBootstrap.address(of: proxy.host, accepting: proxy.port), port: proxy.port,
+                    authorization: proxy.credentials.map { .basic(credentials: $0) })
+            } else {
+                options.dnsOverride[host] = try ClientBootstrap.address(of: host, accepting: port)
+            }
+            client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: options)
+        }
+
+        deinit { try? client.syncShutdown() }
+    }
+
+    private let options: HTTPClient.Configuration
+    private let routes: Mutex<[String: Route]> = Mutex([:])
 
     /// - Parameter usesTLS: without it, a machine needs no authorities.
     init(environment: [String: String], usesTLS: Bool) throws {
@@ -51,10 +75,8 @@ package final class HTTPTransport: Sendable {
             let unsent: NIOBSDSocket.Option = NIOBSDSocket.Option(rawValue: TCP_NOTSENT_LOWAT)
             return channel.setOption(.tcpOption(unsent), value: SocketOptionValue(Self.pieceBytes)).recover { _ in }
         }
-        client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: options)
+        self.options = options
     }
-
-    deinit { try? client.syncShutdown() }
 
     /// - Parameters:
     ///   - silence: how long no byte may be sent or received.
@@ -69,7 +91,13 @@ package final class HTTPTransport: Sendable {
             let request: HTTPClient.Request = try HTTPClient.Request(
                 url: url, method: method, headers: HTTPHeaders(headers.sorted(by: <).map { ($0, $1) }),
                 body: Self.body(body))
-            let task: HTTPClient.Task<Void> = client.execute(request: request, delegate: exchange)
+            let origin: String = "\(request.scheme)://\(request.host):\(request.port)"
+            let known: Route? = routes.withLock { $0[origin] }.flatMap { $0.expiry > .now ? $0 : nil }
+            let route: Route = try known ?? Route(for: request, options)
+            // After a failure the host is looked up again.
+            defer { withExtendedLifetime(route) { routes.withLock { $0[origin] = exchange.hasHead ? route : nil } } }
+            exchange.noteProgress()
+            let task: HTTPClient.Task<Void> = route.client.execute(request: request, delegate: exchange)
             let (start, ended): (ContinuousClock.Instant, DispatchSemaphore) = (.now, DispatchSemaphore(value: 0))
             task.futureResult.whenComplete { _ in ended.signal() }
             while ended.wait(timeout: .now() + .milliseconds(250)) == .timedOut {
@@ -114,14 +142,17 @@ private final class Exchange: HTTPClientResponseDelegate {
     private let progress: Mutex<ContinuousClock.Instant> = Mutex(.now)
 
     var answer: HTTPAnswer { received.withLock { $0 } }
+    var hasHead: Bool { answer.status != 0 }
     var lastProgress: ContinuousClock.Instant { progress.withLock { $0 } }
 
     init(answerBytes: Int) { self.answerBytes = answerBytes }
 
-    func didSendRequestPart(task: HTTPClient.Task<Void>, _ part: IOData) { progress.withLock { $0 = .now } }
+    func noteProgress() { progress.withLock { $0 = .now } }
+
+    func didSendRequestPart(task: HTTPClient.Task<Void>, _ part: IOData) { noteProgress() }
 
     func didReceiveHead(task: HTTPClient.Task<Void>, _ head: HTTPResponseHead) -> EventLoopFuture<Void> {
-        progress.withLock { $0 = .now }
+        noteProgress()
         let announced: Int = head.headers.first(name: "content-length").flatMap { Int($0) } ?? 0
         received.withLock { answer in
             (answer.status, answer.headers) = (head.status.code, head.headers)
@@ -131,7 +162,7 @@ private final class Exchange: HTTPClientResponseDelegate {
     }
 
     func didReceiveBodyPart(task: HTTPClient.Task<Void>, _ buffer: ByteBuffer) -> EventLoopFuture<Void> {
-        progress.withLock { $0 = .now }
+        noteProgress()
         let fits: Bool = received.withLock { answer in
             guard answer.body.count + buffer.readableBytes <= answerBytes else { return false }
             answer.body.append(contentsOf: buffer.readableBytesView)

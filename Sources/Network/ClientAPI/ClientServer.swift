@@ -116,6 +116,8 @@ public final class ClientServer: Sendable {
         let logins = Logins(authentication)
         self.logins = logins
         logins.passwords.start()
+        // NIO traps if it cannot make a thread, so that is not left to the first long range.
+        _ = rangeReaders
         let services = ServiceSet(
             group: group, member: member, limits: configuration.limits(memory),
             gatewayLimits: configuration.hasGateway ? configuration.gatewayLimits(memory) : nil, logins: logins,

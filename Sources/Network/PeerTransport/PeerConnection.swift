@@ -50,27 +50,27 @@ struct PeerConnector: Sendable {
                 .writeBufferWaterMark,
                 value: .init(low: PeerLimits.streamBufferBytes / 2, high: PeerLimits.streamBufferBytes)
             )
-            .channelInitializer { [tls] channel in
-                channel.closeOnExec()
-                let ready = address.isSecure ? tls?.ready(on: channel.eventLoop) : nil
-                return (ready ?? channel.eventLoop.makeSucceededVoidFuture()).flatMapThrowing {
-                    if case .tls(let host, _) = address {
-                        guard let tls else { throw PeerFailure.noTLS }
-                        try tls.install(on: channel, host: host)
-                    }
-                    let pipeline = channel.pipeline.syncOperations
-                    if let silence { try pipeline.addHandler(IdleStateHandler(readTimeout: silence)) }
-                    if let bodyDecoder = bodyDecoder.value { try pipeline.addHandler(bodyDecoder) }
-                    try pipeline.addHTTPClientHandlers()
-                    try pipeline.addHandler(handler.value)
+        let prepare: @Sendable (any Channel) -> EventLoopFuture<Void> = { [tls] channel in
+            channel.closeOnExec()
+            let ready = address.isSecure ? tls?.ready(on: channel.eventLoop) : nil
+            return (ready ?? channel.eventLoop.makeSucceededVoidFuture()).flatMapThrowing {
+                if case .tls(let host, _) = address {
+                    guard let tls else { throw PeerFailure.noTLS }
+                    try tls.install(on: channel, host: host)
                 }
+                let pipeline = channel.pipeline.syncOperations
+                if let silence { try pipeline.addHandler(IdleStateHandler(readTimeout: silence)) }
+                if let bodyDecoder = bodyDecoder.value { try pipeline.addHandler(bodyDecoder) }
+                try pipeline.addHTTPClientHandlers()
+                try pipeline.addHandler(handler.value)
             }
+        }
         let future: EventLoopFuture<any Channel> =
             switch address {
             case .tcp(let host, let port), .tls(let host, let port):
-                HostLookups.system.connect(
-                    source.map { bootstrap.bind(to: $0) } ?? bootstrap, to: host, port: port, on: eventLoop)
-            case .unix(let path): bootstrap.connect(unixDomainSocketPath: path)
+                (source.map { bootstrap.bind(to: $0) } ?? bootstrap)
+                    .dial(host, port: port, on: eventLoop, for: address.isSecure ? .https : nil, prepare: prepare)
+            case .unix(let path): bootstrap.channelInitializer(prepare).connect(unixDomainSocketPath: path)
             }
         future.whenComplete { done.value($0) }
     }

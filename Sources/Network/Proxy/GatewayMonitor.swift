@@ -123,7 +123,8 @@ final class GatewayMonitor: Sendable {
         run.probes.removeValue(forKey: index)?.close()
         let url: ServerURL = urls[index]
         var settings: ClientConfiguration = ClientConfiguration()
-        settings.connectTimeout = Self.probeTime
+        // A probe takes the way of the gateway's clients.
+        (settings.connectTimeout, settings.takesProxy) = (Self.probeTime, false)
         GRPCClientConnection.connect(host: url.host, port: url.port, group: run.loop, configuration: settings)
             .assumeIsolated().whenComplete { result in
                 switch result {

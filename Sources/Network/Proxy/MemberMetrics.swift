@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletConnections
 internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
@@ -34,7 +35,8 @@ final class MemberMetrics {
 
     private func page(at url: ServerURL) -> EventLoopFuture<String?> {
         let tls = url.isSecure ? endpoints.http1TLS : nil
-        let bootstrap = ClientBootstrap(group: loop).connectTimeout(Self.timeout).channelInitializer { channel in
+        let bootstrap = ClientBootstrap(group: loop).connectTimeout(Self.timeout)
+        let prepare: @Sendable (any Channel) -> EventLoopFuture<Void> = { channel in
             (tls?.ready(on: channel.eventLoop) ?? channel.eventLoop.makeSucceededVoidFuture()).flatMapThrowing {
                 try tls?.install(on: channel, host: url.host)
                 try channel.pipeline.syncOperations.addHTTPClientHandlers()
@@ -42,7 +44,8 @@ final class MemberMetrics {
         }
         let connected =
             url.isUnixSocket
-            ? bootstrap.connect(unixDomainSocketPath: url.host) : bootstrap.connect(host: url.host, port: url.port)
+            ? bootstrap.channelInitializer(prepare).connect(unixDomainSocketPath: url.host)
+            : bootstrap.dial(url.host, port: url.port, on: loop, for: url.isSecure ? .https : nil, prepare: prepare)
         return connected.flatMap { channel in
             let page = channel.eventLoop.makePromise(of: String?.self)
             do {

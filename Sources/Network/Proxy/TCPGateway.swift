@@ -27,7 +27,7 @@ package final class TCPGateway: Sendable {
             guard url.isSecure else { throw ValueError("it does not use TLS") }
             try await tls.ready(on: loop).get()
             let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TCPGateway.connectTimeout)
-            try await HostLookups.system.connect(bootstrap, to: url.host, port: url.port, on: loop).flatMap { channel in
+            try await bootstrap.dial(url.host, port: url.port, on: loop).flatMap { channel in
                 let verified: EventLoopPromise<Void> = loop.makePromise()
                 // A channel that has closed already gives its handlers no event.
                 channel.closeFuture.whenComplete { _ in verified.fail(ChannelError.eof) }
@@ -93,7 +93,7 @@ package final class TCPGateway: Sendable {
         let url: ServerURL = targets[index].url
         let bootstrap: ClientBootstrap = ClientBootstrap(group: client.eventLoop).connectTimeout(Self.connectTimeout)
             .channelOption(.autoRead, value: false).channelOption(.allowRemoteHalfClosure, value: true)
-        HostLookups.system.connect(bootstrap, to: url.host, port: url.port, on: client.eventLoop)
+        bootstrap.dial(url.host, port: url.port, on: client.eventLoop)
             .assumeIsolated().whenComplete { [self] result in
                 switch result {
                 case .failure(let error):

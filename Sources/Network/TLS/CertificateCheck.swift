@@ -1,9 +1,7 @@
 internal import Base
-internal import Dispatch
-internal import NIOCore
+package import MartletPlatformLinux
+package import NIOCore
 internal import NIOSSL
-package import Platform
-internal import Synchronization
 
 /// Further checks of the peer's certificate after it has been verified. The rules are etcd's.
 struct CertificateCheck: Sendable {
@@ -13,12 +11,12 @@ struct CertificateCheck: Sendable {
     /// Never treated as revoked: serial numbers are only compared for certificates that these have issued.
     var authorities: [NIOSSLCertificate] = []
     /// nil when certificates need not match the address of the connection.
-    private let names: (any HostNames)?
+    private let names: NameService?
     /// Name or address for which the certificate must be valid; nil for any. NIOSSL's own comparison is laxer than
     /// Go's: a certificate for the address that was connected to passes for every name.
     var host: String?
 
-    init(_ settings: TLSSettings, revoked: Reloading<RevocationList>?, names: (any HostNames)?) {
+    init(_ settings: TLSSettings, revoked: Reloading<RevocationList>?, names: NameService?) {
         commonNames = settings.allowedCommonNames
         hostNames = settings.allowedHostNames
         self.revoked = revoked
@@ -61,35 +59,14 @@ struct CertificateCheck: Sendable {
                 throw TLSHandshakeError(
                     "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
             }
-            return Self.lookUp(on: eventLoop) {
-                guard found.belongs(to: host, by: names) else {
+            return found.belongs(to: host, by: names, on: eventLoop).flatMapThrowing { belongs in
+                guard belongs else {
                     throw TLSHandshakeError("tls: \"\(host)\" does not match any of DNSNames \(found.dnsNames)")
                 }
             }
         } catch {
             return eventLoop.makeFailedFuture(error)
         }
-    }
-
-    /// DNS lookups that block at once, each on a thread of its own: one peer's slow name must not delay another's.
-    private static let lookupLimit = 64
-    private static let lookups = Atomic(0)
-
-    private static func lookUp(
-        on eventLoop: any EventLoop, _ body: @escaping @Sendable () throws -> Void
-    ) -> EventLoopFuture<Void> {
-        let done = eventLoop.makePromise(of: Void.self)
-        guard lookups.add(1, ordering: .relaxed).newValue <= lookupLimit else {
-            lookups.subtract(1, ordering: .relaxed)
-            done.fail(TLSHandshakeError("tls: too many certificates wait for DNS"))
-            return done.futureResult
-        }
-        DispatchQueue(label: "lookup").async {
-            let result = Result(catching: body)
-            lookups.subtract(1, ordering: .relaxed)
-            done.completeWith(result)
-        }
-        return done.futureResult
     }
 
     /// By bytes: strings that are equal as Unicode may name different holders.
@@ -105,17 +82,36 @@ extension CertificateNames {
     /// It names neither hosts nor addresses.
     var isValidEverywhere: Bool { dnsNames.isEmpty && addresses.isEmpty }
 
-    /// Whether one of the names belongs to the host, by the host's own name or by the addresses of the name. Names with
-    /// `*` are only compared with the host's own name. Blocks on DNS lookups.
-    package func belongs(to host: String, by service: some HostNames) -> Bool {
-        if var own = service.name(of: host), own.utf8.allSatisfy({ $0 < 0x80 }) {
-            if own.hasSuffix(".") { own.removeLast() }
-            for name in dnsNames {
-                if name == own || (name.hasPrefix("*.") && own.hasSuffix(name.dropFirst())) { return true }
+    /// Of one certificate at a time, since each takes a thread.
+    private static let mostLookups: Int = 16
+
+    /// Whether one of the names belongs to the host, by the host's own names or by the addresses of the name. Names
+    /// with `*` are only compared with the host's own. The first answer that fits decides.
+    package func belongs(to host: String, by service: NameService, on loop: any EventLoop) -> EventLoopFuture<Bool> {
+        let verdict: EventLoopPromise<Bool> = loop.makePromise()
+        @Sendable func ask(_ lookups: SharedLookups<[String]>, _ name: String) -> EventLoopFuture<[String]> {
+            let answer: EventLoopPromise<[String]> = loop.makePromise()
+            lookups.ask(name) { answer.succeed((try? $0.get()) ?? []) }
+            return answer.futureResult
+        }
+        let plain: [String] = dnsNames.filter { !$0.hasPrefix("*.") }
+        @Sendable func resolve(_ index: Int) -> EventLoopFuture<Bool> {
+            guard index < plain.count else { return loop.makeSucceededFuture(false) }
+            return ask(service.addresses, plain[index]).flatMap { found in
+                found.contains { Self.address($0) == Self.address(host) }
+                    ? loop.makeSucceededFuture(true) : resolve(index + Self.mostLookups)
             }
         }
-        return dnsNames.contains { name in
-            !name.hasPrefix("*.") && service.addresses(of: name).contains { Self.address($0) == Self.address(host) }
-        }
+        let answers: [EventLoopFuture<Bool>] =
+            [ask(service.names, host).map { $0.contains(where: covers) }] + (0..<Self.mostLookups).map(resolve)
+        EventLoopFuture.andAllComplete(answers.map { $0.map { if $0 { verdict.succeed(true) } } }, on: loop)
+            .whenComplete { _ in verdict.succeed(false) }
+        return verdict.futureResult
+    }
+
+    private func covers(_ hostName: String) -> Bool {
+        let own: Substring = hostName.dropLast(hostName.hasSuffix(".") ? 1 : 0)
+        return own.utf8.allSatisfy { $0 < 0x80 }
+            && dnsNames.contains { $0 == own || ($0.hasPrefix("*.") && own.hasSuffix($0.dropFirst())) }
     }
 }

@@ -1,4 +1,5 @@
 package import Logging
+package import MartletPlatformLinux
 package import NIOCore
 internal import NIOSSL
 package import Platform
@@ -7,7 +8,7 @@ internal import Synchronization
 /// The server side of TLS: etcd's rules for certificates, and files that are read again when they have been replaced.
 ///
 /// ```swift
-/// let tls = try ServerTLS(settings, offering: ["h2"], disk: LinuxDisk(), names: LinuxHostNames(), logger: logger)
+/// let tls = try ServerTLS(settings, offering: ["h2"], disk: LinuxDisk(), logger: logger)
 /// // in the initializer of an accepted channel, before other handlers:
 /// try tls.install(on: channel)
 /// ```
@@ -35,7 +36,7 @@ package final class ServerTLS: Sendable {
     /// - Throws: when settings or files cannot be used.
     package init(
         _ settings: TLSSettings, offering protocols: [String], disk: any StampingDisk,
-        system: SystemAuthorities? = nil, names: any HostNames, logger: Logger,
+        system: SystemAuthorities? = nil, names: NameService = .system, logger: Logger,
         now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {
         try settings.validate()

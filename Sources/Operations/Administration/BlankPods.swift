@@ -1,3 +1,4 @@
+internal import MartletConnections
 internal import NIOCore
 internal import NIOPosix
 
@@ -26,12 +27,15 @@ package enum BlankPods {
     }
 
     package static func isBlank(_ host: String) async -> Bool {
-        let connection: NIOAsyncChannel<ByteBuffer, Never>? = try? await ClientBootstrap(
-            group: .singletonMultiThreadedEventLoopGroup
-        ).connectTimeout(patience).connect(host: host, port: port) { channel in
-            channel.eventLoop.scheduleTask(in: patience) { channel.close(promise: nil) }
-            return channel.eventLoop.makeCompletedFuture { try NIOAsyncChannel(wrappingChannelSynchronously: channel) }
-        }
+        let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
+        // On the loop, so that the reader is there before the first bytes.
+        let connection: NIOAsyncChannel<ByteBuffer, Never>? = try? await loop.flatSubmit {
+            ClientBootstrap(group: loop).connectTimeout(patience).dial(host, port: port, on: loop).flatMapThrowing {
+                channel in
+                loop.scheduleTask(in: patience) { channel.close(promise: nil) }
+                return try NIOAsyncChannel<ByteBuffer, Never>(wrappingChannelSynchronously: channel)
+            }
+        }.get()
         // The address may have passed to another pod.
         let answer: [UInt8]? = try? await connection?.executeThenClose { inbound, _ in
             var bytes: [UInt8] = []

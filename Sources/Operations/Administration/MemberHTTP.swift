@@ -1,6 +1,7 @@
 internal import Base
 internal import Logging
 package import MartletClient
+internal import MartletConnections
 internal import NIOCore
 internal import NIOPosix
 internal import NIOSSL
@@ -74,19 +75,23 @@ package struct MemberHTTP: Sendable {
     private func exchange(_ request: String, _ tls: EtcdClient.TLS, within timeout: Duration) async throws -> Received {
         let secure = try security(tls, offering: [])
         let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
-        let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TimeAmount(settings.timeout))
-        let prepare: @Sendable (any Channel) -> EventLoopFuture<EventLoopFuture<Received>> = { channel in
-            channel.eventLoop.makeCompletedFuture {
+        let prepare: @Sendable (any Channel) -> EventLoopFuture<Void> = { channel in
+            loop.makeCompletedFuture {
                 try secure?(channel)
-                let reader: Reader = Reader(request, timeout: TimeAmount(timeout), on: channel.eventLoop)
-                try channel.pipeline.syncOperations.addHandler(reader)
-                return reader.result.futureResult
+                try channel.pipeline.syncOperations.addHandler(Reader(request, timeout: TimeAmount(timeout), on: loop))
             }
         }
-        return try await
-            (url.isUnixSocket
-            ? bootstrap.connect(unixDomainSocketPath: url.host, channelInitializer: prepare)
-            : bootstrap.connect(host: url.host, port: url.port, channelInitializer: prepare)).get()
+        // On the loop, so that the reader is found before the connection can end.
+        return try await loop.flatSubmit { () -> EventLoopFuture<Received> in
+            let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TimeAmount(settings.timeout))
+            // The way of the client's gRPC, which is known to lead to the member.
+            let connected: EventLoopFuture<any Channel> =
+                url.isUnixSocket
+                ? bootstrap.channelInitializer(prepare).connect(unixDomainSocketPath: url.host)
+                : bootstrap.dial(url.host, port: url.port, on: loop, for: .grpc, prepare: prepare)
+            return connected.flatMapThrowing { try $0.pipeline.syncOperations.handler(type: Reader.self).result }
+                .flatMap { $0.futureResult }
+        }.get()
     }
 
     private struct Received: Sendable {

@@ -20,7 +20,6 @@ struct MemberTLS {
     /// - Throws: `TLSSetupError`, or `DiskError` when a certificate cannot be generated.
     init(_ configuration: ServerConfiguration, logger: Logger) throws {
         let disk = LinuxDisk()
-        let names = LinuxHostNames()
         let system = SystemAuthorities(disk: disk, environment: ProcessInfo.processInfo.environment)
         let client = try Self.withOwnCertificate(
             configuration.clientTLS, configuration.clientSecurity, kind: "client",
@@ -31,7 +30,7 @@ struct MemberTLS {
         func server(_ settings: TLSSettings, _ urls: [ServerURL], _ protocols: [String]) throws -> ServerTLS? {
             guard urls.contains(where: \.isSecure) else { return nil }
             return try ServerTLS(
-                settings, offering: protocols, disk: disk, system: system, names: names, logger: logger)
+                settings, offering: protocols, disk: disk, system: system, logger: logger)
         }
         clients = try server(
             client, configuration.listenClientURLs,

@@ -1,5 +1,6 @@
 import Dispatch
 import MartletConnections
+import MartletPlatformLinux
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -9,16 +10,14 @@ import Testing
 @Suite struct HostLookupTests {
     private let loop = MultiThreadedEventLoopGroup.singleton.next()
 
-    private struct Silence: Error {}
-
     private final class Names: Sendable {
         let asked = Mutex<[String]>([])
         let answer = DispatchSemaphore(value: 0)
     }
 
-    private func connect(_ lookups: HostLookups, _ host: String, _ port: Int) -> EventLoopFuture<any Channel> {
-        lookups.connect(
-            ClientBootstrap(group: loop).connectTimeout(TimeAmount(patience)), to: host, port: port, on: loop)
+    private func connect(_ lookups: NameService, _ host: String, _ port: Int) -> EventLoopFuture<any Channel> {
+        ClientBootstrap(group: loop).connectTimeout(TimeAmount(patience)).dial(
+            host, port: port, on: loop, names: lookups)
     }
 
     private func withPort(_ body: (Int) async throws -> Void) async throws {
@@ -29,19 +28,20 @@ import Testing
 
     @Test func silentNamesDelayNoOtherHost() async throws {
         let names = Names()
-        let lookups = HostLookups { host, port in
+        let addresses = SharedLookups<[String]>(deadline: patience) { host in
             names.asked.withLock { $0.append(host) }
-            if host == "alive" { return [try SocketAddress(ipAddress: "127.0.0.1", port: port)] }
+            if host == "alive" { return .success(["127.0.0.1"]) }
             names.answer.wait()
-            throw Silence()
+            return .failure(NameServiceError(name: host, reason: "silence"))
         }
+        let lookups = NameService(addresses: addresses, names: addresses)
         try await withPort { port in
             let dead = (0..<8).map { "dead\($0)" }
             let attempts = (dead + dead).map { connect(lookups, $0, port) }
-            for host in ["127.0.0.1", "alive", "alive"] { try await connect(lookups, host, port).get().close() }
+            for host in ["127.0.0.1", "alive"] { try await connect(lookups, host, port).get().close() }
             for _ in attempts { names.answer.signal() }
             for attempt in attempts { await #expect(throws: NIOConnectionError.self) { try await attempt.get() } }
-            #expect(names.asked.withLock { $0.sorted() } == ["alive", "alive"] + dead)
+            #expect(names.asked.withLock { $0.sorted() } == ["alive"] + dead)
         }
     }
 

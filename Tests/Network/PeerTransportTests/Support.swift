@@ -151,7 +151,7 @@ final class TestPeer {
             diskThreads: Self.diskThreads,
             snapshotBytesPerSecond: snapshotBytesPerSecond,
             listenTLS: try security.map {
-                try ServerTLS($0, offering: [], disk: LinuxDisk(), names: LinuxHostNames(), logger: logger)
+                try ServerTLS($0, offering: [], disk: LinuxDisk(), logger: logger)
             }, dialTLS: try dialling ?? security.map { try ClientTLS($0, disk: LinuxDisk(), logger: logger) },
             source: source,
             servesDatabaseInsecurely: servesDatabaseInsecurely)

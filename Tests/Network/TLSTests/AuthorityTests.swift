@@ -136,7 +136,7 @@ import Testing
             let settings = files.settings(try pair("of-middle", files), authority: try joined("middle", files))
             let server = try await EchoServer(
                 ServerTLS(
-                    settings, offering: [], disk: LinuxDisk(), names: LinuxHostNames(), logger: .silent,
+                    settings, offering: [], disk: LinuxDisk(), logger: .silent,
                     now: { days.now() }))
             let dialer = try ClientTLS(settings, disk: LinuxDisk(), logger: .silent, now: { days.now() })
             let (otherServer, otherDialer) = (try await echoServer(settings), try client(settings))

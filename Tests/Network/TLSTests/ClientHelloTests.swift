@@ -146,7 +146,7 @@ import Testing
     @Test func nothingIsLostAroundTheFirstMessage() async throws {
         try await TLSFiles.with("the first message of TLS") { files in
             let tls = try ServerTLS(
-                files.settings(), offering: [], disk: LinuxDisk(), names: LinuxHostNames(), logger: .silent)
+                files.settings(), offering: [], disk: LinuxDisk(), logger: .silent)
             let secure = Mutex<[Bool]>([])
             let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
                 .childChannelInitializer { channel in
@@ -201,7 +201,7 @@ import Testing
     @Test func earlyBytesAreLimited() async throws {
         try await TLSFiles.with("bytes before the first message") { files in
             let tls = try ServerTLS(
-                files.settings(), offering: [], disk: LinuxDisk(), names: LinuxHostNames(), logger: .silent)
+                files.settings(), offering: [], disk: LinuxDisk(), logger: .silent)
             let loop = MultiThreadedEventLoopGroup.singleton.next()
             let written = loop.makePromise(of: Void.self)
             let server = try await ServerBootstrap(group: loop)

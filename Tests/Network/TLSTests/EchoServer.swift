@@ -112,7 +112,7 @@ func withConnection<R>(
 }
 
 func echoServer(
-    _ settings: TLSSettings, system: SystemAuthorities? = nil, names: any HostNames = LinuxHostNames()
+    _ settings: TLSSettings, system: SystemAuthorities? = nil, names: NameService = .system
 ) async throws -> EchoServer {
     try await EchoServer(
         ServerTLS(settings, offering: ["h2"], disk: LinuxDisk(), system: system, names: names, logger: .silent))
@@ -120,4 +120,12 @@ func echoServer(
 
 func client(_ settings: TLSSettings, system: SystemAuthorities? = nil) throws -> ClientTLS {
     try ClientTLS(settings, disk: LinuxDisk(), system: system, logger: .silent)
+}
+
+extension NameService {
+    /// Fixed answers: the addresses of names, and the names of addresses.
+    init(_ answers: [String: [String]]) {
+        let lookups = SharedLookups<[String]> { .success(answers[$0] ?? []) }
+        self.init(addresses: lookups, names: lookups)
+    }
 }

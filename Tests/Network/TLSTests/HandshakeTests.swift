@@ -168,18 +168,14 @@ import Testing
         }
     }
 
-    private struct Names: HostNames {
-        func addresses(of name: String) -> [String] { name == "here.example" ? ["127.0.0.1"] : [] }
-        func name(of address: String) -> String? { nil }
-    }
-
     @Test(arguments: [
         (["IP:127.0.0.1"], true), (["IP:10.0.0.1"], false), ([], true), (["DNS:here.example"], true),
         (["DNS:there.example"], false), (["IP:10.0.0.1", "DNS:here.example"], true),
     ])
     func addressesAreChecked(_ names: [String], _ passes: Bool) async throws {
         try await TLSFiles.with("addresses of clients") { files in
-            let server = try await echoServer(files.settings { $0.checksClientAddress = true }, names: Names())
+            let server = try await echoServer(
+                files.settings { $0.checksClientAddress = true }, names: NameService(["here.example": ["127.0.0.1"]]))
             let client = try client(files.settings(try await files.authority.issue("c", commonName: "c", names: names)))
             if passes {
                 #expect(try await talk(to: server.port, client) == "hello")
@@ -290,7 +286,7 @@ import Testing
                 change(&settings)
                 do {
                     _ = try ServerTLS(
-                        settings, offering: [], disk: LinuxDisk(), names: LinuxHostNames(), logger: .silent)
+                        settings, offering: [], disk: LinuxDisk(), logger: .silent)
                     Issue.record("accepted: \(words)")
                 } catch {
                     for word in words { #expect("\(error)".contains(word), "\(error)") }

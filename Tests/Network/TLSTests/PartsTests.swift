@@ -1,5 +1,7 @@
+import MartletPlatformLinux
 import MartletTLS
 import NIOCore
+import NIOPosix
 import Platform
 import Testing
 
@@ -35,18 +37,15 @@ import Testing
         #expect(HandshakeFailure.text(IOError(errnoCode: 104, reason: "read")) == "connection reset by peer")
     }
 
-    /// A name service with fixed answers.
-    private struct Names: HostNames {
-        func addresses(of name: String) -> [String] { name == "m1.example" ? ["10.0.0.9", "10.0.0.1"] : [] }
-        func name(of address: String) -> String? { address == "10.0.0.2" ? "m2.example." : nil }
-    }
-
     @Test(arguments: [
         ("10.0.0.1", ["m1.example"], true), ("10.0.0.2", ["m1.example"], false), ("10.0.0.2", ["m2.example"], true),
         ("10.0.0.2", ["*.example"], true), ("10.0.0.1", ["*.example"], false), ("10.0.0.2", [], false),
+        ("10.0.0.1", (1...40).reversed().map { "m\($0).example" }, true),
     ])
-    func namesOfAddresses(_ host: String, _ dnsNames: [String], _ belongs: Bool) {
-        #expect(CertificateNames(dnsNames: dnsNames).belongs(to: host, by: Names()) == belongs)
+    func namesOfAddresses(_ host: String, _ dnsNames: [String], _ belongs: Bool) async throws {
+        let names = NameService(["m1.example": ["10.0.0.9", "10.0.0.1"], "10.0.0.2": ["m2.other", "m2.example."]])
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        #expect(try await CertificateNames(dnsNames: dnsNames).belongs(to: host, by: names, on: loop).get() == belongs)
     }
 
     @Test func cipherSuites() throws {

@@ -39,7 +39,7 @@ extension ReloadRetryTests {
             let list = try await files.authority.revoke([], file: "list")
             let disk = RefusingDisk()
             let tls = try ServerTLS(
-                files.settings { $0.revocationListFile = list }, offering: [], disk: disk, names: LinuxHostNames(),
+                files.settings { $0.revocationListFile = list }, offering: [], disk: disk,
                 logger: .silent)
             let server = try await EchoServer(tls)
             _ = try await files.authority.revoke([], file: "list")

@@ -19,8 +19,6 @@ enum CodeRules {
         "Sources/Support/Base/ByteOrder.swift",
         // The protocol's `base` is what a mapping is.
         "Sources/Support/Platform/Disk.swift",
-        // The list that getaddrinfo returns.
-        "Sources/Network/Connections/HostLookups.swift",
         // The address of a socket.
         "Sources/Network/Connections/PortReservation.swift", "Sources/Network/ClientAPI/Audit/CallOrigin.swift",
         // The descriptor of a channel.

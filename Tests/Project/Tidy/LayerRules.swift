@@ -15,7 +15,7 @@ enum LayerRules {
         "Admission": [],
         "Platform": ["Base", "Synchronization"],
         "PlatformLinux": [
-            "Base", "Platform", "CCrypt", "CResolv", "CMalloc", "CFileSystem", "Glibc", "Synchronization",
+            "Base", "Platform", "CCrypt", "CResolv", "CMalloc", "CFileSystem", "Dispatch", "Glibc", "Synchronization",
         ],
         // The memory behind a simulated mapping is reserved as a real one is.
         "PlatformSim": ["Base", "Platform", "PlatformLinux", "Synchronization"],
@@ -45,10 +45,12 @@ enum LayerRules {
             "Integrity",
             "Auth", "Membership", "Apply", "MemberCore", "EtcdProto", "Logging", "Synchronization",
         ],
-        "Connections": sockets.union(["Admission", "Dispatch", "Glibc", "Logging", "Synchronization"]),
+        "Connections": sockets.union([
+            "Admission", "Base", "PlatformLinux", "FoundationEssentials", "Glibc", "Logging", "Synchronization",
+        ]),
         "TLS": sockets.union([
             "Base", "Platform", "Connections", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "_CryptoExtras", "Dispatch",
-            "Glibc", "Logging", "Synchronization",
+            "PlatformLinux", "Glibc", "Logging", "Synchronization",
         ]),
         "PeerTransport": sockets.union([
             "Base", "Platform", "RaftCore", "RaftProto", "Backend", "Integrity", "Membership", "MemberCore",
@@ -98,11 +100,11 @@ enum LayerRules {
             "Checkers", "ClusterSimulation", "Simulation", "TestSupport", "ArgumentParser", "Foundation",
             "Synchronization",
         ],
-        // It uses TLS and PlatformLinux on Linux alone.
+        // It uses Connections, TLS and PlatformLinux on Linux alone.
         "MartletClient": [
             "Base", "EtcdProto", "SwiftProtobuf", "GRPCCore", "GRPCNIOTransportHTTP2Posix", "AsyncAlgorithms",
             "NIOCore", "NIOSSL", "Logging", "ServiceLifecycle", "Synchronization", "FoundationEssentials", "Foundation",
-            "NIOPosix", "NIOHTTP2", "Tracing", "CoreMetrics", "TLS", "PlatformLinux",
+            "NIOPosix", "NIOHTTP2", "Tracing", "CoreMetrics", "Connections", "TLS", "PlatformLinux",
         ],
         "MartletClientConfiguration": ["MartletClient", "Configuration"],
         "MartletTesting": ["MartletClient", "MartletServer", "Logging", "FoundationEssentials"],
@@ -114,7 +116,7 @@ enum LayerRules {
         ]),
         "Administration": [
             "Base", "EtcdProto", "Usage", "Membership", "MemberCore", "MartletClient", "SwiftProtobuf", "NIOCore",
-            "NIOPosix", "NIOSSL", "HTTP2", "Logging", "FoundationEssentials", "Glibc", "Synchronization",
+            "NIOPosix", "NIOSSL", "Connections", "HTTP2", "Logging", "FoundationEssentials", "Glibc", "Synchronization",
         ],
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
@@ -128,7 +130,7 @@ enum LayerRules {
         ],
         "BackupStores": [
             "Base", "Platform", "PlatformLinux", "Streams", "Operations", "BackupFormat", "AsyncHTTPClient", "Crypto",
-            "TLS", "NIOCore", "NIOHTTP1", "NIOSSL", "Dispatch", "Glibc",
+            "Connections", "TLS", "NIOCore", "NIOPosix", "NIOHTTP1", "NIOSSL", "Dispatch", "Glibc",
             "FoundationEssentials", "Synchronization",
         ],
         "BackupRestoring": [

@@ -1,4 +1,5 @@
 import Base
+import Dispatch
 import MartletPlatformLinux
 import Testing
 
@@ -23,7 +24,7 @@ import Testing
             // An alias on the way, and a target that points into the question.
             (5, name("x")), (33, [1, 0, 2, 0, 255, 255, 1, 98, 0xC0, 20]),
         ])
-        let records = try #require(NameService.records(in: bytes[...]))
+        let records = try #require(SystemLookups.records(in: bytes[...]))
         #expect(
             records == [
                 ServiceRecord(priority: 1, weight: 2, port: 2380, target: "a.test"),
@@ -33,13 +34,15 @@ import Testing
 
     @Test func refusesWhatIsNoAnswer() {
         let whole = message([(33, [0, 1, 0, 2, 9, 76] + name("a", "test"))])
-        #expect(NameService.records(in: whole[...])?.count == 1)
-        for count in 0..<whole.count { #expect(NameService.records(in: whole.prefix(count)) == nil, "\(count) bytes") }
-        #expect(NameService.records(in: message([], announced: 1)[...]) == nil)
+        #expect(SystemLookups.records(in: whole[...])?.count == 1)
+        for count in 0..<whole.count {
+            #expect(SystemLookups.records(in: whole.prefix(count)) == nil, "\(count) bytes")
+        }
+        #expect(SystemLookups.records(in: message([], announced: 1)[...]) == nil)
         // Data that is too short, and a target that points at itself.
-        #expect(NameService.records(in: message([(33, [0, 1, 0, 2, 9, 76])])[...]) == nil)
+        #expect(SystemLookups.records(in: message([(33, [0, 1, 0, 2, 9, 76])])[...]) == nil)
         let loop = message([(33, [0, 1, 0, 2, 9, 76, 0xC0, 48])])
-        #expect(NameService.records(in: loop[...]) == nil, "\(loop.count)")
+        #expect(SystemLookups.records(in: loop[...]) == nil, "\(loop.count)")
     }
 
     /// Nothing that a server sends may trap.
@@ -52,11 +55,38 @@ import Testing
             let i = Int.random(in: 0..<bytes.count, using: &random)
             bytes[i] = UInt8.random(in: 0...255, using: &random)
         }
-        for record in NameService.records(in: bytes[...]) ?? [] { #expect(record.target.utf8.count <= 1025) }
+        for record in SystemLookups.records(in: bytes[...]) ?? [] { #expect(record.target.utf8.count <= 1025) }
     }
 
     @Test func addressesStandForThemselves() throws {
         #expect(try NameService.address(of: "127.0.0.1") == "127.0.0.1")
         #expect(try NameService.address(of: "::1") == "::1")
+    }
+
+    @Test func readsAllNamesOfAnAddress() {
+        let bytes = message([(12, name("a", "test")), (12, name("x.peer", "test")), (12, name("b", "peer", "test"))])
+        #expect(SystemLookups.names(in: bytes[...]) == ["a.test", "b.peer.test"])
+        let hosts = Array("#10.0.0.1 no\n10.0.0.1\ta b # c\r\n10.0.0.11 d\n\n ::ffff:10.0.0.1 e\r\n0:0::1 f".utf8)
+        #expect(SystemLookups.names(of: "10.0.0.1", inHosts: hosts) == ["a", "b", "e"])
+        #expect(SystemLookups.names(of: "::1", inHosts: hosts) == ["f"])
+        #expect(SystemLookups.reverseName(of: "10.0.2.1") == "1.2.0.10.in-addr.arpa.")
+        let zeros = String(repeating: "0.", count: 26)
+        #expect(SystemLookups.reverseName(of: "fd00::1a") == "a.1.\(zeros)0.0.d.f.ip6.arpa.")
+    }
+
+    @Test func aLateAnswerServesTheNextTry() async throws {
+        let answer = DispatchSemaphore(value: 0)
+        let lookups = SharedLookups<Int>(deadline: .seconds(2)) { _ in
+            answer.wait()
+            return .success(1)
+        }
+        func ask() async -> Int? {
+            await withCheckedContinuation { reply in lookups.ask("a") { reply.resume(returning: try? $0.get()) } }
+        }
+        #expect(await ask() == nil)
+        answer.signal()
+        #expect(await ask() == 1)
+        #expect(await ask() == 1)
+        answer.signal()
     }
 }

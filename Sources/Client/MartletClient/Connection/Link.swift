@@ -4,6 +4,10 @@ internal import GRPCNIOTransportHTTP2Posix
 internal import NIOCore
 internal import Synchronization
 
+#if os(Linux)
+    internal import MartletConnections
+#endif
+
 /// A gRPC client for one address, which decides on TLS and on the name that the certificate must have. It connects
 /// again by itself, and may for a moment have two connections.
 final class Link: Sendable {
@@ -45,6 +49,17 @@ final class Link: Sendable {
         // A socket is named as `host:port`.
         let socket = url.host.split(separator: "/").last?.prefix { $0 != ":" }
         let host = configuration.tls?.serverName ?? (url.isUnixSocket ? String(socket ?? "") : url.host)
+        var (target, resolvers): (any ResolvableTarget, NameResolverRegistry) = (Self.target(url), .defaults)
+        #if os(Linux)
+            let proxy: ForwardProxy? = try ForwardProxy.ofProcess.flatMap {
+                try !url.isUnixSocket && $0.carries(.grpc, to: url.host, port: url.port) ? $0 : nil
+            }
+            if proxy != nil || target is ResolvableTargets.DNS {
+                target = HostTarget(
+                    host: proxy?.host ?? url.host, port: proxy?.port ?? url.port, authority: url.address)
+                resolvers.registerFactory(HostTarget.Factory())
+            }
+        #endif
         settings.channelDebuggingCallbacks.onCreateTCPConnection = { [record] channel in
             channel.eventLoop.submit {
                 let keepalive = Keepalive(configuration) { event in
@@ -61,11 +76,14 @@ final class Link: Sendable {
                 }
                 try channel.pipeline.syncOperations.addHandler(keepalive, position: .first)
                 try handshake?(channel, host)
+                #if os(Linux)
+                    try proxy?.tunnel(channel, to: url.host, port: url.port)
+                #endif
             }
         }
         transport = try Transport(
-            target: Self.target(url), transportSecurity: handshake == nil ? .plaintext : .customSecure,
-            config: settings,
+            target: target, transportSecurity: handshake == nil ? .plaintext : .customSecure,
+            config: settings, resolverRegistry: resolvers,
             eventLoopGroup: executor.loop)
         self.executor = executor
         grpc = GRPCClient(transport: transport)

@@ -171,6 +171,6 @@ struct ProxyProcess {
         try settings.validate()
         if (settings.certificateFile + settings.keyFile + settings.trustedCAFile).isEmpty { return nil }
         return try ServerTLS(
-            settings, offering: protocols, disk: LinuxDisk(), system: system, names: LinuxHostNames(), logger: logger)
+            settings, offering: protocols, disk: LinuxDisk(), system: system, logger: logger)
     }
 }

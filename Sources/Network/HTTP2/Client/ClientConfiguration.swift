@@ -20,6 +20,8 @@ public struct ClientConfiguration: Sendable {
     public var maxWriteBytes = 256 << 10
 
     public var connectTimeout = TimeAmount.seconds(5)
+    /// Whether `HTTPS_PROXY` applies.
+    package var takesProxy: Bool = true
     /// The client pings after this time without received data; nil: never. etcd's servers allow one ping in 5 s, and
     /// only while a call is open; this client pings only then, too.
     public var keepaliveInterval: TimeAmount?

@@ -25,7 +25,12 @@ public final class GRPCClientConnection: Sendable {
         host: String, port: Int, group: any EventLoopGroup, configuration: ClientConfiguration = ClientConfiguration()
     ) -> EventLoopFuture<GRPCClientConnection> {
         let authority = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
-        return open(bootstrap(group, configuration).connect(host: host, port: port), authority, configuration)
+        let loop: any EventLoop = group.next()
+        let channel: EventLoopFuture<any Channel> = bootstrap(loop, configuration)
+            .dial(host, port: port, on: loop, for: configuration.takesProxy ? .grpc : nil) {
+                prepare($0, configuration)
+            }
+        return open(channel, authority, configuration)
     }
 
     /// Connects to a Unix domain socket.
@@ -94,10 +99,12 @@ public final class GRPCClientConnection: Sendable {
             .connectTimeout(configuration.connectTimeout)
             .channelOption(.maxMessagesPerRead, value: 4)
             .channelOption(.writeBufferWaterMark, value: .init(low: 64 << 10, high: 256 << 10))
-            .channelInitializer { channel in
-                channel.closeOnExec()
-                return channel.eventLoop.makeCompletedFuture { try configuration.secure?(channel) }
-            }
+            .channelInitializer { prepare($0, configuration) }
+    }
+
+    private static func prepare(_ channel: any Channel, _ configuration: ClientConfiguration) -> EventLoopFuture<Void> {
+        channel.closeOnExec()
+        return channel.eventLoop.makeCompletedFuture { try configuration.secure?(channel) }
     }
 
     private static func open(

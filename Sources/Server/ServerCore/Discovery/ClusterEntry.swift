@@ -31,7 +31,7 @@ struct ClusterEntry {
         self.tls = tls
         self.eventLoop = eventLoop
         self.logger = logger
-        lookups = NameLookups(threads: blockingThreads, eventLoop: eventLoop, logger: logger)
+        lookups = NameLookups(threads: blockingThreads, logger: logger)
     }
 
     /// Completes the settings of a member that is about to start for the first time.
@@ -104,7 +104,7 @@ struct ClusterEntry {
             domain: configuration.discovery.domain, suffix: configuration.discovery.serviceSuffix, name: settings.name,
             advertised: configuration.initialAdvertisePeerURLs, records: NameService.serviceRecords,
             address: NameService.address)
-        let outcome = try await lookups.run("--discovery-srv=\(configuration.discovery.domain)") { discovery.find() }
+        let outcome = try await lookups.threads.runIfActive { discovery.find() }
         for finding in outcome.findings {
             var fields: Logger.Metadata = [
                 "service-scheme": "\(finding.scheme)", "service-name": "\(finding.service)",

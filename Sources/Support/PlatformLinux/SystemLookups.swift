@@ -1,0 +1,146 @@
+internal import CMartletResolv
+internal import Glibc
+internal import Platform
+
+/// The C library's lookups, extended to the names that Go finds. All block: use ``NameService``.
+package enum SystemLookups {
+    typealias Found<Element> = Result<[Element], NameServiceError>
+
+    private static let unknown: String = "no such host"
+    private static let unanswered: String = "no answer from the name servers of /etc/resolv.conf"
+    /// EAI_NODATA, which <netdb.h> declares only with GNU extensions.
+    private static let hostWithoutAddress: CInt = -5
+    /// The size of an SRV record's priority, weight and port, which precede its target.
+    private static let serviceDataHead: Int = 6
+
+    static func addresses(of host: String) -> Found<String> { search(host) { texts(of: $0, flags: NI_NUMERICHOST) } }
+
+    static func serviceRecords(of name: String) -> Found<ServiceRecord> {
+        search(name) { query($0, records(in:), type: ns_t_srv) }
+    }
+
+    /// `getnameinfo` has only the first name, but is the one call that asks the modules of nsswitch.conf.
+    static func names(of address: String) -> Found<String> {
+        let file: (any DiskFile)? = try? LinuxDisk().open("/etc/hosts", .read)
+        let hosts: [UInt8] = file.flatMap { try? $0.read(at: 0, count: Int($0.size())) } ?? []
+        let listed: [String] = names(of: address, inHosts: hosts)
+        guard listed.isEmpty else { return .success(listed) }
+        return query(reverseName(of: address) ?? ".", names(in:), type: ns_t_ptr)
+            .flatMapError { _ in texts(of: address, flags: NI_NAMEREQD) }
+    }
+
+    /// glibc ends its search at a domain that is refused or gets no answer, and its error does not say so.
+    private static func search<Element>(_ name: String, _ lookUp: (String) -> Found<Element>) -> Found<Element> {
+        lookUp(name).flatMapError { error in
+            let domains: [String] = (0...).lazy.map(martlet_search_domain).prefix { $0 != nil }
+                .compactMap { $0.map { String(cString: $0) } }
+            for domain in domains.dropFirst() where !name.hasSuffix(".") {
+                let whole: String = "\(name).\(domain)" + (domain.hasSuffix(".") ? "" : ".")
+                if let found = try? lookUp(whole).get() { return .success(found) }
+            }
+            return .failure(error)
+        }
+    }
+
+    /// - Parameter flags: how `getnameinfo` writes each of the host's addresses.
+    private static func texts(of host: String, flags: CInt) -> Found<String> {
+        var hints: addrinfo = addrinfo()
+        hints.ai_socktype = CInt(SOCK_STREAM.rawValue)
+        // SAFETY: on success it is a linked list that stays valid until `freeaddrinfo`.
+        var list: UnsafeMutablePointer<addrinfo>?
+        let status: CInt = getaddrinfo(host, nil, &hints, &list)
+        guard status == 0, let head = list else {
+            let reason: String? = [EAI_NONAME: unknown, hostWithoutAddress: unknown, EAI_AGAIN: unanswered][status]
+            return .failure(NameServiceError(name: host, reason: reason ?? String(cString: gai_strerror(status))))
+        }
+        defer { freeaddrinfo(head) }
+        let found: [String] = sequence(first: head.pointee) { $0.ai_next?.pointee }.compactMap { entry in
+            var name: [CChar] = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+            let status: CInt = getnameinfo(entry.ai_addr, entry.ai_addrlen, &name, socklen_t(name.count), nil, 0, flags)
+            return status == 0 ? text(name) : nil
+        }
+        return found.isEmpty ? .failure(NameServiceError(name: host, reason: unknown)) : .success(found)
+    }
+
+    private static func query<Element>(
+        _ name: String, _ read: (ArraySlice<UInt8>) -> [Element]?, type: ns_type
+    ) -> Found<Element> {
+        var answer: [UInt8] = [UInt8](repeating: 0, count: Int(NS_MAXMSG))
+        let length: CInt = res_search(name, CInt(ns_c_in.rawValue), CInt(type.rawValue), &answer, CInt(answer.count))
+        let found: [Element]? = length < 0 ? nil : read(answer.prefix(Int(length)))
+        if let found, !found.isEmpty { return .success(found) }
+        let code: CInt = length < 0 ? __h_errno_location().pointee : found == nil ? NO_RECOVERY : NO_DATA
+        let reason: String? = [HOST_NOT_FOUND: unknown, NO_DATA: unknown, TRY_AGAIN: unanswered][code]
+        return .failure(NameServiceError(name: name, reason: reason ?? "server misbehaving"))
+    }
+
+    // MARK: Formats
+
+    /// The SRV records in the answer section of a DNS message; nil if the bytes are not such a message.
+    package static func records(in message: ArraySlice<UInt8>) -> [ServiceRecord]? {
+        answers(in: message, type: ns_t_srv, headBytes: serviceDataHead)?.map { head, name in
+            func number(_ at: Int) -> UInt16 { UInt16(head[at]) << 8 | UInt16(head[at + 1]) }
+            return ServiceRecord(priority: number(0), weight: number(2), port: number(4), target: name)
+        }
+    }
+
+    /// The same for PTR records. A name with an escape is left out: a dot within a label must not match a wildcard.
+    package static func names(in message: ArraySlice<UInt8>) -> [String]? {
+        answers(in: message, type: ns_t_ptr, headBytes: 0)?.map(\.name).filter { !$0.contains("\\") }
+    }
+
+    /// For records whose data end with a name.
+    private static func answers(
+        in message: ArraySlice<UInt8>, type: ns_type, headBytes: Int
+    ) -> [(head: [UInt8], name: String)]? {
+        // SAFETY: libc reads between `start` and `end`; `ns_parserr` checks that a record's data are between them.
+        message.withUnsafeBufferPointer { bytes in
+            var parsed: ns_msg = ns_msg()
+            guard let start = bytes.baseAddress, ns_initparse(start, CInt(bytes.count), &parsed) == 0 else {
+                return nil
+            }
+            let end = start + bytes.count
+            var found: [(head: [UInt8], name: String)] = []
+            for i in 0..<CInt(parsed._counts.1) {
+                var record: ns_rr = ns_rr()
+                guard ns_parserr(&parsed, ns_s_an, i, &record) == 0 else { return nil }
+                // The answer section also contains the aliases (CNAME) that were followed.
+                guard record.type == UInt16(type.rawValue) else { continue }
+                guard let data = record.rdata, record.rdlength > headBytes else { return nil }
+                var name: [CChar] = [CChar](repeating: 0, count: Int(NS_MAXDNAME))
+                guard dn_expand(start, end, data + headBytes, &name, CInt(name.count)) >= 0 else { return nil }
+                found.append(((0..<headBytes).map { data[$0] }, text(name)))
+            }
+            return found
+        }
+    }
+
+    /// All names on all lines of an address, in the format of hosts(5).
+    package static func names(of address: String, inHosts file: [UInt8]) -> [String] {
+        guard let wanted = bytes(of: address) else { return [] }
+        return file.split(separator: UInt8(ascii: "\n")).flatMap { line -> [String] in
+            let words: [String] = line.prefix { $0 != UInt8(ascii: "#") }.split { $0 <= UInt8(ascii: " ") }
+                .map { String(decoding: $0, as: UTF8.self) }
+            return words.first.flatMap(bytes(of:)) == wanted ? Array(words.dropFirst()) : []
+        }
+    }
+
+    /// The owner of an address's PTR records (RFC 1035 section 3.5, RFC 3596 section 2.5).
+    package static func reverseName(of address: String) -> String? {
+        guard let bytes = bytes(of: address)?.reversed() else { return nil }
+        if bytes.count == 4 { return bytes.map { "\($0)." }.joined() + "in-addr.arpa." }
+        return bytes.map { "\(String($0 & 15, radix: 16)).\(String($0 >> 4, radix: 16))." }.joined() + "ip6.arpa."
+    }
+
+    /// 4 bytes for IPv4, also where it is mapped into IPv6, and otherwise 16; nil for what is no address.
+    package static func bytes(of address: String) -> [UInt8]? {
+        var bytes: [UInt8] = [UInt8](repeating: 0, count: 16)
+        if inet_pton(AF_INET, address, &bytes) == 1 { return Array(bytes[..<4]) }
+        guard inet_pton(AF_INET6, String(address.prefix { $0 != "%" }), &bytes) == 1 else { return nil }
+        return bytes.starts(with: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 255, 255]) ? Array(bytes[12...]) : bytes
+    }
+
+    private static func text(_ name: [CChar]) -> String {
+        String(decoding: name.prefix { $0 != 0 }.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+    }
+}

@@ -54,7 +54,6 @@ extension Applier {
     /// tree ignored them.
     func apply(_ request: V2Request, at index: LogIndex) {
         v2.note(request, at: index)
-        if v2.hasKeys, cluster.local?.isStarted != true { v2.precedesMember = true }
         if let news = ClusterAttributeUpdate(request) { try? take(news) }
     }
 }

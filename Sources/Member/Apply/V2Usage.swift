@@ -8,8 +8,8 @@ package struct V2Usage: Sendable {
     package private(set) var lastEntry: LogIndex = .zero
     /// Whether clients have stored v2 keys or users. The tree `/0` has only the membership.
     package private(set) var hasKeys: Bool
-    /// Whether they did so before this member first served, which can then still refuse to.
-    package var precedesMember: Bool = false
+    /// Whether there are some that this member has not served beside before. It then stops while its files are whole.
+    package var hasNewKeys: Bool = false
 
     /// - Parameters:
     ///   - hasKeys: whether the snapshot has v2 keys.
@@ -21,10 +21,13 @@ package struct V2Usage: Sendable {
             guard case .legacy(let range) = body, let request = try? V2Request(entry.data, at: range) else { continue }
             note(request, at: entry.index)
         }
+        hasNewKeys = false
     }
 
     mutating func note(_ request: V2Request, at index: LogIndex) {
         lastEntry = index
-        if ["PUT", "POST"].contains(request.method), !request.path.hasPrefix("/0/") { hasKeys = true }
+        if ["PUT", "POST"].contains(request.method), !request.path.hasPrefix("/0/") {
+            (hasKeys, hasNewKeys) = (true, true)
+        }
     }
 }

@@ -172,7 +172,7 @@ public struct MemberConfiguration: Sendable {
     /// The bytes in use at which the NOSPACE alarm is raised; nil for no limit.
     package var alarmBytes: Int64? { quotaBytes.map { $0 + reserveBytes } }
 
-    /// Why a member does not take over from etcd in a cluster with v2 keys. etcd 3.6 refuses, too.
+    /// Why a member does not serve in a cluster with v2 keys. etcd 3.6 refuses, too.
     /// - Returns: nil if they may go.
     package func refusalOfV2Keys(at clusterVersion: SemanticVersion?) -> MemberError? {
         guard !dropsV2Keys, clusterVersion ?? ServerVersion.undecided < ServerVersion.withoutV2Requests else {

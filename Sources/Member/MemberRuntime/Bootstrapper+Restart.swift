@@ -49,7 +49,7 @@ extension Bootstrapper {
         compareMembership(of: applier, start, contents)
         applier.v2 = V2Usage(
             hasKeys: start.hasV2Keys, applied: contents.entries.prefix { $0.index <= applier.backend.consistentIndex })
-        applier.v2.precedesMember = applier.v2.hasKeys && applier.cluster.local?.isStarted != true
+        applier.v2.hasNewKeys = applier.v2.hasKeys && applier.cluster.local?.isStarted != true
         var hardState = try check(contents, start.snapshot, applier)
         let isBlank = contents.entries.isEmpty && start.snapshot.index == .zero && hardState.isEmpty
         if configuration.forcesNewCluster, !isBlank {

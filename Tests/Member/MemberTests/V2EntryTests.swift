@@ -1,6 +1,7 @@
 import Base
 import ClusterSimulation
 import MartletApply
+import MartletBackend
 import MartletEtcdProto
 import MartletMemberCore
 import RaftCore
@@ -57,16 +58,22 @@ import Testing
     }
 
     /// The operator who has overlooked v2 clients can still go back to their keys.
-    @Test func noEarlySnapshotDropsV2Keys() throws {
+    @Test func aV2KeyStopsAMemberBeforeItsFilesDropIt() throws {
         try putV2("/0/version", "3.5.0")
         try cluster.pass(.seconds(5))
-        try putV2("/1/key", "value")
-        try cluster.stop(0)
-        try cluster.restart(0)
+        let refusal = #expect(throws: MemberError.self) { try putV2("/1/key", "value") }
+        #expect(refusal?.description.contains("--v2-deprecation=write-only-drop-data") == true)
+        let stopped = try #require((0..<3).map { cluster[$0] }.first { $0.failure != nil })
+        #expect(stopped.core.applier.backend.committedIndex < stopped.core.applier.v2.lastEntry)
+    }
+
+    @Test func aMemberThatWasAwayGetsNone() throws {
+        let away = (try #require(cluster.leader) + 2) % 3
+        try cluster.stop(away)
+        let entry = try putV2("/0/version", "3.7.0")
         try cluster.pass(.seconds(12))
-        #expect(snapshots(at: 0) == 0)
-        for i in 0..<3 { #expect(cluster[i].lines.count { $0.message.contains("keys of the v2 API") } == 1) }
-        try putV2("/0/version", "3.7.0")
-        #expect(try cluster.run { _ in snapshots(at: 0) == 1 })
+        try cluster.restart(away)
+        #expect(try cluster.run { _ in cluster[away].core.applier.backend.consistentIndex >= entry })
+        #expect(cluster[away].core.applier.v2.lastEntry == .zero)
     }
 }

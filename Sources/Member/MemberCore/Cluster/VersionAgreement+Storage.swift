@@ -26,7 +26,7 @@ extension VersionAgreement {
         assert(
             loweringSince.map { $0 <= context.appliedIndex } ?? true,
             "an entry that is not applied has lowered the cluster version")
-        if context.applier.v2.precedesMember,
+        if context.applier.v2.hasNewKeys,
             let refusal = context.configuration.refusalOfV2Keys(at: context.applier.cluster.version)
         {
             return context.fail(refusal)

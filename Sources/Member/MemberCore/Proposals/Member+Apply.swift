@@ -89,7 +89,7 @@ extension Member {
         send(context.node.appended(through: completion.sequence))
         rounds.logged(through: completion.sequence)
         if let snapshot = completion.snapshot {
-            snapshots.saved(snapshot, context)
+            snapshots.saved(snapshot, v2Entry: versions.v2Entry, context)
             versions.snapshotSaved(context)
         }
         if let snapshot = completion.received { snapshots.received(snapshot, context) }

@@ -33,7 +33,7 @@ extension Member {
         let former = context.applier.cluster
         context.replaceApplier(by: installed.applier)
         context.applier.v2 = V2Usage(hasKeys: RaftCluster.hasClientKeys(inV2StoreSnapshot: snapshot.data))
-        context.applier.v2.precedesMember = context.applier.v2.hasKeys && context.startup.condition == .joining
+        context.applier.v2.hasNewKeys = context.applier.v2.hasKeys
         context.confState = snapshot.metadata.confState
         ranges.storeReplaced(context)
         entries.bytesSinceSnapshot = 0

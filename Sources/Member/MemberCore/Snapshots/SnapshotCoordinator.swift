@@ -78,7 +78,8 @@ struct SnapshotCoordinator {
     }
 
     /// The WAL thread has made the own snapshot durable: the log before it is no longer needed.
-    mutating func saved(_ completion: WALCompletion.SnapshotCompletion, _ context: MemberContext) {
+    /// - Parameter v2Entry: the last entry that an etcd 3.7 must not get; zero for none.
+    mutating func saved(_ completion: WALCompletion.SnapshotCompletion, v2Entry: LogIndex, _ context: MemberContext) {
         guard let (stage, snapshot) = own else { preconditionFailure("no snapshot is under way") }
         precondition(
             stage == .saving && snapshot.metadata.index == completion.index,
@@ -96,13 +97,23 @@ struct SnapshotCoordinator {
         do {
             try context.node.compact(
                 at: completion.index, confState: snapshot.metadata.confState,
-                catchUp: keepsLog ? .max : context.configuration.snapshotCatchUpEntries,
+                catchUp: keepsLog ? .max : catchUpEntries(without: v2Entry, context),
                 bytes: max(database, context.configuration.snapshotLogBytes))
         } catch {
             return context.fail(
                 MemberError(.corruption, "the raft log cannot be compacted at \(completion.index): \(error)"))
         }
         context.log(.info, "saved snapshot", ["snapshot-index": "\(completion.index)"])
+    }
+
+    /// A member that is away may return as another release, so it gets a snapshot in place of that entry. Those that
+    /// are being replicated to keep their entries.
+    private func catchUpEntries(without entry: LogIndex, _ context: MemberContext) -> UInt64 {
+        let progress = context.node.status.progress
+        let needed: [LogIndex] = progress.ids.compactMap { progress[$0] }
+            .filter { context.node.isLeader && $0.state == .replicate && !$0.inflightsFull }.map(\.match)
+        let dropped: LogIndex = (needed + [entry, index]).min() ?? .zero
+        return min(context.configuration.snapshotCatchUpEntries, index.rawValue - dropped.rawValue)
     }
 
     /// Drops old entries from memory between snapshots, when they are large. A leader keeps those that a follower

@@ -56,4 +56,7 @@ public enum MartletKey {
     /// The quarantine record: why the member that owns the file serves no clients, because its data were proven to
     /// differ from the other members' data.
     public static let quarantine = Array("quarantine".utf8)
+    /// What the store held at the quota, so that a restarted or new member knows who has grown since.
+    package static let reserveMarks: [UInt8] = Array("reserveMarks".utf8)
+    package static let reserveLeases: [UInt8] = Array("reserveLeases".utf8)
 }

@@ -16,9 +16,6 @@ struct QuotaReserve {
     private static let roomAgain: Int = 95
     /// Some milliseconds of work; see `KeyValueStore.surveyRows(limit:isFetched:)`.
     private static let surveySlice: Int = 2000
-    /// In the bucket `martlet`, so that a restart and a snapshot for another member keep the ledger's marks.
-    private static let marksKey: [UInt8] = Array("reserveMarks".utf8)
-    private static let leasesKey: [UInt8] = Array("reserveLeases".utf8)
     private static let logInterval: Duration = .seconds(60)
 
     private let quota: Int
@@ -100,10 +97,10 @@ struct QuotaReserve {
         guard store.ledger?.isComplete == true, store.ledger?.isMarked == false else { return }
         let used: Int = store.bytesForQuota
         store.ledger?.mark(above: max(0, used - quota), of: used)
-        if let record = try? context.applier.backend.get(Self.marksKey, in: .martlet) {
+        if let record = try? context.applier.backend.get(MartletKey.reserveMarks, in: .martlet) {
             store.ledger?.restoreMarks(from: record, limit: size)
         }
-        let leases: [UInt8] = (try? context.applier.backend.get(Self.leasesKey, in: .martlet)) ?? []
+        let leases: [UInt8] = (try? context.applier.backend.get(MartletKey.reserveLeases, in: .martlet)) ?? []
         leasesAtMark = UInt32(String(decoding: leases, as: UTF8.self)).map { Int($0) } ?? store.leaseCount
         storeMarks(context)
         context.log(.warn, "the quota is reached: writers that grow are refused, all others go on", fields(context))
@@ -113,12 +110,12 @@ struct QuotaReserve {
     private func storeMarks(_ context: MemberContext) {
         let (store, backend) = (context.applier.store, context.applier.backend)
         let marks: [UInt8]? = store.ledger.flatMap { $0.isMarked ? $0.encodedMarks : nil }
-        guard marks != (try? backend.get(Self.marksKey, in: .martlet)) else { return }
+        guard marks != (try? backend.get(MartletKey.reserveMarks, in: .martlet)) else { return }
         if let marks {
-            backend.put(Self.marksKey, marks, in: .martlet)
-            backend.put(Self.leasesKey, Array(String(leasesAtMark ?? store.leaseCount).utf8), in: .martlet)
+            backend.put(MartletKey.reserveMarks, marks, in: .martlet)
+            backend.put(MartletKey.reserveLeases, Array(String(leasesAtMark ?? store.leaseCount).utf8), in: .martlet)
         } else if store.bytesForQuota < percent(Self.roomAgain) {
-            for key in [Self.marksKey, Self.leasesKey] { backend.delete(key, in: .martlet) }
+            for key in [MartletKey.reserveMarks, MartletKey.reserveLeases] { backend.delete(key, in: .martlet) }
         }
     }
 

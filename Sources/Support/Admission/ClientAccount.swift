@@ -25,8 +25,8 @@ public struct ClientAccount: Sendable {
         var request: Request = Request()
         /// The size that the request's buffer may have.
         var credit: Int = 0
-        /// When the request began, or last got credit.
-        var creditedAt: Int64 = 0
+        /// When the request began or last got credit, and what the connection had `received` by then.
+        var credited: (time: Int64, received: Int) = (0, 0)
         /// Bytes in memory, in each direction.
         var input: Int = 0, output: Int = 0
         /// The room for the output, and that for the next output.
@@ -40,12 +40,6 @@ public struct ClientAccount: Sendable {
         var unasked: Int { max(0, input - credit) + max(0, output - granted) }
 
         func isStalled(at now: Int64) -> Bool { (output > 0 || awaitsInput) && now - since >= ClientLimits.patience }
-
-        /// Where memory has run out a trickle is no progress: a request has to get to its next credit. That may take
-        /// longer than etcd gives a change, since the server may in turn wait for its disk.
-        func givesWay(at now: Int64) -> Bool {
-            isStalled(at: now) || ticket != 0 && !request.isComplete && now - creditedAt >= 2 * ClientLimits.patience
-        }
     }
 
     /// Short and long requests have one each, so that a connection's flood of one kind lets its other calls pass.
@@ -67,6 +61,7 @@ public struct ClientAccount: Sendable {
     private var streams: [Stream] = []
     private var lanes: InlineArray<2, Lane> = InlineArray(repeating: Lane())
     private var tickets: Int = 0
+    private var received: Int = 0
     /// The response of a stream that holds none has found no room.
     private var lacksRoom: Bool = false
 
@@ -142,11 +137,12 @@ public struct ClientAccount: Sendable {
     /// More of a request has arrived.
     public mutating func receive(_ request: Request, in slot: Int, at now: Int64) {
         let lane: Int = Self.lane(of: size(of: request))
+        received += request.arrived - streams[slot].request.arrived
         (streams[slot].request, lanes[lane].since) = (request, now)
         guard streams[slot].ticket == 0 else { return }
         if lanes[lane].queue.count > 2 * streams.count { lanes[lane].queue = lanes[lane].queue.filter(isQueued) }
         tickets += 1
-        (streams[slot].ticket, streams[slot].creditedAt) = (tickets, now)
+        (streams[slot].ticket, streams[slot].credited) = (tickets, (now, received))
         lanes[lane].queue.append((slot, tickets))
     }
 
@@ -173,7 +169,7 @@ public struct ClientAccount: Sendable {
                     withdraw(slot)
                     slots.append(slot)
                 } else if wanted > credit, mayGoOn, hasRoom {
-                    change(slot) { ($0.credit, $0.creditedAt, $0.since) = (wanted, now, now) }
+                    change(slot) { [received] in ($0.credit, $0.credited, $0.since) = (wanted, (now, received), now) }
                     level.held.requests += wanted - credit
                     slots.append(slot)
                 } else if request.isComplete || wanted > credit {
@@ -248,8 +244,16 @@ public struct ClientAccount: Sendable {
     /// The stalled streams that hold bytes of a pool which has run out. O(streams).
     public func stalled(_ level: MemoryLevel, at now: Int64) -> (slots: [Int], bytes: Int) {
         func bytes(_ slot: Int) -> Int { level.scarce(of: holdings(of: streams[slot])) }
-        let slots: [Int] = streams.indices.filter { streams[$0].givesWay(at: now) && bytes($0) > 0 }
+        let slots: [Int] = streams.indices.filter { givesWay(streams[$0], at: now) && bytes($0) > 0 }
         return (slots, slots.reduce(0) { $0 + bytes($1) })
+    }
+
+    /// Where memory has run out, a request on a connection that only trickles has to get to its next credit. That may
+    /// take longer than etcd gives a change, since the server may in turn wait for its disk.
+    private func givesWay(_ stream: Stream, at now: Int64) -> Bool {
+        let (time, bytes): (Int64, Int) = (now - stream.credited.time, received - stream.credited.received)
+        let trickles: Bool = time >= 2 * ClientLimits.patience && bytes < time / ClientLimits.slowestByte
+        return stream.isStalled(at: now) || stream.ticket != 0 && !stream.request.isComplete && trickles
     }
 
     /// Whether requests with credit stand still behind those without, as when a proxy passes frames on in their order.

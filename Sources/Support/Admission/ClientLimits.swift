@@ -37,6 +37,8 @@ public enum ClientLimits {
     public static let publishedBytes: Int = 64 << 10
     /// Nanoseconds without progress after which a stream is *stalled*.
     public static let patience: Int64 = 5_000_000_000
+    /// Nanoseconds for a byte at 0.8 Mbit/s. A slower connection *trickles*.
+    static let slowestByte: Int64 = 10_000
 
     /// Nanoseconds after which waiters ask again, since any event loop may free memory. It grows with their number,
     /// so that a crowd takes a fixed part of the loop's time.

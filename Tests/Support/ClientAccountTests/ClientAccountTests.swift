@@ -106,4 +106,14 @@ import Testing
         #expect(waits.allSatisfy { $0 < 50 }, "\(waits)")
         #expect(slow.contains { $0.isDone } == (count > 24))
     }
+
+    @Test(arguments: [1, 2, 4]) func aBurstOnASlowLinkOutlastsAShortage(megabits: Int) {
+        let honest = puts(2 * megabits, megabits: megabits)
+        let stuck = (0..<150).map { _ in
+            Client(.stuckSender, megabits: 1000, [Call(length: 1_000_000, response: 100, start: 1_100)])
+        }
+        let world = ClientWorld([honest] + stuck)
+        world.run(steps: 3000) { honest.isDone }
+        #expect(world.hasRunOut && honest.calls.allSatisfy { $0.stage == .served })
+    }
 }

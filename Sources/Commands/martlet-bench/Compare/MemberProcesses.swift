@@ -42,9 +42,11 @@ final class MemberProcesses {
         precondition(member <= processes.count && member < Self.mostMembers, "no such member")
         let known: String = (0..<max(setting.members, member + 1)).map { "m\($0)=\(peerURL(of: $0))" }
             .joined(separator: ",")
-        // strace's fault injection delays the syncs. With -D the server remains the child process.
+        // strace's fault injection delays the syncs. With -D the server remains the child process. It stops a
+        // thread at every call until that has made a traced one, so two are traced with which threads begin.
         let delay: [String] = [
-            "strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e",
+            "strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e",
+            "trace=fsync,fdatasync,set_robust_list,sigaltstack", "-e",
             "inject=fsync,fdatasync:delay_exit=\(setting.syncDelay * 1000)",
         ]
         let (client, peer): (String, String) = (url(clientPort(of: member)), peerURL(of: member))

@@ -86,10 +86,11 @@ programs: build
 endif
 
 .PHONY: smoke
-smoke: programs ## Put, watch, kill, restore and replace a member with the static server
+smoke: programs ## Put, watch, kill, restore and replace a member with the static server, under its unit's filter
+	@command -v systemd-analyze >/dev/null || .ci/deps systemd
 	deploy/link .build/$(SERVER) .build/smoke martlet
 	@ln -sfr $(PROGRAMS)/martlet{ctl,utl} .build/smoke/
-	.ci/smoke .build/smoke/martlet
+	Tests/Systems/confined deploy/systemd/martlet.service .ci/smoke .build/smoke/martlet
 
 # The load generators of `make allocations`. Always optimised: with a debug client the allocated bytes vary more.
 .PHONY: loads
@@ -267,8 +268,9 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 # Rows are begun as long as they fit into so many seconds.
 DRILL_SECONDS ?= 1380
 .PHONY: drill
-drill: programs peers testbuild ## Release programs through faults that last (under 25 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN
+drill: programs peers testbuild ## Release programs through faults that last (under 30 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN
 	@for tool in ip:iproute2 curl openssl strace; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
+	Tests/Systems/name-servers $(PROGRAMS)/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" "$${DRILL_ONLY-}"
 	MARTLET_BINARY=$(CURDIR)/$(PROGRAMS)/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
 	    .build/debug/martletPackageTests.xctest --testing-library swift-testing --filter '^Conformance\.DrillTests/'
 

@@ -66,6 +66,14 @@ extension BufferedBackend {
         }
     }
 
+    /// The length of a row's value; nil if there is no such row.
+    package func size(ofRow revision: Revision) throws(BackendError) -> Int? {
+        switch buffered(revision) {
+        case .pending(let range), .frozen(let range): range.count
+        case nil: try stored.size(ofRow: revision)
+        }
+    }
+
     /// Rows from `start` through main revision `end`, ascending, until `body` returns false. Removed rows are left out.
     package func forEachRow(
         from start: Revision, through end: Int64 = .max,

@@ -60,6 +60,17 @@ public struct StoredVersion: Sendable {
         }
     }
 
+    func size(ofRow revision: Revision) throws(BackendError) -> Int? {
+        let key: InlineArray<17, UInt8> = RowKey.bytes(of: revision)
+        do throws(BoltError) {
+            return try buckets[BackendBucket.key.rawValue]?.withValue(for: key.span) { (value) throws(BoltError) in
+                value.count
+            }
+        } catch {
+            throw BackendError(error)
+        }
+    }
+
     /// Whether a row can be read without waiting for the disk.
     package func isResident(_ row: Revision) -> Bool {
         buckets[BackendBucket.key.rawValue]?.isResident(RowKey(row).encoded) ?? true

@@ -17,6 +17,10 @@ struct RangeWalk: Sendable {
     var onlyCounts = false
     /// Sorts results that are not returned in key order.
     var sorter: ResultSorter?
+    /// Unless nil, the rows of results in key order are left out, and their bytes are added up here.
+    var measured: Int?
+    /// Bytes of the last part of a response in parts. The next one is about as long.
+    var partBytes: Int = 0
 
     init(_ command: RangeCommand, at revision: Revision) {
         self.revision = revision
@@ -167,8 +171,8 @@ extension KeyValueStore {
         assert(walk.sorter == nil, "sorted results are not in key order")
         let limit = command.resultLimit
         let hasFilter = command.hasFilter
-        var admitted = walk.admitted
-        defer { walk.admitted = admitted }
+        var (admitted, measured): (Int, Int?) = (walk.admitted, walk.measured)
+        defer { (walk.admitted, walk.measured) = (admitted, measured) }
         return try visitNext(&walk, command, in: request, &budget) {
             (visible, position, _, budget) throws(StoreError) in
             if hasFilter {
@@ -179,6 +183,13 @@ extension KeyValueStore {
             // One more than the limit: it sets `more`.
             guard admitted <= limit else { return false }
             let start = out.count
+            if measured != nil, !command.keysOnly {
+                let bytes: Int = try size(ofRow: visible.modified)
+                Wire.appendBytesHeader(field, count: bytes, to: &out)
+                measured? += bytes
+                budget.read(bytes)
+                return true
+            }
             try appendKeyValue(visible, at: position, command, field: field, to: &out)
             budget.read(out.count - start)
             return true
@@ -231,6 +242,14 @@ extension KeyValueStore {
         walk.next = Array(index.leaves[last.leaf].keys.key(at: last.slot)) + [0]
         walk.onlyCounts = !goesOn
         return goesOn ? false : countNext(&walk, command, in: request, &budget)
+    }
+
+    /// How many results a range without filters has at least, as far as one slice can count them.
+    func fewestResults(of walk: RangeWalk, _ command: RangeCommand, in request: [UInt8]) -> Int {
+        var (walk, budget): (RangeWalk, ReadBudget) = (walk, ReadBudget(units: Self.readSlice))
+        walk.onlyCounts = true
+        _ = countNext(&walk, command, in: request, &budget)
+        return min(walk.count, command.resultLimit)
     }
 
     /// Counts the next keys of a range.
@@ -293,6 +312,15 @@ extension KeyValueStore {
     func appendRow(_ revision: Revision, field: Int, to out: inout [UInt8]) throws(StoreError) {
         do throws(BackendError) {
             guard try backend.appendRow(revision, field: field, to: &out) else { throw .missingRow(revision) }
+        } catch {
+            throw .backend(error)
+        }
+    }
+
+    private func size(ofRow revision: Revision) throws(StoreError) -> Int {
+        do throws(BackendError) {
+            guard let bytes = try backend.size(ofRow: revision) else { throw .missingRow(revision) }
+            return bytes
         } catch {
             throw .backend(error)
         }

@@ -71,16 +71,17 @@ extension KeyValueStore {
         var walk = cursor.walk
         let start = out.count
         do throws(StoreError) {
-            let isLast = try appendNext(&walk, cursor.command, in: cursor.request, &budget, into: &out)
+            // A guess of the length, so that the results seldom have to be moved for the real one.
+            Wire.appendBytesHeader(1, count: walk.partBytes, to: &out)
+            let guessed: Range<Int> = start..<out.count
+            let isLast = try appendPart(&walk, of: cursor, &budget, into: &out)
             var header = header
             header.revision = cursor.begun
-            let size = out.count - start + (isLast ? header.fieldSize : 0)
-            if size > 0 {
-                var beginning: [UInt8] = []
-                Wire.appendBytesHeader(1, count: size, to: &beginning)
-                if isLast { header.append(to: &beginning) }
-                out.insert(contentsOf: beginning, at: start)
-            }
+            let size = walk.partBytes + (isLast ? header.fieldSize : 0)
+            var beginning: [UInt8] = []
+            if size > 0 { Wire.appendBytesHeader(1, count: size, to: &beginning) }
+            if isLast { header.append(to: &beginning) }
+            out.replaceSubrange(guessed, with: beginning)
             return isLast ? nil : RangeCursor(cursor.request, cursor.command, begun: cursor.begun, walk)
         } catch {
             out.removeSubrange(start...)
@@ -103,7 +104,7 @@ extension KeyValueStore {
         var walk = cursor.walk
         let start = out.count
         do throws(StoreError) {
-            let isLast = try appendNext(&walk, cursor.command, in: cursor.request, &budget, into: &out)
+            let isLast = try appendPart(&walk, of: cursor, &budget, into: &out)
             let rest = left - (out.count - start)
             // The client already knows the size. The store may have been replaced by another member's since, with other
             // rows.
@@ -116,5 +117,15 @@ extension KeyValueStore {
             out.removeSubrange(start...)
             throw error
         }
+    }
+
+    /// Allocates once for the first part of a batch: an array that grows by doubling copies each byte twice.
+    private func appendPart(
+        _ walk: inout RangeWalk, of cursor: RangeCursor, _ budget: inout ReadBudget, into out: inout [UInt8]
+    ) throws(StoreError) -> Bool {
+        let start: Int = out.count
+        if start < walk.partBytes / 2 { out.reserveCapacity(start + walk.partBytes + walk.partBytes / 8) }
+        defer { walk.partBytes = out.count - start }
+        return try appendNext(&walk, cursor.command, in: cursor.request, &budget, into: &out)
     }
 }

@@ -23,6 +23,8 @@ public final class ReadRun {
     private var walk: RangeWalk?
     /// For a long range: the results beyond the bytes kept in memory.
     private var rest: Rest?
+    /// The size of a range's response, as its first slice predicts it.
+    private var expectedBytes: Int?
     private var message: [UInt8] = []
 
     /// Continues a range.
@@ -51,7 +53,7 @@ public final class ReadRun {
     private struct Rest {
         var start: RangeWalk
         var bytes = 0
-        /// Receives the results while their size is measured.
+        /// Receives all but the rows while the size is measured.
         var scratch: [UInt8] = []
     }
 
@@ -172,7 +174,7 @@ public final class ReadRun {
         while !response.isRead {
             if budget.isSpent { return false }
             let isComplete =
-                if rest == nil, !isRangeLonger(than: kept) {
+                if rest == nil, !isRangeLonger(than: kept, in: store) {
                     try readPart(response.ends.count, in: store, &budget)
                 } else {
                     try measureRest(in: store, &budget)
@@ -220,12 +222,14 @@ public final class ReadRun {
         }
     }
 
-    /// Whether this is a range in key order with more than `bytes` read.
-    private func isRangeLonger(than bytes: Int) -> Bool {
-        guard response.bodies.count > bytes, let walk, walk.sorter == nil, case .range? = response.parts.first else {
-            return false
+    /// Whether this is a range in key order that has, or seems to get, more than `bytes`. Megabytes that are kept cost
+    /// more in page faults than it costs to look their rows up twice.
+    private func isRangeLonger(than bytes: Int, in store: KeyValueStore) -> Bool {
+        guard let walk, walk.sorter == nil, case .range(let command, _, _)? = response.parts.first else { return false }
+        if expectedBytes == nil, walk.admitted > 0, !command.hasFilter {
+            expectedBytes = response.bodies.count / walk.admitted * store.fewestResults(of: walk, command, in: request)
         }
-        return true
+        return max(response.bodies.count, expectedBytes ?? 0) > bytes
     }
 
     /// - Returns: whether the end has been reached.
@@ -237,9 +241,10 @@ public final class ReadRun {
         }
         var rest = self.rest.take() ?? Rest(start: walk)
         rest.scratch.removeAll(keepingCapacity: true)
+        walk.measured = 0
         let isComplete = try store.appendNext(&walk, command, in: request, &budget, into: &rest.scratch)
         assert(isComplete || budget.isSpent, "a slice ended early")
-        rest.bytes += rest.scratch.count
+        rest.bytes += rest.scratch.count + (walk.measured ?? 0)
         self.rest = rest
         if !isComplete { self.walk = walk }
         return isComplete

@@ -82,7 +82,7 @@ public enum ClientLimits {
         public var connectionWindow: Int { min(max(bytes / 128, 1 << 20), 4 << 20) }
         /// Of responses that the member is still reading; above it, the member continues only the longest one.
         public var unfinishedResponses: Int { bytes / 4 }
-        /// What is read of a range before it is sent. The rest is only measured, and read as the client takes it.
+        /// The longest range that is read before it is sent. Others are measured, and read as the client takes them.
         public var keptRange: Int { min(bytes, defaultBudget) / 32 }
         /// ``ClientLimits/requests`` for this budget: a count.
         public var requests: Int { max(ClientLimits.requests, bytes / callBytes) }

@@ -1,7 +1,6 @@
 import Base
 import ClusterSimulation
 import Foundation
-import MartletAdmission
 import MartletApply
 import MartletEtcdProto
 import MartletMVCC
@@ -246,7 +245,7 @@ import Testing
         #expect(member.run { $0.responses[1] != nil })
         let beginning = try #require(member.takeResponse(1)).get()
         let next = try #require(member.cursors[1])
-        #expect(beginning.count >= ClientLimits.Budget(bytes: ClientLimits.defaultBudget).keptRange)
+        #expect(beginning.count < 2 << 20, "more than the first slice is kept")
         #expect(beginning.count + (next.left ?? 0) > 20 << 20)
         // What it needs is no longer the newest.
         member.post([ClientRequest(callID: 2, body: try KV.put("key 19", "new"))])

@@ -28,7 +28,9 @@ import Testing
 
     @Test func signalsThatEtcdSurvivesEndNoMember() async throws {
         try await withServer(under: []) { server in
-            for signal in [SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGXCPU, SIGIO, SIGPWR, 40] { kill(server.pid, signal) }
+            for signal in [SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGXCPU, SIGIO, SIGPWR, 40] {
+                kill(server.pid, signal)
+            }
         }
     }
 

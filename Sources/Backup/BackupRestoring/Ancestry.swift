@@ -9,25 +9,27 @@ internal import Platform
 /// Whether a database descends from an earlier history, judged by their keys. Cluster IDs cannot tell: a restore
 /// changes the ID, and an emptied cluster keeps it. The rules are in docs/formats/backup.md.
 package struct Ancestry {
-    private struct Generation: Hashable {
-        let key: DatabaseFile.Digest
+    /// A put or a deletion, without its value.
+    private struct Write {
+        let revision: Revision
+        /// 0 for a deletion.
         let created: Int64
+        let version: Int64
 
-        /// Nil for a tombstone.
-        init?(_ row: [UInt8]) {
-            guard let stored = try? StoredKeyValue(decoding: row.span), stored.createRevision > 0 else { return nil }
-            (key, created) = (DatabaseFile.Digest(row.span.bytes.extracting(stored.key)), stored.createRevision)
+        /// Whether a key whose last write up to revision `end` was `last` can have got this write.
+        func continues(_ last: Write?, after end: Int64) -> Bool {
+            guard let last, last.created == created else { return false }
+            guard revision.main > end else { return revision == last.revision }
+            // Each revision raises a key's version by at most one.
+            return (1...revision.main - end).contains(version &- last.version)
         }
     }
 
     private let fork: Int64?
-    /// The database's keys that were created up to the history's end.
-    private var generations: Set<Generation> = []
-    /// The keys that must have existed at the history's end, and have not been found in it yet.
-    private var unmatched: Set<Generation> = []
+    /// The keys that must have existed at the history's end, with their last writes in the database and the history.
+    private var survivors: [DatabaseFile.Digest: (ours: Write, theirs: Write?)] = [:]
     private var firstConflict: Int64 = .max
-    private var firstSharedKey: Int64 = .max
-    private var sharesWrite: Bool = false
+    private var firstSharedPut: Int64 = .max
     private var hasKeys: Bool = false
     /// A snapshot of the history and all changes after it were readable.
     private var isComplete: Bool = false
@@ -35,21 +37,19 @@ package struct Ancestry {
     /// The history has no keys to compare, and none to lose.
     var isEmpty: Bool { isComplete && !hasKeys }
     var isContradicted: Bool { fork.map { firstConflict <= $0 } ?? (firstConflict < .max) }
-    /// Enough for a restore: both have a key with the same create revision.
-    var isRelated: Bool { !isContradicted && firstSharedKey < firstConflict }
-    /// Enough for a removal: both have a write with the same revision, key and value.
-    package var isProven: Bool { !isContradicted && isComplete && (sharesWrite || !hasKeys) }
+    /// Both have a put with the same revision, key and value. Equal create revisions would not do: the clients of an
+    /// emptied cluster create their keys in the same order again.
+    var isRelated: Bool { !isContradicted && firstSharedPut < firstConflict }
+    /// Enough for a removal: no damaged file can hide a contradiction.
+    package var isProven: Bool { isComplete && (isRelated || (isEmpty && !isContradicted)) }
 
     /// Needs disk space next to `path` for one of the history's snapshots.
     /// - Parameter fork: for a restored cluster, the revision after which its writes may differ.
     package init(of path: String, from line: BackupLine, fork: Int64? = nil, interrupt: () throws -> Void) throws {
         self.fork = fork
-        try Self.withKeys(in: path) { own in
-            try Self.forEachRow(in: own, interrupt) { revision, row in
-                guard let generation = Generation(row), generation.created <= line.lastRevision else { return }
-                generations.insert(generation)
-                if fork == nil, revision.main > line.lastRevision { unmatched.insert(generation) }
-            }
+        let end = line.lastRevision
+        try Self.withKeys(in: path) { own, revision in
+            if fork == nil, revision >= end { try findSurvivors(in: own, at: end, interrupt) }
             var isSound = true
             let files = line.chain.filter { $0.kind == .changes } + line.snapshots
             for file in files.sorted(by: { $0.revision < $1.revision }).reversed() {
@@ -58,7 +58,7 @@ package struct Ancestry {
                         try compare($1, at: $0, with: own)
                     }
                     guard file.kind == .snapshot else { continue }
-                    isComplete = isSound && line.reach(from: file.revision) == line.lastRevision
+                    isComplete = isSound && line.reach(from: file.revision) == end
                     // A point-in-time restore may have brought back keys that only older files have.
                     if fork == nil || isRelated || isContradicted { break }
                 } catch is BackupDamage {
@@ -66,17 +66,37 @@ package struct Ancestry {
                 }
             }
         }
-        if isComplete { firstConflict = unmatched.map(\.created).reduce(firstConflict, min) }
+        if isComplete, !survivors.values.allSatisfy({ $0.ours.continues($0.theirs, after: end) }) {
+            firstConflict = min(firstConflict, end)
+        }
+    }
+
+    private mutating func findSurvivors(in own: Bucket, at end: Int64, _ interrupt: () throws -> Void) throws {
+        try Self.forEachRow(in: own, interrupt) { revision, row in
+            guard let (key, write) = Self.decode(row, at: revision) else { return }
+            if write.created > 0, write.created <= end {
+                survivors[key] = (write, nil)
+            } else if revision.main <= end {
+                survivors[key] = nil
+            }
+        }
     }
 
     private mutating func compare(_ row: [UInt8], at revision: Revision, with own: Bucket) throws {
         let ours = try own.get(RowKey(revision).encoded) ?? own.get(RowKey(revision, isTombstone: true).encoded) ?? []
         // A revision bump leaves an empty row.
         if !ours.isEmpty, !row.isEmpty, ours != row { firstConflict = min(firstConflict, revision.main) }
-        guard let generation = Generation(row) else { return }
-        (hasKeys, sharesWrite) = (true, sharesWrite || ours == row)
-        unmatched.remove(generation)
-        if generations.contains(generation) { firstSharedKey = min(firstSharedKey, generation.created) }
+        guard let (key, write) = Self.decode(row, at: revision) else { return }
+        if survivors[key]?.theirs.map({ $0.revision < revision }) ?? true { survivors[key]?.theirs = write }
+        guard write.created > 0 else { return }
+        hasKeys = true
+        if ours == row { firstSharedPut = min(firstSharedPut, revision.main) }
+    }
+
+    private static func decode(_ row: [UInt8], at revision: Revision) -> (key: DatabaseFile.Digest, write: Write)? {
+        guard let stored = try? StoredKeyValue(decoding: row.span) else { return nil }
+        let key = DatabaseFile.Digest(row.span.bytes.extracting(stored.key))
+        return (key, Write(revision: revision, created: stored.createRevision, version: stored.version))
     }
 
     private static func forEachRow(
@@ -90,7 +110,7 @@ package struct Ancestry {
         }
         defer { try? LinuxDisk().remove(scratch) }
         try BackupRestore.extract(file, to: scratch, interrupt)
-        try withKeys(in: scratch) { try forEachRow(in: $0, interrupt, take: take) }
+        try withKeys(in: scratch) { keys, _ in try forEachRow(in: keys, interrupt, take: take) }
     }
 
     private static func forEachRow(
@@ -106,11 +126,11 @@ package struct Ancestry {
         }
     }
 
-    private static func withKeys(in path: String, _ body: (Bucket) throws -> Void) throws {
+    private static func withKeys(in path: String, _ body: (Bucket, _ revision: Int64) throws -> Void) throws {
         let database = try DatabaseFile(path, patience: .zero).open()
         defer { try? database.close() }
         let version = try database.beginRead()
         defer { version.close() }
-        if let keys = try version.bucket(BackendBucket.key.nameBytes) { try body(keys) }
+        if let keys = try version.bucket(BackendBucket.key.nameBytes) { try body(keys, database.revision()) }
     }
 }

@@ -23,7 +23,7 @@ extension RestoreChoice {
             let found = try Ancestry(of: path, from: other.line, fork: fork, interrupt: interrupt)
             if found.isRelated || replicas.contains(where: { $0.line.isSame(as: other.line) }) { needsAncestor = false }
             hasKeys = hasKeys || (other.line.hadSnapshot && !found.isEmpty)
-            // The next history of the same cluster may still have a key in common.
+            // The next history of the same cluster may still have a write in common.
             let isStranger = try needsAncestor && hasKeys && !lines[index + 1].isTied(to: other)
             guard found.isContradicted || isStranger else { continue }
             let reason = "\(Self.severalClusters): the keys do not show that \(head.line.name) continues "

@@ -34,13 +34,26 @@ import Testing
         #expect(try await utl(["backup", "list", path, "--verify"]).status == (keys == nil ? 1 : 0))
     }
 
-    /// The twins have other keys, and the same first key. The same cluster has rewritten none of its keys, and all.
-    @Test(arguments: [(true, "xyz", false), (true, "a", false), (false, "", true), (false, "abc", false)])
-    func aHistoryExpiresOnlyWithProof(isEmptied: Bool, keys: String, expires: Bool) async throws {
+    /// Each letter is a put. Before the second history, `z` is deleted, and `x` gets many puts.
+    @Test(arguments: [
+        ("abc", false, "", true),
+        ("abcx", false, "b", true),
+        // Twins: with other keys, and with the same first key.
+        ("abc", true, "wxy", false),
+        ("abc", true, "a", false),
+        // With the same create revisions. A cluster that has rewritten all keys looks the same.
+        ("abc", true, "abcabc", false),
+        // With the same first write, but it lacks a later one of that key, or `x` has too many versions.
+        ("aa", true, "az", false),
+        ("axb", true, "a", false),
+    ])
+    func aHistoryExpiresOnlyWithProof(first: String, isEmptied: Bool, keys: String, expires: Bool) async throws {
         try await withMember(arguments: Self.quick) { server, path in
-            try await backUp("abc", of: server, in: path)
+            try await backUp(first, of: server, in: path)
             if isEmptied { try await empty(&server) }
-            try await backUp(keys + Self.many, of: server, in: path)
+            try await put(keys, into: server)
+            _ = try await server.ctl("del z")
+            try await backUp(Self.many, of: server, in: path)
             try await expectNewest(isEmptied ? nil : "abcx", in: path)
             var retention = Retention()
             _ = try retention.removeExpired(in: BackupWriter(path), time: .max, runTime: .max)

@@ -2,6 +2,7 @@ internal import Base
 internal import Dispatch
 internal import FoundationEssentials
 internal import MartletBackupFormat
+internal import MartletBackupRestoring
 internal import MartletBolt
 internal import MartletOperations
 internal import Platform
@@ -205,6 +206,25 @@ actor ChangeRecorder {
     }
 
     func inherit(_ origin: BackupOrigin) { recording?.inherit(origin) }
+
+    /// Records each predecessor that the remote copy finds, until its task is cancelled.
+    func recordPredecessors(asking source: BackupSource) async throws {
+        var checked: Predecessor?
+        while true {
+            try await Task.sleep(for: .seconds(1))
+            guard stream.isProven, let found = copy?.predecessor, found.successor == history, found != checked else {
+                continue
+            }
+            checked = found
+            if let end = found.unprovenEnd {
+                let isProven = await source.hasLastWrite(of: end)
+                status.log(
+                    "the cluster \(isProven ? "has" : "does not show") the last write of the former host's history")
+                guard isProven else { continue }
+            }
+            recording?.record(predecessor: found.fingerprint)
+        }
+    }
 
     func published(_ header: BackupHeader) {
         if snapshot?.position.users != header.position.users { (sufficient, usersMark) = (header.name, []) }

@@ -10,7 +10,7 @@ package struct HistoryBreak: Error {
 
 /// Makes whole revisions of a watch's responses, and proves that they continue a history: the watch begins before the
 /// history's end, and has to repeat its last revisions.
-package struct ChangeStream {
+package struct ChangeStream: Sendable {
     /// The revision that the watch has to deliver next.
     package private(set) var next: Int64
     /// The checksums of the revisions that are still to be repeated.

@@ -162,6 +162,7 @@ package struct ContinuousBackup: Sendable {
             group.addTask { try await watch(source, from: first, mode) }
             group.addTask { try await snapshots.run(with: source, from: head.revision, mayLeave: hasOthers) }
             group.addTask { try await probe(source, since: head, mode) }
+            group.addTask { try await recorder.recordPredecessors(asking: source) }
             group.addTask {
                 while true {
                     let next: ContinuousClock.Instant = .now + settings.flushInterval

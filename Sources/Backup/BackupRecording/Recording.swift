@@ -74,6 +74,8 @@ package struct Recording: Sendable {
 
     package mutating func inherit(_ origin: BackupOrigin) { open.position.origin = origin }
 
+    package mutating func record(predecessor: UInt64) { open.position.predecessor = predecessor }
+
     package mutating func observe(raftIndex: UInt64) {
         open.position.raftIndex = max(open.position.raftIndex, raftIndex)
         if open.isEmpty, sealed.isEmpty { durable.raftIndex = open.position.raftIndex }

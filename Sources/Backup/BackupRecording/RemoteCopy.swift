@@ -19,6 +19,7 @@ final class RemoteCopy: Sendable {
         var base: Retention.Base?
         /// The lines that competed with the newest one at the last comparison.
         var rivals: [String] = []
+        var predecessor: Predecessor?
         /// Until then the store is taken up with the last files of the chain.
         var busyUntil: ContinuousClock.Instant = .now
         var hasFailed: Bool = false
@@ -44,6 +45,7 @@ final class RemoteCopy: Sendable {
     /// Signalled when the directory has a new heartbeat.
     let heartbeats: DispatchSemaphore = DispatchSemaphore(value: 0)
 
+    var predecessor: Predecessor? { state.withLock { $0.predecessor } }
     var hasHeartbeats: Bool { copier.unsent(writer.heartbeats).isEmpty }
     /// Whether a file of changes that was written now would only wait. A larger one later needs fewer requests.
     var isBusy: Bool { state.withLock { !$0.hasFailed && .now < $0.busyUntil } }
@@ -211,8 +213,11 @@ final class RemoteCopy: Sendable {
         else { return }
         state.withLock { $0.listed = nil }
         let own = foreign.isEmpty ? [] : try copier.localLines().map(LineEnd.init)
-        let ends = try foreign.map(LineEnd.init).filter { $0.position != nil } + own
-        let rivals = try LineEnd.current(among: ends).map(\.line).filter { line in
+        let others = try foreign.map(LineEnd.init).filter { $0.position != nil }
+        if let newest = own.last, let found = try Predecessor(of: newest, among: others) {
+            state.withLock { $0.predecessor = found }
+        }
+        let rivals = try LineEnd.current(among: others + own).map(\.line).filter { line in
             guard let newest = own.last, !line.isSame(as: newest.line) else { return false }
             return try line.lastRevision > newest.line.lastRevision || !newest.isReplica(of: LineEnd(line))
         }

@@ -144,8 +144,9 @@ package struct LineEnd {
         let early = own.prefix { ($0.time, $0.revision) <= (other.time, other.revision) }
         guard early.count < own.count else { return false }
         guard let last = early.last else {
-            // Once a clone's first files have expired, nothing shows whether both backups ran at the same time.
-            let isClone = line.heartbeats.dropLast().contains { !line.has($0) && $0.time < own[0].time }
+            if hasPredecessor(other) { return true }
+            // Once a clone's first files have expired, nothing else shows whether both backups ran at the same time.
+            let isClone = other.line.heartbeats.dropLast().contains { !line.has($0) && $0.time < own[0].time }
             return !isClone || own[0] != line.chain[0] || shared.contains { $0.link?.after == own[0].link?.before }
         }
         // The other line may have merged files that both had.

@@ -24,7 +24,8 @@ extension RestoreChoice {
             if found.isRelated || replicas.contains(where: { $0.line.isSame(as: other.line) }) { needsAncestor = false }
             hasKeys = hasKeys || (other.line.hadSnapshot && !found.isEmpty)
             // The next history of the same cluster may still have a write in common.
-            let isStranger = try needsAncestor && hasKeys && !lines[index + 1].isTied(to: other)
+            let next = lines[index + 1]
+            let isStranger = try needsAncestor && hasKeys && !next.hasPredecessor(other) && !next.isTied(to: other)
             guard found.isContradicted || isStranger else { continue }
             let reason = "\(Self.severalClusters): the keys do not show that \(head.line.name) continues "
             throw RestoreRefusal(reason + other.line.name, offering: earlier + [head])

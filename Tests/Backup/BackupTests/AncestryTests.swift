@@ -61,6 +61,29 @@ import Testing
         }
     }
 
+    @Test(arguments: [false, true]) func aMovedHostNeedsNoEarlierKey(isTwin: Bool) async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            let former = try RunningBackup(path + "-old", of: [server.endpoint], to: path)
+            try await former.claim(try await put("abc", into: server), remotely: true)
+            former.child.signal(.terminate)
+            _ = await former.child.waitForEnd()
+            if isTwin { try await empty(&server) }
+            try await put("def", into: server)
+            _ = try await server.ctl("del a z")
+            try await put(Self.many, into: server)
+            let backup = try RunningBackup(path + "-new", of: [server.endpoint], ["--snapshot-interval=1s"], to: path)
+            try await eventually(backup.log) { backup.log.contains(isTwin ? "does not show" : "has the last write") }
+            _ = try await server.ctl("compaction --physical \(try await put("x", into: server))")
+            let revision = try await put("x", into: server)
+            try await eventually(backup.log) {
+                try files("snapshot-0000000000\(revision)", in: path).contains { $0.hasSuffix(".zst") }
+            }
+            backup.child.signal(.terminate)
+            _ = await backup.child.waitForEnd()
+            try await expectNewest(isTwin ? nil : "x", in: path)
+        }
+    }
+
     @Test(arguments: [("xyz", false), ("ayz", true), ("xxxxx", true)])
     func aRestoredStrangerIsRefused(keys: String, isBumped: Bool) async throws {
         try await withMember(arguments: Self.quick) { server, path in

@@ -287,6 +287,13 @@ final class BackupWorld {
         host.memory = memory
         if listing { _ = try copier.list() }
         let (recent, local): ([BackupLine], [BackupLine]) = (try writer.recentLines(), try copier.localLines())
+        if listing, marksHaveState, let own = local.last,
+            copier.state.foreign.contains(where: { $0.start == own.start }),
+            let found = try Predecessor(of: LineEnd(own), among: copier.state.foreign.map(LineEnd.init)),
+            found.unprovenEnd == nil
+        {
+            host.memory?.recording?.record(predecessor: found.fingerprint)
+        }
         try unlessRefused { while try copier.sendContinuation(recent) {} }
         try unlessRefused { try copier.sendSnapshot(recent) }
         try unlessRefused { try copier.sendBacklog(listing ? local : recent) }

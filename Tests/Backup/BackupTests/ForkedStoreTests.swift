@@ -42,8 +42,8 @@ import Testing
         let location = BackupLocation(world.store)
         let name = try #require(location.lines().first).name
         #expect(try world.restore(.newest, named: name).puts == lost)
-        let problems = try BackupListing(of: location, verifying: true).problems
-        #expect(problems.map { $0.hasPrefix("the newest state is in doubt") } == [true])
+        #expect(try world.restore(.newest).puts == world.cluster.puts)
+        #expect(try BackupListing(of: location, verifying: true).problems == [])
         try FormerHistories(.named([name], force: true), at: location, now: world.now).remove { _, _ in }
         #expect(try BackupLocation(world.store).lines().count == 1 && world.restore(.newest).puts == world.cluster.puts)
     }

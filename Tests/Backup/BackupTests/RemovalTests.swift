@@ -140,21 +140,31 @@ import Testing
         let states = try names.map { try world.restore(.newest, named: $0).puts }
         #expect(Set(states) == [wanted, world.cluster.puts])
         #expect(throws: RestoreRefusal.self) { try world.restore(.time(expired)) }
-        let problems = try BackupListing(of: BackupLocation(world.store), verifying: true).problems
-        #expect(problems.map { $0.hasPrefix("the newest state is in doubt") } == (isRehearsal ? [] : [true]))
+        #expect(try world.restore(.newest).puts == world.cluster.puts)
+        #expect(try BackupListing(of: BackupLocation(world.store), verifying: true).problems == [])
     }
 
-    @Test func aCloneThatRanBesideTheOriginalStaysInDoubtAfterExpiry() throws {
+    /// The clone first takes the original for its predecessor. The original then writes, or only sees its cluster.
+    @Test(arguments: [0, 3]) func aCloneThatRanBesideTheOriginalStaysInDoubtAfterExpiry(puts: Int) throws {
         let image = try world.image(of: host, withMemory: false)
+        try world.write(1, with: host)
+        let original = world.cluster
+        world.become(image.cluster)
         let clone = try world.boot(image)
         try world.write(2, with: clone)
         let copy = world.cluster
-        world.become(image.cluster)
-        try world.write(3, with: host)
+        #expect(clone.memory?.recording?.durable.predecessor != 0)
+        world.become(original)
+        try world.record(host)
+        try world.write(puts, with: host)
         try world.beat(host, isFinal: true)
         world.become(copy)
         try outlastKeep(clone)
         #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        // The running clone, which raises the alert, has only its own directory's heartbeat.
+        let copier = try #require(clone.process?.copier)
+        let ends = try (copier.state.foreign + copier.localLines()).map(LineEnd.init)
+        #expect(try LineEnd.current(among: ends).count == 2)
     }
 
     @Test func pruneByAgeKeepsTheReplicaThatSuppliesTheUsers() throws {

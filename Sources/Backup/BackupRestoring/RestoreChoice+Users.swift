@@ -29,7 +29,7 @@ extension RestoreChoice {
         }
         let written = try head.line.chain.file(holding: head.revision).flatMap(head.line.header)?.position.users
         if found < max(wanted, written ?? wanted) { return "they changed, and no snapshot has those of the target" }
-        if let doubt = try unconfirmed(found) { return doubt }
+        if let doubt = try unconfirmed(found), try !nextMarkConfirms(point) { return doubt }
 
         // Without the last mark, the next readable header must show that the auth revision has stayed the same.
         let since = point.marked?.time ?? point.snapshot.time
@@ -62,6 +62,17 @@ extension RestoreChoice {
         }
         // A cluster that is lost takes its last changes of users with it, like its last writes.
         return missed.contains(.overdue) ? silence : nil
+    }
+
+    /// Whether the first snapshot after the target still had the same auth revision. Even etcd 3.4 stores it.
+    private func nextMarkConfirms(_ point: RestoredPoint) throws -> Bool {
+        let ownMark = point.line.chain.first { $0.link == point.snapshot.link }
+        guard let used = try point.users ?? point.marked ?? ownMark.flatMap(point.line.state(in:)) else { return false }
+        for mark in head.line.chain where !head.includes(mark) {
+            guard let next = try head.line.state(in: mark), !head.includes(next.snapshot(mark.link)) else { continue }
+            return next.users == used.users
+        }
+        return false
     }
 
     /// The auth revision that a line shows the cluster to have reached by the target.

@@ -106,6 +106,21 @@ import Testing
         }
     }
 
+    @Test func aLaterSnapshotConfirmsTheUsersOfEtcd34() async throws {
+        try await withMember(Programs.etcd34(for: "backup")) { server, path in
+            for (line, revision) in [("user add ann:a", 2), ("user list", 3), ("user delete ann", 4)] {
+                _ = try await server.ctl(line)
+                try await put("a", into: server)
+                let backup = try RunningBackup(path, of: [server.endpoint], ["--snapshot-interval=1s"])
+                try await eventually(backup.log) { backup.log.contains("took a snapshot at revision \(revision)") }
+                await stop(backup)
+            }
+            let restore = ["backup", "restore", path, "--data-dir"]
+            try await utl(restore + [path + "-2", "--revision=2"]).succeeded()
+            #expect(try await utl(restore + [path + "-3", "--revision=3"]).errorText.contains("--accept-older-users"))
+        }
+    }
+
     @Test func theLostSnapshotOfAFormerHostFailsTheChecks() async throws {
         try await withMember { server, path in
             let former = try RunningBackup(path + "a", of: [server.endpoint], to: path)

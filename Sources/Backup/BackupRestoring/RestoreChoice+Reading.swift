@@ -7,6 +7,8 @@ package struct RestoredPoint {
     /// The line that has the snapshot.
     let line: BackupLine
     package var history: String { line.name }
+    /// The cluster that was backed up.
+    package fileprivate(set) var clusterID: UInt64 = 0
     package let snapshot: BackupName
     package fileprivate(set) var revision: Int64
     /// When the backup received it.
@@ -45,6 +47,7 @@ extension RestoreChoice {
                     continue
                 }
                 var point = RestoredPoint(snapshot, of: source.line)
+                point.clusterID = try (source.position ?? source.line.header(snapshot)?.position)?.clusterID ?? 0
                 let doubt = try addUsers(to: &point, from: source).map { "users and roles may be outdated: \($0)" }
                 if let doubt, !acceptingOlderUsers {
                     failures.append(RestoreRefusal(doubt, offering: [source], adding: " --accept-older-users"))

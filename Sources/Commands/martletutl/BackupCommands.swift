@@ -74,7 +74,8 @@ struct Backup: ParsableCommand {
         ) -> String {
             """
             restored revision \(point.revision) of \(RFC3339.text(milliseconds: point.time)) into \(directory)
-            from \(point.history): the snapshot at revision \(point.snapshot.revision), and \(point.changes) changes
+            from \(point.history): the snapshot at revision \(point.snapshot.revision), and \(point.changes) changes \
+            of cluster \(String(point.clusterID, radix: 16))
             added member \(founded.member) to cluster \(founded.cluster)
             """ + (founded.revision.map { ", revision \($0)" } ?? "")
         }
@@ -84,6 +85,7 @@ struct Backup: ParsableCommand {
                 .init("revision", .number("\(point.revision)")),
                 .init("time", .string(RFC3339.text(milliseconds: point.time))),
                 .init("history", .string(point.history)),
+                .init("sourceClusterID", .string(String(point.clusterID, radix: 16))),
                 .init("snapshotRevision", .number("\(point.snapshot.revision)")),
                 .init("changes", .number("\(point.changes)")), .init("memberID", .string(founded.member)),
                 .init("clusterID", .string(founded.cluster)),

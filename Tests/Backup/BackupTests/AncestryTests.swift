@@ -107,6 +107,9 @@ import Testing
                 try await backUp("d", of: $0, in: path + "-host", to: path)
             }
             try await expectNewest("abcd", in: path)
+            let listed = try await shell("martletutl backup list \(path) | tail -1 | cut -d, -f2").succeeded()
+            let report = try await utl(["backup", "restore", path, "--data-dir", path + "-data"]).succeeded()
+            #expect(report.contains("changes of cluster" + listed))
         }
     }
 

@@ -56,7 +56,7 @@ package struct BackupPosition: Equatable, Sendable {
     package var users: UsersVersion = UsersVersion()
     package var usersCheck: UsersCheck = .answered
     package var origin: BackupOrigin = BackupOrigin()
-    /// The fingerprint of the line of another host that this one was seen to continue, or 0.
+    /// The fingerprint of the line that this one was seen to continue, or 0.
     package var predecessor: UInt64 = 0
     /// The last outage of the backup: the writes up to `outageRevision` were made at unknown times after `outageTime`.
     package var outageTime: Int64 = 0

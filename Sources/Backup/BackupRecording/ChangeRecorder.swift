@@ -205,7 +205,10 @@ actor ChangeRecorder {
         do { observe(try await source.users(within: Self.usersTimeout)) } catch { missUsers(isClusterUp: false) }
     }
 
-    func inherit(_ origin: BackupOrigin) { recording?.inherit(origin) }
+    func inherit(from snapshot: BackupPosition) {
+        recording?.inherit(snapshot.origin)
+        if snapshot.predecessor != 0 { recording?.record(predecessor: snapshot.predecessor) }
+    }
 
     /// Records each predecessor that the remote copy finds, until its task is cancelled.
     func recordPredecessors(asking source: BackupSource) async throws {

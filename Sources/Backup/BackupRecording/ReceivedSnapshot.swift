@@ -55,23 +55,31 @@ package final class ReceivedSnapshot: Sendable {
         return (try database.revision(), try MarkedState.rows(of: database))
     }
 
-    /// The origin of the directory's previous history, if this snapshot proves to be of the same cluster. Only then may
-    /// that history expire. Call it after `inspect`.
-    func inheritedOrigin(at position: BackupPosition, log: (String) -> Void, interrupt: () throws -> Void) throws
-        -> BackupOrigin?
+    /// Compares it with the directory's previous history. Call it after `inspect`.
+    /// - Returns: `position` with that history's origin if this is the same cluster, which lets that history expire; or
+    ///   with that history as its predecessor if this cluster was restored from it.
+    func addingAncestry(to position: BackupPosition, log: (String) -> Void, interrupt: () throws -> Void) throws
+        -> BackupPosition
     {
         let own = position.origin
         guard let previous = try writer.location.lines().last(where: { $0.start < own.history && $0.hadSnapshot })
-        else { return nil }
-        guard let end = try previous.lastPosition(), end.clusterID == position.clusterID, end.revision <= own.revision,
+        else { return position }
+        var result = position
+        if let end = try previous.lastPosition(), end.clusterID == position.clusterID, end.revision <= own.revision,
             end.raftIndex <= own.raftIndex, own.restoredRevision < end.revision, end.users <= position.users,
             try Ancestry(of: file.path, from: previous, interrupt: interrupt).isProven
-        else {
-            log("\(previous.path) may be the only copy of its data, and will not expire")
-            return nil
+        {
+            let assumed = BackupOrigin(history: previous.start, revision: own.revision, raftIndex: own.raftIndex)
+            (result.origin, result.predecessor) = (end.origin.history > 0 ? end.origin : assumed, end.predecessor)
+            return result
         }
-        return end.origin.history > 0
-            ? end.origin : BackupOrigin(history: previous.start, revision: own.revision, raftIndex: own.raftIndex)
+        log("\(previous.path) may be the only copy of its data, and will not expire")
+        if own.isRestored,
+            try Ancestry(of: file.path, from: previous, fork: own.restoredRevision, interrupt: interrupt).isRelated
+        {
+            result.predecessor = previous.fingerprint
+        }
+        return result
     }
 
     package func publish(as header: BackupHeader) throws {

@@ -160,8 +160,8 @@ struct SnapshotSchedule: Sendable {
         try await waitUntilDurable(revision)
         (position.revision, position.checksums, position.users) = (revision, [], users)
         if await recorder.snapshot == nil, position.origin.history == history {
-            position.origin = try await origin(of: file, at: position)
-            await recorder.inherit(position.origin)
+            position = try await addingAncestry(of: file, to: position)
+            await recorder.inherit(from: position)
         }
         (position.time, position.runTime, position.steps) = arrival
         let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
@@ -174,14 +174,13 @@ struct SnapshotSchedule: Sendable {
     }
 
     /// A failed comparison must not cost the snapshot.
-    private func origin(of file: ReceivedSnapshot, at position: BackupPosition) async throws -> BackupOrigin {
+    private func addingAncestry(of file: ReceivedSnapshot, to position: BackupPosition) async throws -> BackupPosition {
         do {
-            return try await blocking { try file.inheritedOrigin(at: position, log: status.log, interrupt: $0) }
-                ?? position.origin
+            return try await blocking { try file.addingAncestry(to: position, log: status.log, interrupt: $0) }
         } catch {
             try Task.checkCancellation()
             status.failed("cannot compare the keys with the previous history, which will not expire: \(error)")
-            return position.origin
+            return position
         }
     }
 

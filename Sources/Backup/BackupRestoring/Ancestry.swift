@@ -39,7 +39,7 @@ package struct Ancestry {
     var isContradicted: Bool { fork.map { firstConflict <= $0 } ?? (firstConflict < .max) }
     /// Both have a put with the same revision, key and value. Equal create revisions would not do: the clients of an
     /// emptied cluster create their keys in the same order again.
-    var isRelated: Bool { !isContradicted && firstSharedPut < firstConflict }
+    package var isRelated: Bool { !isContradicted && firstSharedPut < firstConflict }
     /// Enough for a removal: no damaged file can hide a contradiction.
     package var isProven: Bool { isComplete && (isRelated || (isEmpty && !isContradicted)) }
 

@@ -89,6 +89,8 @@ package struct LineEnd {
             || agrees(with: other, at: min(line.lastRevision, other.line.lastRevision)) == true
     }
 
+    func hasPredecessor(_ other: LineEnd) -> Bool { position?.predecessor == other.line.fingerprint }
+
     /// Compares the checksums of the writes up to a revision. Nil if one of the lines lacks them.
     func agrees(with other: LineEnd, at revision: Int64) throws -> Bool? {
         guard other.line.chain.first?.firstRevision ?? .max <= revision,

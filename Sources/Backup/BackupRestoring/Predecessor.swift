@@ -18,16 +18,12 @@ package struct Predecessor: Equatable, Sendable {
         // Only the files at a fork show that the other backup had ended by then.
         let hasFork = other.line.chain.contains { $0.link?.before == own.line.chain.first?.link?.before }
         guard hasFork || other.line.start < own.line.start else { return nil }
-        (successor, fingerprint) = (own.line.start, other.fingerprint)
+        (successor, fingerprint) = (own.line.start, other.line.fingerprint)
         unprovenEnd = try own.isTied(to: other) ? nil : end
     }
 }
 
-extension LineEnd {
+extension BackupLine {
     /// It changes when the line's backup writes a file or reaches its cluster again.
-    fileprivate var fingerprint: UInt64 {
-        ChainLink.extend(line.chain.last?.link?.after ?? 0, by: UInt64(line.confirmedTime))
-    }
-
-    func hasPredecessor(_ other: LineEnd) -> Bool { position?.predecessor == other.fingerprint }
+    package var fingerprint: UInt64 { ChainLink.extend(chain.last?.link?.after ?? 0, by: UInt64(confirmedTime)) }
 }

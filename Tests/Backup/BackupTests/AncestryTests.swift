@@ -113,6 +113,19 @@ import Testing
         }
     }
 
+    @Test func aRestoredClusterMayRewriteAllKeys() async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            try await backUp("a", of: server, in: path)
+            try await withRestored(path, Self.bump, on: server.program) {
+                try await backUp("b", of: $0, in: path)
+                try await backUp("a", of: $0, in: path)
+            }
+            var retention = Retention()
+            #expect(try retention.removeExpired(in: BackupWriter(path), time: .max, runTime: .max).removed > 0)
+            try await expectNewest("ab", in: path)
+        }
+    }
+
     @Test(arguments: [false, true]) func pruneByAgeRemovesAFormerHostButNoLostCluster(isEmptied: Bool) async throws {
         try await withMember(arguments: Self.quick) { server, path in
             try await backUp("abc", of: server, in: path + "-old", to: path)

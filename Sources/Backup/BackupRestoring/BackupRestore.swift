@@ -158,7 +158,7 @@ package struct BackupRestore {
     private func advance(_ point: inout Point, in database: String, _ choice: RestoreChoice, _ progress: Progress)
         throws
     {
-        try choice.checkAncestry(of: database, interrupt: interrupt)
+        try choice.checkAncestry(of: database, from: point.line, interrupt: interrupt)
         var replay: ChangeReplay = try ChangeReplay(onto: database)
         defer { replay.close() }
         guard replay.revision == point.revision else {

@@ -6,7 +6,8 @@ extension RestoreChoice {
     var unproven: [LineEnd] { get throws { try earlier.filter { try !head.isTied(to: $0) } } }
 
     /// Refuses unless the snapshot at `path` descends from the first cluster in the backup.
-    func checkAncestry(of path: String, interrupt: () throws -> Void) throws {
+    /// - Parameter source: the line that the snapshot is from.
+    func checkAncestry(of path: String, from source: BackupLine, interrupt: () throws -> Void) throws {
         let lines = earlier + [try LineEnd(head.line)]
         // Histories of 0.3.0 and earlier have no origin, and are refused only for a contradiction.
         var needsAncestor = head.position?.origin.history ?? 0 > 0
@@ -26,7 +27,9 @@ extension RestoreChoice {
             // The next history of the same cluster may still have a write in common.
             let next = lines[index + 1]
             let isStranger = try needsAncestor && hasKeys && !next.hasPredecessor(other) && !next.isTied(to: other)
-            guard found.isContradicted || isStranger else { continue }
+            // A history's own snapshot says nothing about another that merely begins at its last revision.
+            let isCircular = source.isSame(as: other.line) && head.position?.origin.revision == other.revision
+            guard found.isContradicted || isStranger || (isCircular && head.revision > other.revision) else { continue }
             let reason = "\(Self.severalClusters): the keys do not show that \(head.line.name) continues "
             throw RestoreRefusal(reason + other.line.name, offering: earlier + [head])
         }

@@ -113,6 +113,20 @@ import Testing
         }
     }
 
+    @Test func theChangesOfATwinAreNotAddedToTheOriginal() async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            try await backUp("ab", of: server, in: path)
+            try await empty(&server)
+            _ = try await server.ctl("compaction \(try await put("xy", into: server))")
+            let backup = try RunningBackup(path + "-twin", of: [server.endpoint], to: path)
+            try await backup.claim(3, remotely: true)
+            try await backup.claim(try await put("z", into: server), remotely: true)
+            await backup.kill()
+            try FileManager.default.removeItem(atPath: try #require(files("snapshot-", in: path).last))
+            try await expectNewest(nil, in: path)
+        }
+    }
+
     @Test func aRestoredClusterMayRewriteAllKeys() async throws {
         try await withMember(arguments: Self.quick) { server, path in
             try await backUp("a", of: server, in: path)

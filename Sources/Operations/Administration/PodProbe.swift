@@ -12,8 +12,8 @@ package enum PodProbe: Sendable {
     case unreachable
 
     private static let timeout: Duration = .seconds(3)
-    /// The results of a lookup that a name server has answered. -5 is EAI_NODATA, which Glibc does not export.
-    private static let noAddressCodes: [Int] = [Int(EAI_NONAME), -5]
+    /// The reason of a failed lookup that a name server has answered, in Go's words.
+    private static let noAddress: String = "no such host"
 
     /// Probes pods concurrently, and returns the results in any order. A NetworkPolicy may close the metrics port,
     /// and the client port may refuse this certificate, so both are tried.
@@ -46,8 +46,8 @@ package enum PodProbe: Sendable {
         let failure = error as? NIOConnectionError
         let attempts: [any Error] = failure?.connectionErrors.map(\.error) ?? [error]
         if attempts.isEmpty {
-            let lookup = (failure?.dnsAError ?? failure?.dnsAAAAError) as? SocketAddressError.UnknownHost
-            return lookup.map { noAddressCodes.contains($0.errorCode) } ?? false
+            guard let lookup = failure?.dnsAError ?? failure?.dnsAAAAError else { return false }
+            return String(describing: lookup) == noAddress
         }
         return attempts.allSatisfy { ($0 as? IOError)?.errnoCode == ECONNREFUSED }
     }

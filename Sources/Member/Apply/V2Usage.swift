@@ -26,7 +26,7 @@ package struct V2Usage: Sendable {
 
     mutating func note(_ request: V2Request, at index: LogIndex) {
         lastEntry = index
-        if ["PUT", "POST"].contains(request.method), !request.path.hasPrefix("/0/") {
+        if ["PUT", "POST"].contains(request.method), !request.path.hasPrefix("/0/"), hasKeys || !request.needsKey {
             (hasKeys, hasNewKeys) = (true, true)
         }
     }

@@ -18,7 +18,7 @@ import Testing
 
     /// Proposes what an etcd 3.5 does.
     /// - Returns: the index of the entry.
-    @discardableResult private func putV2(_ path: String, _ value: String) throws -> LogIndex {
+    @discardableResult private func putV2(_ path: String, _ value: String, fields: [UInt8] = []) throws -> LogIndex {
         var request: [UInt8] = []
         Wire.appendVarintField(1, 1, to: &request)
         for (field, text) in [(2, "PUT"), (3, path), (4, value)] {
@@ -28,7 +28,7 @@ import Testing
         let leader = try #require(cluster.leader)
         var message = Message(type: .propose, to: cluster.id(leader))
         message.from = cluster.id((leader + 1) % 3)
-        message.entries = [Entry(term: .zero, index: .zero, data: request)]
+        message.entries = [Entry(term: .zero, index: .zero, data: request + fields)]
         cluster[leader].receive(.messages([message]))
         try cluster.pass(.milliseconds(200))
         return cluster[leader].core.applier.v2.lastEntry
@@ -58,13 +58,23 @@ import Testing
     }
 
     /// The operator who has overlooked v2 clients can still go back to their keys.
-    @Test func aV2KeyStopsAMemberBeforeItsFilesDropIt() throws {
+    @Test(arguments: [[], [0x32, 0, 0x38, 0], [0x38, 9, 0x40, 0]] as [[UInt8]])
+    func aV2KeyStopsAMemberBeforeItsFilesDropIt(fields: [UInt8]) throws {
         try putV2("/0/version", "3.5.0")
         try cluster.pass(.seconds(5))
-        let refusal = #expect(throws: MemberError.self) { try putV2("/1/key", "value") }
+        let refusal = #expect(throws: MemberError.self) { try putV2("/1/key", "value", fields: fields) }
         #expect(refusal?.description.contains("--v2-deprecation=write-only-drop-data") == true)
         let stopped = try #require((0..<3).map { cluster[$0] }.first { $0.failure != nil })
         #expect(stopped.core.applier.backend.committedIndex < stopped.core.applier.v2.lastEntry)
+    }
+
+    /// The fields are `prevValue`, `prevIndex` and `prevExist`.
+    @Test(arguments: [[0x32, 1, 97], [0x38, 9], [0x40, 1]] as [[UInt8]])
+    func aV2WriteThatFailsStopsNobody(fields: [UInt8]) throws {
+        try putV2("/0/version", "3.5.0")
+        try cluster.pass(.seconds(5))
+        try putV2("/1/key", "value", fields: fields)
+        #expect((0..<3).allSatisfy { cluster[$0].isReady && !cluster[$0].core.applier.v2.hasKeys })
     }
 
     @Test func aMemberThatWasAwayGetsNone() throws {

@@ -93,6 +93,8 @@ public struct V2Request: Sendable {
     public let method: String
     public let path: String
     public let value: String
+    /// Whether it fails unless the key exists: by `prevValue`, `prevIndex` or `prevExist=true`.
+    package let needsKey: Bool
 
     public init(_ bytes: [UInt8], at range: Range<Int>) throws(WireError) {
         let message = try WireMessage(bytes, in: range)
@@ -100,5 +102,9 @@ public struct V2Request: Sendable {
         method = try message.text(2)
         path = try message.text(3)
         value = try message.text(4)
+        let hasCondition: Bool = (try? message.text(6))?.isEmpty == false || (try? message.unsigned(7)) ?? 0 > 0
+        // `prevExist=false` creates the key, whatever the other two say.
+        let namesExistence: Bool = (try? message.elements(8))?.isEmpty == false
+        needsKey = method == "PUT" && (namesExistence ? (try? message.bool(8)) == true : hasCondition)
     }
 }

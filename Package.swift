@@ -257,7 +257,7 @@ var targets: [Target] = [
         "MartletAdministration", at: "Sources/Operations/Administration",
         [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletMemberCore", "MartletClient",
-            "MartletConnections", "MartletHTTP2", protobuf, nioCore, nioPosix, nioSSL, logging,
+            "MartletConnections", "MartletHTTP2", "MartletPlatformLinux", protobuf, nioCore, nioPosix, nioSSL, logging,
         ]),
     layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",

@@ -31,7 +31,7 @@ extension ClientBootstrap {
         if IPAddress.isValid(host) {
             found.succeed([host])
         } else {
-            names.addresses.ask(host) { found.completeWith($0.mapError { ValueError($0.reason) }) }
+            names.addresses.ask(host) { found.completeWith($0.mapError { $0 as any Error }) }
         }
         return channelInitializer(prepare).resolver(FoundAddresses(all: found.futureResult))
             .connect(host: host, port: port)

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import MartletPlatformLinux
 package import NIOCore
 internal import NIOPosix
 
@@ -32,7 +33,7 @@ package enum NetworkErrorText {
 
     private static func dialing(_ error: NIOConnectionError) -> String {
         if let lookup = error.dnsAError ?? error.dnsAAAAError {
-            return "dial tcp: lookup \(error.host): \(text(lookup))"
+            return "dial tcp: lookup \(error.host): \((lookup as? NameServiceError)?.reason ?? text(lookup))"
         }
         // One for each address of the host; the reasons are mostly the same.
         let attempts = error.connectionErrors.map { attempt in

@@ -1,5 +1,6 @@
 internal import Glibc
 package import MartletClient
+internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
 
@@ -12,8 +13,6 @@ package enum PodProbe: Sendable {
     case unreachable
 
     private static let timeout: Duration = .seconds(3)
-    /// The reason of a failed lookup that a name server has answered, in Go's words.
-    private static let noAddress: String = "no such host"
 
     /// Probes pods concurrently, and returns the results in any order. A NetworkPolicy may close the metrics port,
     /// and the client port may refuse this certificate, so both are tried.
@@ -47,7 +46,7 @@ package enum PodProbe: Sendable {
         let attempts: [any Error] = failure?.connectionErrors.map(\.error) ?? [error]
         if attempts.isEmpty {
             guard let lookup = failure?.dnsAError ?? failure?.dnsAAAAError else { return false }
-            return String(describing: lookup) == noAddress
+            return (lookup as? NameServiceError)?.isUnknownHost == true
         }
         return attempts.allSatisfy { ($0 as? IOError)?.errnoCode == ECONNREFUSED }
     }

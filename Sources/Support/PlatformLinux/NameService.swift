@@ -26,6 +26,11 @@ public struct NameServiceError: Error, Sendable, Equatable, CustomStringConverti
 
     static func timeout(_ name: String) -> NameServiceError { NameServiceError(name: name, reason: "i/o timeout") }
 
+    static let unknown: String = "no such host"
+
+    /// Whether a name server has said that there is no such name, as opposed to a failure or silence.
+    package var isUnknownHost: Bool { reason == Self.unknown }
+
     public var description: String { "lookup \(name): \(reason)" }
 }
 

@@ -4,7 +4,7 @@ internal import Synchronization
 /// Runs one kind of blocking lookup, each name's on a thread of its own. See docs/internals/network.md, "Names".
 ///
 /// Invariants:
-/// 1. No name waits for another, and those who ask for one name at the same time share a lookup.
+/// 1. No name waits for another while threads can be made. Those who ask for one name at a time share a lookup.
 /// 2. Everyone gets a reply by the deadline. The next one to ask then starts a new lookup.
 /// 3. An answer is kept for twice the time that it took: a quick one is never stale, and a slow one serves the next try
 ///    of whoever gave up on it. Once would not do, since both ends of a connection need their answers at the same time.
@@ -67,8 +67,7 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
         return try result.withLock { $0 }.get()
     }
 
-    private func start(_ name: String, _ attempt: Int) {
-        let began: ContinuousClock.Instant = .now
+    private func start(_ name: String, _ attempt: Int, began: ContinuousClock.Instant = .now) {
         do {
             _ = try spawnThread(named: "lookup") { [self] in
                 let connection: ResolverConnection = ResolverConnection()
@@ -77,6 +76,9 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
                 connection.detach()
                 finish(name, attempt, result, after: .now - began)
             }
+        } catch  where .now < began + deadline {
+            // At the limit of threads, one becomes free when another lookup ends.
+            timers.asyncAfter(deadline: .now() + .milliseconds(100)) { [self] in start(name, attempt, began: began) }
         } catch {
             finish(name, attempt, .failure(NameServiceError(name: name, reason: "\(error)")), after: .zero)
         }

@@ -6,7 +6,7 @@ internal import Platform
 package enum SystemLookups {
     typealias Found<Element> = Result<[Element], NameServiceError>
 
-    private static let unknown: String = "no such host"
+    private static let unknown: String = NameServiceError.unknown
     private static let unanswered: String = "no answer from the name servers of /etc/resolv.conf"
     /// EAI_NODATA, which <netdb.h> declares only with GNU extensions.
     private static let hostWithoutAddress: CInt = -5
@@ -21,9 +21,7 @@ package enum SystemLookups {
 
     /// `getnameinfo` has only the first name, but is the one call that asks the modules of nsswitch.conf.
     static func names(of address: String) -> Found<String> {
-        let file: (any DiskFile)? = try? LinuxDisk().open("/etc/hosts", .read)
-        let hosts: [UInt8] = file.flatMap { try? $0.read(at: 0, count: Int($0.size())) } ?? []
-        let listed: [String] = names(of: address, inHosts: hosts)
+        let listed: [String] = names(of: address, inHosts: contents(of: "/etc/hosts"))
         guard listed.isEmpty else { return .success(listed) }
         return query(reverseName(of: address) ?? ".", names(in:), type: ns_t_ptr)
             .flatMapError { _ in texts(of: address, flags: NI_NAMEREQD) }
@@ -32,14 +30,28 @@ package enum SystemLookups {
     /// glibc ends its search at a domain that is refused or gets no answer, and its error does not say so.
     private static func search<Element>(_ name: String, _ lookUp: (String) -> Found<Element>) -> Found<Element> {
         lookUp(name).flatMapError { error in
-            let domains: [String] = (0...).lazy.map(martlet_search_domain).prefix { $0 != nil }
-                .compactMap { $0.map { String(cString: $0) } }
-            for domain in domains.dropFirst() where !name.hasSuffix(".") {
-                let whole: String = "\(name).\(domain)" + (domain.hasSuffix(".") ? "" : ".")
-                if let found = try? lookUp(whole).get() { return .success(found) }
+            var failure: NameServiceError = error
+            for domain in searchDomains().dropFirst() where !name.hasSuffix(".") {
+                switch lookUp("\(name).\(domain)" + (domain.hasSuffix(".") ? "" : ".")) {
+                case .success(let found): return .success(found)
+                // The name may exist in a domain that has failed.
+                case .failure(let other): if failure.isUnknownHost { failure.reason = other.reason }
+                }
             }
-            return .failure(error)
+            return .failure(failure)
         }
+    }
+
+    /// glibc's state has them also from `LOCALDOMAIN` or the host's name, but only the first six.
+    private static func searchDomains() -> [String] {
+        let first: [String] = (0...).lazy.map(martlet_search_domain).prefix { $0 != nil }
+            .compactMap { $0.map { String(cString: $0) } }
+        let line: [String] = lines(of: contents(of: "/etc/resolv.conf")).last { $0.first == "search" } ?? []
+        return line.dropFirst().starts(with: first) ? Array(line.dropFirst()) : first
+    }
+
+    private static func contents(of path: String) -> [UInt8] {
+        (try? LinuxDisk().open(path, .read)).flatMap { try? $0.read(at: 0, count: Int($0.size())) } ?? []
     }
 
     /// - Parameter flags: how `getnameinfo` writes each of the host's addresses.
@@ -118,10 +130,14 @@ package enum SystemLookups {
     /// All names on all lines of an address, in the format of hosts(5).
     package static func names(of address: String, inHosts file: [UInt8]) -> [String] {
         guard let wanted = bytes(of: address) else { return [] }
-        return file.split(separator: UInt8(ascii: "\n")).flatMap { line -> [String] in
-            let words: [String] = line.prefix { $0 != UInt8(ascii: "#") }.split { $0 <= UInt8(ascii: " ") }
+        return lines(of: file).filter { $0.first.flatMap(bytes(of:)) == wanted }.flatMap { $0.dropFirst() }
+    }
+
+    /// The words of each line, without comments.
+    private static func lines(of file: [UInt8]) -> [[String]] {
+        file.split(separator: UInt8(ascii: "\n")).map { line in
+            line.prefix { $0 != UInt8(ascii: "#") }.split { $0 <= UInt8(ascii: " ") }
                 .map { String(decoding: $0, as: UTF8.self) }
-            return words.first.flatMap(bytes(of:)) == wanted ? Array(words.dropFirst()) : []
         }
     }
 

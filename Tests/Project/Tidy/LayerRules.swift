@@ -117,6 +117,7 @@ enum LayerRules {
         "Administration": [
             "Base", "EtcdProto", "Usage", "Membership", "MemberCore", "MartletClient", "SwiftProtobuf", "NIOCore",
             "NIOPosix", "NIOSSL", "Connections", "HTTP2", "Logging", "FoundationEssentials", "Glibc", "Synchronization",
+            "PlatformLinux",
         ],
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",

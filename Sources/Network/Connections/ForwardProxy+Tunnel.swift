@@ -2,6 +2,9 @@ internal import Base
 package import NIOCore
 
 extension ForwardProxy {
+    /// Replaces a dial's own limit, since the proxy has a lookup and a dial to make, too. It is that of Go's gRPC.
+    static let tunnelTimeout: TimeAmount = .seconds(20)
+
     /// Lets a channel that is about to connect to the proxy count as connected only once its tunnel is open, so that
     /// the connect timeout covers both. To be called after all other handlers were added.
     package func tunnel(_ channel: any Channel, to host: String, port: Int) throws {

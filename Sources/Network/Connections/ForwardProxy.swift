@@ -23,11 +23,14 @@ package struct ForwardProxy: Sendable {
         }
         let text: String = value("HTTPS_PROXY")
         guard let url = URLComponents(string: text.contains("://") ? text : "http://" + text),
-            let name = url.host.map(Self.unbracketed), !name.isEmpty, (1...65_535).contains(url.port ?? 1)
+            let name = url.host.map(Self.unbracketed), !name.isEmpty || url.port != nil,
+            (1...65_535).contains(url.port ?? 1)
         else { return nil }
         scheme = url.scheme?.lowercased() ?? ""
-        (host, port) = (name, url.port ?? (scheme == "https" ? 443 : 80))
-        credentials = url.user.map { Data("\($0):\(url.password ?? "")".utf8).base64EncodedString() }
+        (host, port) = (name.isEmpty ? "localhost" : name, url.port ?? (scheme == "https" ? 443 : 80))
+        credentials = url.percentEncodedUser.map {
+            Data(Self.unescaped("\($0):\(url.percentEncodedPassword ?? "")")).base64EncodedString()
+        }
         exceptions = value("NO_PROXY").lowercased().split(separator: ",").map { String($0).trimmingWhitespace }
     }
 
@@ -59,6 +62,15 @@ package struct ForwardProxy: Sendable {
         if address != nil { return SystemLookups.bytes(of: host) == address }
         let domain: String = host.hasPrefix("*.") ? String(host.dropFirst()) : host
         return domain.hasPrefix(".") ? name.hasSuffix(domain) : !domain.isEmpty && ".\(name)".hasSuffix(".\(domain)")
+    }
+
+    /// To bytes, since a password need not be UTF-8. The URL's parser has checked the escapes.
+    private static func unescaped(_ text: String) -> [UInt8] {
+        let parts: [Substring] = text.split(separator: "%", omittingEmptySubsequences: false)
+        return parts.dropFirst().reduce(into: Array(parts[0].utf8)) { bytes, part in
+            if let byte = UInt8(part.prefix(2), radix: 16) { bytes.append(byte) }
+            bytes += part.utf8.dropFirst(2)
+        }
     }
 
     private static func unbracketed(_ host: String) -> String {

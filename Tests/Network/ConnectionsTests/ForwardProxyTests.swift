@@ -2,6 +2,7 @@ import Base
 import MartletConnections
 import NIOCore
 import NIOEmbedded
+import NIOPosix
 import Testing
 
 @Suite struct ForwardProxyTests {
@@ -25,6 +26,27 @@ import Testing
     @Test func anotherKindOfProxyIsNotBypassed() throws {
         #expect(throws: ValueError.self) { try proxy("socks5://proxy").carries(.https, to: "a.test", port: 443) }
         #expect(ForwardProxy(["HTTP_PROXY": "proxy"]) == nil)
+    }
+
+    @Test func aURLIsReadAsInGo() throws {
+        let local = try proxy("http://u:%e4%2541@:84")
+        #expect(local.host == "localhost" && local.port == 84 && local.credentials == "dTrkJTQx")
+    }
+
+    @Test func aTunnelMayOutlastTheLimitOfADial() async throws {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let server = try await ServerBootstrap(group: loop).childChannelInitializer { channel in
+            loop.scheduleTask(in: .milliseconds(200)) {
+                channel.writeAndFlush(ByteBuffer(string: "HTTP/1.1 200 OK\r\n\r\n"), promise: nil)
+            }
+            return loop.makeSucceededVoidFuture()
+        }.bind(host: "127.0.0.1", port: 0).get()
+        defer { server.close(promise: nil) }
+        let slow = try proxy("127.0.0.1:\(server.localAddress?.port ?? 0)")
+        let channel = try await ClientBootstrap(group: loop).connectTimeout(.milliseconds(100))
+            .dial("a.test", port: 2380, on: loop, for: .https, proxy: slow).get()
+        #expect(channel.remoteAddress == server.localAddress)
+        try await channel.close()
     }
 
     /// The answer arrives in pieces of any size, with the server's first bytes behind it.

@@ -1,5 +1,6 @@
 internal import Base
 internal import Logging
+internal import MartletConnections
 internal import MartletMemberCore
 internal import MartletMemberRuntime
 internal import MartletMembership
@@ -44,6 +45,10 @@ struct ClusterEntry {
                 FoundingMember(name: settings.name, peerURL: $0)
             }
             settings.initialClusterToken = configuration.discovery.token
+        }
+        // Throws for a kind of proxy through which no peer could be reached.
+        for url in otherURLs(settings).compactMap({ try? ServerURL($0) }) where url.isSecure && !url.isUnixSocket {
+            _ = try ForwardProxy.ofProcess?.carries(.https, to: url.host, port: url.port)
         }
         if configuration.initialClusterState == "existing" {
             try await join(&settings)

@@ -271,7 +271,8 @@ DRILL_SECONDS ?= 1380
 drill: programs peers testbuild ## Release programs through faults that last (under 30 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN
 	@for tool in ip:iproute2 curl openssl strace; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
 	Tests/Systems/name-servers $(PROGRAMS)/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" "$${DRILL_ONLY-}"
-	MARTLET_BINARY=$(CURDIR)/$(PROGRAMS)/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
+	[[ $${DRILL_ONLY-} == *"name server"* && $$DRILL_ONLY != *"|"* ]] || \
+	    MARTLET_BINARY=$(CURDIR)/$(PROGRAMS)/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
 	    .build/debug/martletPackageTests.xctest --testing-library swift-testing --filter '^Conformance\.DrillTests/'
 
 .PHONY: powercuts

@@ -3,6 +3,8 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/types.h>
 
@@ -33,7 +35,7 @@ static void *pass(void *gate) {
     return NULL;
 }
 
-int martlet_count_spare_threads(int wanted) {
+void martlet_require_threads(int wanted) {
     pthread_mutex_t gate = PTHREAD_MUTEX_INITIALIZER;
     pthread_t threads[wanted];
     int count = 0;
@@ -41,5 +43,9 @@ int martlet_count_spare_threads(int wanted) {
     while (count < wanted && pthread_create(&threads[count], NULL, pass, &gate) == 0) count++;
     pthread_mutex_unlock(&gate);
     for (int i = 0; i < count; i++) pthread_join(threads[i], NULL);
-    return count;
+    if (count == wanted) return;
+    fprintf(stderr,
+            "cannot start %d more threads, only %d; raise TasksMax, LimitNPROC or the container's limit of pids by %d\n",
+            wanted, count, wanted - count);
+    exit(1);
 }

@@ -21,17 +21,10 @@ enum ProcessSetup {
         NIOSingletons.blockingPoolThreadCountSuggestion = max(2, Parallelism.threads)
     }
 
-    /// Ends the process if it may not have its threads. Where one is refused, NIO traps and libdispatch waits for ever.
+    /// Ends the process if it may not have its threads.
     /// - Parameter pools: of ``Parallelism/threads`` each, besides NIO's shared one.
     static func requireThreads(pools: Int) {
-        let needed: Int = (pools + 1) * Parallelism.threads + singleThreads
-        let spare: Int = Int(martlet_count_spare_threads(Int32(needed)))
-        guard spare == needed else {
-            OutputFile.errors.write(
-                "martlet: cannot start \(needed) threads, only \(spare); raise TasksMax, LimitNPROC or the container's "
-                    + "limit of pids, or lower GOMAXPROCS\n")
-            exit(1)
-        }
+        martlet_require_threads(Int32((pools + 1) * Parallelism.threads + singleThreads))
         // Started now, since other processes may use up a shared limit later.
         _ = NIOThreadPool.singleton
     }

@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import Base
+internal import CMartletProcess
 internal import FoundationEssentials
 internal import Glibc
 internal import MartletClient
@@ -40,18 +41,23 @@ internal import NIOCore
     static let syntax: Invocation.Syntax = Invocation.Syntax(
         globals: Globals.self, letters: ["w": "write-out", "d": "discovery-srv", "i": "interactive", "l": "listen"])
 
+    /// Beside NIO's two pools: libdispatch's, and one for DNS.
+    private static let singleThreads: Int = 6
+
     static func main() async {
         do {
             var invocation: Invocation = try Invocation(Terminal.words, root: self, syntax: syntax)
             try invocation.readEnvironment(ProcessInfo.processInfo.environment, prefix: "ETCDCTL_")
             var command: any ParsableCommand = try Terminal.parse(invocation, as: self)
             if command is BackupCommands.Run {
-                // It runs for months, so its pools and malloc's arenas have the server's bounds.
+                // It runs for months, as a server does.
                 Parallelism.limitArenas()
-                NIOSingletons.groupLoopCountSuggestion = Parallelism.threads
-                NIOSingletons.blockingPoolThreadCountSuggestion = max(2, Parallelism.threads)
+                martlet_ignore_stray_signals()
             }
             if let command = command as? any ClientCommand {
+                NIOSingletons.groupLoopCountSuggestion = Parallelism.threads
+                NIOSingletons.blockingPoolThreadCountSuggestion = max(2, Parallelism.threads)
+                martlet_require_threads(Int32(2 * Parallelism.threads + singleThreads))
                 try await command.run(Session(command.globals, invocation))
             } else {
                 try command.run()

@@ -1,3 +1,4 @@
+internal import CMartletFileSystem
 internal import Glibc
 package import Platform
 
@@ -26,7 +27,9 @@ extension LinuxDisk {
             return
         }
         // Only root may give a file away, and only root's files would lock the owner out.
-        guard chown(target, status.st_uid, status.st_gid) == 0 || status.st_uid == geteuid() else {
+        // A hardened unit's filter ends the process at `chown`, so it is not risked for the group alone.
+        let isOwn: Bool = status.st_uid == geteuid()
+        guard isOwn && martlet_has_call_filter() || chown(target, status.st_uid, status.st_gid) == 0 || isOwn else {
             throw lastError("chown", target)
         }
         guard chmod(target, status.st_mode & 0o777) == 0 else { throw lastError("chmod", target) }

@@ -109,6 +109,7 @@ enum LayerRules {
         "MartletClientConfiguration": ["MartletClient", "Configuration"],
         "MartletTesting": ["MartletClient", "MartletServer", "Logging", "FoundationEssentials"],
         "martletctl": sockets.union([
+            "CProcess",
             "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "CommandSupport",
             "SwiftProtobuf", "AsyncAlgorithms", "ArgumentParser", "Logging", "Dispatch", "FoundationEssentials",
             "Glibc", "Synchronization", "Usage", "Administration", "Streams", "BackupFormat", "BackupStores",

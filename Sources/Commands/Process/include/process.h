@@ -9,5 +9,5 @@ void martlet_ignore_stray_signals(void);
 /* Sets the name that `ps -C` and `pkill` look for. To be called on the main thread. */
 void martlet_name_process(const char *name);
 
-/* How many further threads can run at once, up to `wanted`. */
-int martlet_count_spare_threads(int wanted);
+/* Ends the process unless so many more threads can run. Where one is refused, NIO traps and libdispatch hangs. */
+void martlet_require_threads(int wanted);

@@ -39,8 +39,11 @@ import Testing
         guard let program = Programs.martlet(for: "a limit on threads") else { return }
         let directory = try PackageFiles.temporaryDirectory("threads")
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        let result = try await Subprocess.run(
-            "/usr/bin/prlimit", ["--stack=\(1 << 30)", "--as=\(6 << 30)", program.path, "--data-dir", directory])
-        #expect(result.status == 1 && result.errorText.contains("raise TasksMax"), "\(result)")
+        let client = [program.path + "ctl", "--endpoints=unix://\(directory)/none", "get", "a"]
+        for command in [[program.path, "--data-dir", directory], client] {
+            let limits = ["--stack=\(1 << 30)", "--as=\(6 << 30)"]
+            let result = try await Subprocess.run("/usr/bin/prlimit", limits + command)
+            #expect(result.status == 1 && result.errorText.contains("raise TasksMax"), "\(result)")
+        }
     }
 }

@@ -110,7 +110,7 @@ extension CommandFailure {
             self.init(
                 code,
                 "\(error)\nIf `alarm list` shows NOSPACE, delete keys and run `compaction`; etcd also needs `defrag` and "
-                    + "`alarm disarm`. If it does not, the member's disk is full.")
+                    + "`alarm disarm`. If it does not, the member's disk is full. After a restore, run `alarm disarm`.")
         default: self.init(code, "\(error)")
         }
     }

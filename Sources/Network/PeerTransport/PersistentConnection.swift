@@ -67,6 +67,7 @@ final class PersistentConnection {
         if let connection, connection.address != address { close() }
         exchange = Exchange(request: request, finish: finish)
         let bound = NIOLoopBound(self, eventLoop: connector.eventLoop)
+        deadline?.cancel()
         deadline = connector.eventLoop.scheduleTask(in: request.timeout) {
             bound.value.end(.failure(PeerFailure.timeout))
         }
@@ -80,6 +81,11 @@ final class PersistentConnection {
         let channel = connection?.channel
         connection = nil
         channel?.close(promise: nil)
+    }
+
+    func close(unlessUsedWithin time: TimeAmount) {
+        precondition(!isBusy)
+        deadline = connector.eventLoop.assumeIsolated().scheduleTask(in: time) { self.close() }
     }
 
     private func connect(to address: PeerAddress) {

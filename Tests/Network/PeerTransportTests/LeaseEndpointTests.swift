@@ -52,6 +52,27 @@ import Testing
         await b.stop()
     }
 
+    @Test func aBurstLeavesNoConnectionsAtTheLeader() async throws {
+        let (a, b) = (try await TestPeer(1), try await TestPeer(2))
+        a.know(b)
+        b.know(a)
+        let pattern = String(format: ":%04X 01 ", b.port)
+        let established: @Sendable () -> Int? = {
+            try? String(contentsOfFile: "/proc/net/tcp", encoding: .utf8).ranges(of: pattern).count
+        }
+        var work = PeerWork()
+        work.leaseRequests = (1...50).map {
+            ForwardedLeaseRequest(number: $0, request: LeaseRequest(.keepAlive, of: LeaseID(56)), leader: b.id)
+        }
+        a.transport.send(work)
+        #expect(
+            await becomesTrue { a.host.contains { if case .leaseAnswered(50, .alive(5)) = $0 { true } else { false } } }
+        )
+        #expect(await becomesTrue { (1..<20).contains(established() ?? 0) })
+        await a.stop()
+        await b.stop()
+    }
+
     @Test func theLeaderIsAsked() async throws {
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         a.know(b)

@@ -12,6 +12,8 @@ internal import Platform
 public final class WriteTransaction {
     /// A large commit syncs after this many bytes: one large sync would delay those of other files, such as the WAL.
     private static let syncStep = 1 << 20
+    /// Commits grow when the disk falls behind. Their pieces then grow too, or slow syncs would limit the throughput.
+    private static let mostPieces: Int = 8
 
     private let database: Database
     private let pages: WritePages
@@ -204,10 +206,11 @@ public final class WriteTransaction {
         }
         var calls = 0
         var bytes = 0
+        let step: Int = max(Self.syncStep, pages.laidOutPages * pages.pageSize / Self.mostPieces)
         try pages.forEachStretch { (chunk, offset, count, position) throws(BoltError) in
             precondition(position >= Int64(Layout.firstPage) * Int64(pages.pageSize), "the meta pages are written last")
             precondition(position + Int64(count) <= needed, "a page lies behind the high-water mark")
-            if unsyncedBytes + count > WriteTransaction.syncStep, unsyncedBytes > 0 {
+            if unsyncedBytes + count > step, unsyncedBytes > 0 {
                 isUnknown = true
                 try sync()
                 isUnknown = false

@@ -30,7 +30,8 @@ struct ChangeWindow {
 
     static func cost(of bytes: Int) -> Int { bytes + overhead }
 
-    var isOpen: Bool { bytes < size }
+    /// - Parameter isAlone: a sole voter may fill its log as the three members of a cluster do together.
+    func isOpen(isAlone: Bool) -> Bool { bytes < (isAlone ? 3 * size : size) }
 
     /// Whether a change of this cost need not wait for the window.
     func isSmall(_ cost: Int) -> Bool { cost <= smallRoom / 8 && smallBytes + cost <= smallRoom }

@@ -5,6 +5,7 @@ internal import MartletEtcdProto
 internal import MartletMembership
 internal import MartletWatch
 internal import Platform
+internal import RaftCore
 
 // Requests pass the table of `MemberState` before anything else looks at them.
 extension Member {
@@ -118,7 +119,9 @@ extension Member {
             cost: cost)
     }
 
-    var isWindowOpen: Bool { admission.window.isOpen && !isBackendBehind && !isApplyBehind }
+    var isWindowOpen: Bool {
+        admission.window.isOpen(isAlone: context.confState.voters.count == 1) && !isBackendBehind && !isApplyBehind
+    }
 
     /// The window forgets changes that take long, so it alone would let the unapplied entries grow.
     private var isApplyBehind: Bool { context.node.committed - context.node.applied > ClientLimits.unappliedEntries }

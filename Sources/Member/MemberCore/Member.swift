@@ -111,8 +111,6 @@ package final class Member {
         events.removeAll(keepingCapacity: true)
         if context.failure != nil { refuseEverything() }
         context.responses.drain(into: &output.responses)
-        assert(
-            Set(output.responses.map(\.sink)).count == output.responses.count, "a sink is called twice in an iteration")
         swap(&output.lines, &context.lines)
         output.failure = context.failure
         output.hasApplied = context.node.applied > appliedBefore

@@ -26,7 +26,7 @@ package struct MemberOutput {
     package var unwantedDatabases: [String] = []
     /// For the thread that reads ahead.
     package var fetch: RowFetch?
-    /// For the sinks, one batch each.
+    /// For the sinks, in order.
     package var responses: [(sink: SinkID, batch: ResponseBatch)] = []
     package var statistics: [(reply: @Sendable (MemberStatistics) -> Void, value: MemberStatistics)] = []
     package var lines: [LogLine] = []

@@ -136,4 +136,24 @@ import Testing
         outbox.drain(into: &delivered)
         #expect(delivered.dropFirst(2).map(\.sink) == [2, 0], "what is for watches comes first")
     }
+
+    @Test("Long responses keep their order, and stay ahead of the reports about watches")
+    func longResponses() {
+        var outbox = ResponseBuffer()
+        outbox.report(.leaderLost, to: 0)
+        let messages = [3, 100_000, 5, 7, 100_000].enumerated().map { [UInt8](repeating: UInt8($0), count: $1) }
+        for message in messages {
+            let address = RequestToken(sink: 0, callID: UInt64(message[0]))
+            if message[0] == 3 {
+                outbox.answer(address, taking: message)
+            } else {
+                outbox.answer(address, with: message[...])
+            }
+        }
+        var delivered: [(sink: SinkID, batch: ResponseBatch)] = []
+        outbox.drain(into: &delivered)
+        let batches = delivered.map(\.batch)
+        #expect(batches.flatMap { batch in batch.responses.map { Array(batch.bytes[$0.range]) } } == messages)
+        #expect(batches.map(\.watches.count) == [0, 0, 1])
+    }
 }

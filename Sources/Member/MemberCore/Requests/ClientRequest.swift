@@ -217,7 +217,7 @@ public struct BackendSnapshot: Sendable {
 
 /// The destination of responses: one for each event loop of the server.
 public protocol ResponseSink: AnyObject, Sendable {
-    /// Called at most once in each iteration of the member; must neither block nor call the member. It may run on the
+    /// Called for each batch of an iteration of the member; must neither block nor call the member. It may run on the
     /// sink's own thread while that thread calls the member; the iteration ends before that call returns.
     func deliver(_ batch: consuming ResponseBatch)
 }

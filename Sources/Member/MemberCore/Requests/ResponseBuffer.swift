@@ -29,9 +29,14 @@ package struct ClientKey: Hashable, Sendable {
     var client: UInt32
 }
 
-/// The responses of one iteration, one batch for each sink, so that a sink is called once in each iteration.
+/// The responses of one iteration, in batches for each sink. Short responses share one, so that a sink is called once.
 package struct ResponseBuffer {
+    /// A batch of this size takes no more, because its growth would copy it.
+    private static let fullBytes: Int = 32 << 10
+
     private var batches: [ResponseBatch] = []
+    /// They precede those of `batches`.
+    private var full: [(sink: SinkID, batch: ResponseBatch)] = []
 
     package init() {}
 
@@ -50,7 +55,7 @@ package struct ResponseBuffer {
     package mutating func offer(
         _ address: RequestToken, _ encode: (inout [UInt8]) throws(EtcdError) -> Bool
     ) {
-        makeRoom(for: address.sink)
+        endBatch(of: address.sink, from: Self.fullBytes)
         let start = batches[address.sink].bytes.count
         do throws(EtcdError) {
             guard try encode(&batches[address.sink].bytes) else {
@@ -67,7 +72,7 @@ package struct ResponseBuffer {
 
     /// Responds with a copy of an encoded message.
     package mutating func answer(_ address: RequestToken, with message: ArraySlice<UInt8>) {
-        makeRoom(for: address.sink)
+        endBatch(of: address.sink, from: Self.fullBytes)
         let start = batches[address.sink].bytes.count
         batches[address.sink].bytes.append(contentsOf: message)
         let range = start..<batches[address.sink].bytes.count
@@ -76,14 +81,9 @@ package struct ResponseBuffer {
 
     /// Responds with a long message, without copying it.
     package mutating func answer(_ address: RequestToken, taking message: consuming [UInt8]) {
-        makeRoom(for: address.sink)
+        endBatch(of: address.sink, from: 1)
         let count = message.count
-        message.append(contentsOf: batches[address.sink].bytes)
         batches[address.sink].bytes = message
-        for i in batches[address.sink].responses.indices {
-            let range = batches[address.sink].responses[i].range
-            batches[address.sink].responses[i].range = range.lowerBound + count..<range.upperBound + count
-        }
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<count))
     }
 
@@ -139,14 +139,24 @@ package struct ResponseBuffer {
         batches[sink].responses[batches[sink].responses.count - 1].next = next
     }
 
+    /// Begins another batch if the sink's has so many bytes. Reports about watches stay behind all responses.
+    private mutating func endBatch(of sink: SinkID, from bytes: Int) {
+        makeRoom(for: sink)
+        guard batches[sink].bytes.count >= bytes else { return }
+        var batch: ResponseBatch = exchange(&batches[sink], with: ResponseBatch())
+        swap(&batch.watches, &batches[sink].watches)
+        full.append((sink, batch))
+    }
+
     private mutating func makeRoom(for sink: SinkID) {
         assert(sink >= 0, "sink \(sink) has no batch: sinks are counted from 0")
         while batches.count <= sink { batches.append(ResponseBatch()) }
     }
 
-    /// Appends every batch that is not empty, and resets the buffer. Batches with events come first, as these take
-    /// longer to reach their clients; otherwise the order is that of the sinks.
+    /// Appends every batch that is not empty, and resets the buffer. Of the sinks' last batches, those with events
+    /// come first, as these take longer to reach their clients; otherwise the order is that of the sinks.
     package mutating func drain(into responses: inout [(sink: SinkID, batch: ResponseBatch)]) {
+        if !full.isEmpty { responses += exchange(&full, with: []) }
         for sink in batches.indices where !batches[sink].watches.isEmpty { drain(sink, into: &responses) }
         for sink in batches.indices where !batches[sink].isEmpty { drain(sink, into: &responses) }
     }

@@ -155,8 +155,8 @@ package final class SimulatedMember {
     /// The sink's threads do what waits for them.
     package func readPlans(limit: Int = .max) {
         for (callID, plan) in plans {
-            if let response = plan.read(limit: limit) {
-                responses[callID] = .success(response)
+            if let (response, next) = plan.read(limit: limit) {
+                (responses[callID], cursors[callID]) = (.success(response), next)
             } else {
                 post([ClientRequest(callID: callID, body: .rangePart(plan.beginning))])
             }

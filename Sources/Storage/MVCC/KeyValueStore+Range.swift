@@ -21,6 +21,10 @@ struct RangeWalk: Sendable {
     var measured: Int?
     /// Bytes of the last part of a response in parts. The next one is about as long.
     var partBytes: Int = 0
+    /// The mean size of that part's results, by which the next one is planned; 0 if it is not to be planned.
+    var rowBytes: Int = 0
+    /// Unless nil, the rows that are in the backend's file are left out, and listed here.
+    var gaps: [RangePlan.Gap]?
 
     init(_ command: RangeCommand, at revision: Revision) {
         self.revision = revision
@@ -172,7 +176,9 @@ extension KeyValueStore {
         let limit = command.resultLimit
         let hasFilter = command.hasFilter
         var (admitted, measured): (Int, Int?) = (walk.admitted, walk.measured)
-        defer { (walk.admitted, walk.measured) = (admitted, measured) }
+        var gaps: [RangePlan.Gap]? = walk.gaps.take()
+        let (firstBuffered, rowBytes): (Revision, Int) = (backend.firstBufferedRow ?? .end(of: .max), walk.rowBytes)
+        defer { (walk.admitted, walk.measured, walk.gaps) = (admitted, measured, gaps) }
         return try visitNext(&walk, command, in: request, &budget) {
             (visible, position, _, budget) throws(StoreError) in
             if hasFilter {
@@ -183,6 +189,11 @@ extension KeyValueStore {
             // One more than the limit: it sets `more`.
             guard admitted <= limit else { return false }
             let start = out.count
+            if gaps != nil, visible.modified < firstBuffered {
+                gaps?.append(RangePlan.Gap(row: visible.modified, offset: start))
+                if rowBytes > 0 { budget.read(rowBytes) }
+                return true
+            }
             if measured != nil, !command.keysOnly {
                 let bytes: Int = try size(ofRow: visible.modified)
                 Wire.appendBytesHeader(field, count: bytes, to: &out)

@@ -32,6 +32,45 @@ public final class RangeCursor: Sendable {
         self.left = left
         self.pin = pin
     }
+
+    /// Appends the part that begins here: a piece of a `RangeResponse`, or a `RangeStreamResponse`. Only a stream's
+    /// last message has header, `more` and `count`.
+    /// - Parameter results: advances the walk, appends what it finds, and returns whether that was all.
+    /// - Returns: the position of the next part; nil after the last one.
+    func appendPart(
+        header: ResponseHeader, into out: inout [UInt8],
+        results: (inout RangeWalk, inout [UInt8]) throws(StoreError) -> Bool
+    ) throws(StoreError) -> RangeCursor? {
+        var (next, header): (RangeWalk, ResponseHeader) = (walk, header)
+        header.revision = begun
+        let (start, isStream): (Int, Bool) = (out.count, pin == nil)
+        // An array that grows by doubling copies each byte twice.
+        if start < walk.partBytes / 2 { out.reserveCapacity(start + walk.partBytes + walk.partBytes / 8) }
+        // A guess of the length, so that the results seldom have to be moved for the real one.
+        if isStream { Wire.appendBytesHeader(1, count: walk.partBytes, to: &out) }
+        if isBeginning { header.append(to: &out) }
+        let first: Int = out.count
+        do throws(StoreError) {
+            let isLast: Bool = try results(&next, &out)
+            next.partBytes = out.count - first
+            next.rowBytes = next.partBytes / max(1, next.admitted - walk.admitted)
+            let rest: Int? = left.map { $0 - next.partBytes }
+            // The client already knows the size. The store may have been replaced by another member's since, with other
+            // rows.
+            if let rest, isLast ? rest != 0 : rest <= 0 { throw .rejected(.compacted) }
+            if isStream {
+                let size: Int = next.partBytes + (isLast ? header.fieldSize : 0)
+                var beginning: [UInt8] = []
+                if size > 0 { Wire.appendBytesHeader(1, count: size, to: &beginning) }
+                if isLast { header.append(to: &beginning) }
+                out.replaceSubrange(start..<first, with: beginning)
+            }
+            return isLast ? nil : RangeCursor(request, command, begun: begun, next, left: rest, pin: pin)
+        } catch {
+            out.removeSubrange(start...)
+            throw error
+        }
+    }
 }
 
 /// Exists while a read at an old revision is in progress. The owner of the store keeps a weak reference and delays
@@ -59,73 +98,21 @@ extension KeyValueStore {
         return RangeCursor(request, command, begun: currentRevision, walk)
     }
 
-    /// Appends the next message of a streamed range, an encoded `RangeStreamResponse`, with as many results as the
-    /// budget allows. All show the same revision; the last one has header, `more` and `count`.
-    /// - Parameter out: nothing is appended on an error, or when the budget was spent on keys that are no results.
-    /// - Returns: the position of the next message; nil after the last one.
-    /// - Throws: `compacted` if the stream's revision has been compacted.
-    public func appendStreamPart(
-        from cursor: RangeCursor, header: ResponseHeader, _ budget: inout ReadBudget, into out: inout [UInt8]
-    ) throws(StoreError) -> RangeCursor? {
-        _ = try resolve(cursor.walk.revision.main)
-        var walk = cursor.walk
-        let start = out.count
-        do throws(StoreError) {
-            // A guess of the length, so that the results seldom have to be moved for the real one.
-            Wire.appendBytesHeader(1, count: walk.partBytes, to: &out)
-            let guessed: Range<Int> = start..<out.count
-            let isLast = try appendPart(&walk, of: cursor, &budget, into: &out)
-            var header = header
-            header.revision = cursor.begun
-            let size = walk.partBytes + (isLast ? header.fieldSize : 0)
-            var beginning: [UInt8] = []
-            if size > 0 { Wire.appendBytesHeader(1, count: size, to: &beginning) }
-            if isLast { header.append(to: &beginning) }
-            out.replaceSubrange(guessed, with: beginning)
-            return isLast ? nil : RangeCursor(cursor.request, cursor.command, begun: cursor.begun, walk)
-        } catch {
-            out.removeSubrange(start...)
-            throw error
-        }
-    }
-
-    /// Appends the next piece of a unary response that ``ReadRun/takeRest()`` has returned, as much as the budget
-    /// allows.
+    /// Appends the next message of a stream, or the next piece of a unary response that ``ReadRun/takeRest()`` has
+    /// returned, with as many results as the budget allows.
     /// - Parameters:
     ///   - isHeld: whether the required history was kept, regardless of later compactions.
     ///   - out: nothing is appended on an error, or when the budget was spent on keys that are no results.
-    /// - Returns: the position of the next piece; nil after the last one.
-    /// - Throws: `compacted` if the response's revision has been compacted and the history is not held.
-    public func appendRest(
-        from cursor: RangeCursor, isHeld: Bool, _ budget: inout ReadBudget, into out: inout [UInt8]
+    /// - Returns: the position of the next part; nil after the last one.
+    /// - Throws: `compacted` if the range's revision has been compacted and the history is not held.
+    public func appendPart(
+        from cursor: RangeCursor, isHeld: Bool, header: ResponseHeader, _ budget: inout ReadBudget,
+        into out: inout [UInt8]
     ) throws(StoreError) -> RangeCursor? {
-        guard let left = cursor.left else { preconditionFailure("a streamed range has no rest") }
+        precondition(!cursor.isBeginning, "a unary response has to be measured first")
         if !isHeld { _ = try resolve(cursor.walk.revision.main) }
-        var walk = cursor.walk
-        let start = out.count
-        do throws(StoreError) {
-            let isLast = try appendPart(&walk, of: cursor, &budget, into: &out)
-            let rest = left - (out.count - start)
-            // The client already knows the size. The store may have been replaced by another member's since, with other
-            // rows.
-            guard isLast ? rest == 0 : rest > 0 else { throw .rejected(.compacted) }
-            return isLast
-                ? nil
-                : RangeCursor(
-                    cursor.request, cursor.command, begun: cursor.begun, walk, left: rest, pin: cursor.pin)
-        } catch {
-            out.removeSubrange(start...)
-            throw error
+        return try cursor.appendPart(header: header, into: &out) { (walk, out) throws(StoreError) in
+            try appendNext(&walk, cursor.command, in: cursor.request, &budget, into: &out)
         }
-    }
-
-    /// Allocates once for the first part of a batch: an array that grows by doubling copies each byte twice.
-    private func appendPart(
-        _ walk: inout RangeWalk, of cursor: RangeCursor, _ budget: inout ReadBudget, into out: inout [UInt8]
-    ) throws(StoreError) -> Bool {
-        let start: Int = out.count
-        if start < walk.partBytes / 2 { out.reserveCapacity(start + walk.partBytes + walk.partBytes / 8) }
-        defer { walk.partBytes = out.count - start }
-        return try appendNext(&walk, cursor.command, in: cursor.request, &budget, into: &out)
     }
 }

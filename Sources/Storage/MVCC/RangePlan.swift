@@ -2,55 +2,89 @@ internal import Base
 internal import MartletBackend
 public import MartletEtcdProto
 
-/// The response to a range without the rows that are in the backend's file. Any thread can complete it from the version
-/// of the file that it holds, so that page faults and copies delay nothing else.
+/// A page, or a part of a stream or of a long range, without the rows that are in the backend's file. Any thread can
+/// complete it from the version of the file that it holds, so that page faults and copies delay nothing else.
 public final class RangePlan: Sendable {
     /// A row, and where it belongs in `rest`.
-    fileprivate struct Gap {
+    struct Gap {
         let row: Revision
         let offset: Int
     }
 
     /// After this many rows their size predicts that of the response.
     private static let sampledRows: Int = 16
+    /// A part is planned by the size of the rows before it, which may have been far smaller.
+    private static let longestPart: Int = 2 << 20
 
     private let version: StoredVersion
-    /// The header, the rows that have not reached the file, and the fields after the results.
+    private let header: ResponseHeader
+    /// The rows that have not reached the file, and the fields after the results.
     private let rest: [UInt8]
-    private let gaps: [Gap]
-    /// Where the store begins the same read, if ``read(limit:)`` gives none.
+    fileprivate let gaps: [Gap]
+    private let end: RangeWalk
+    fileprivate let isLast: Bool
+    /// Where the store reads the same itself, if ``read(limit:)`` gives nothing.
     public let beginning: RangeCursor
+    public let pin: RevisionPin
 
-    fileprivate init(_ version: StoredVersion, _ rest: [UInt8], _ gaps: [Gap], _ beginning: RangeCursor) {
-        self.version = version
-        self.rest = rest
-        self.gaps = gaps
-        self.beginning = beginning
+    /// Finds the next results in the index. Nil if a row cannot be read.
+    fileprivate init?(
+        from cursor: RangeCursor, in store: KeyValueStore, header: ResponseHeader, _ budget: inout ReadBudget
+    ) {
+        var (walk, unplanned, rest): (RangeWalk, RangeWalk, [UInt8]) = (cursor.walk, cursor.walk, [])
+        (walk.gaps, unplanned.rowBytes) = ([], 0)
+        guard let isLast = try? store.appendNext(&walk, cursor.command, in: cursor.request, &budget, into: &rest) else {
+            return nil
+        }
+        gaps = walk.gaps.take() ?? []
+        (version, self.header, self.rest, end, self.isLast) = (
+            store.backend.committedVersion, header, rest, walk, isLast
+        )
+        beginning = RangeCursor(
+            cursor.request, cursor.command, begun: cursor.begun, unplanned, left: cursor.left, pin: cursor.pin)
+        // A long range's own pin outlives the plans of its parts.
+        pin = (cursor.isBeginning ? cursor.pin : nil) ?? RevisionPin(walk.revision.main)
     }
 
-    /// The encoded `RangeResponse`. May block.
+    /// The encoded response or part, and what follows it. May block.
     /// - Returns: nil if it has, or seems to get, more than `limit` bytes, or if a row cannot be read. The store sends
     ///   a long response in parts, and reports damage.
-    public func read(limit: Int) -> [UInt8]? {
-        var out: [UInt8] = []
+    public func read(limit: Int) -> (bytes: [UInt8], next: RangeCursor?)? {
+        var (out, isFilled): ([UInt8], Bool) = ([], false)
+        do {
+            let next: RangeCursor? = try beginning.appendPart(header: header, into: &out) { walk, out in
+                (walk, isFilled) = (
+                    end, fill(&out, limit: beginning.isBeginning ? limit : min(limit, Self.longestPart))
+                )
+                return isLast
+            }
+            return isFilled ? (out, next) : nil
+        } catch {
+            return nil
+        }
+    }
+
+    private func fill(_ out: inout [UInt8], limit: Int) -> Bool {
         var copied: Int = 0
         for (number, gap) in gaps.enumerated() {
-            if number == Self.sampledRows {
+            if number == Self.sampledRows, beginning.isBeginning {
                 let expected: Int = rest.count + (out.count - copied) / number * gaps.count
-                guard expected <= limit else { return nil }
+                guard expected <= limit else { return false }
                 out.reserveCapacity(expected + expected / 8)
             }
             if copied < gap.offset { out.append(contentsOf: rest[copied..<gap.offset]) }
             copied = gap.offset
-            guard (try? version.appendRow(gap.row, field: 2, to: &out)) == true, out.count <= limit else { return nil }
+            guard (try? version.appendRow(gap.row, field: 2, to: &out)) == true, out.count <= limit else {
+                return false
+            }
         }
         out.append(contentsOf: rest[copied...])
-        return out
+        return true
     }
 }
 
 extension KeyValueStore {
-    /// Finds the results of a range in the index.
+    /// Plans the whole response to a range.
     /// - Parameter rows: the fewest rows in the file that are worth a plan.
     /// - Returns: nil if there are fewer, if the budget does not suffice, if the range is sorted or filtered or has no
     ///   values, or if it is to be refused.
@@ -60,44 +94,27 @@ extension KeyValueStore {
         guard !command.rangeEnd.isEmpty, !command.hasFilter, !command.needsSort, !command.keysOnly, !command.countOnly,
             command.resultLimit >= rows, let revision = try? resolve(command.revision)
         else { return nil }
-        let bytes: RawSpan = request.span.bytes
-        var count: KeyIndex.Count = KeyIndex.Count(revision: revision, budget: budget)
-        index.count(from: bytes.extracting(command.key), to: bytes.extracting(command.rangeEnd), &count)
-        budget = count.budget
-        let results: Int = min(count.keys, command.resultLimit)
-        guard count.next == nil, results >= rows, budget.allowsVisits(results) else { return nil }
-
-        var header: ResponseHeader = header
-        header.revision = currentRevision
-        var rest: [UInt8] = []
-        header.append(to: &rest)
-        var gaps: [RangePlan.Gap] = []
-        gaps.reserveCapacity(results)
-        var missing: Int = results
-        let firstBuffered: Revision = backend.firstBufferedRow ?? .end(of: .max)
-        index.forEachRun(from: bytes.extracting(command.key), to: bytes.extracting(command.rangeEnd)) { leaf, slots in
-            for slot in slots where missing > 0 {
-                budget.visit()
-                guard let row = index.visible(index.leaves[leaf].records[slot], at: revision)?.modified else {
-                    continue
-                }
-                if row < firstBuffered {
-                    gaps.append(RangePlan.Gap(row: row, offset: rest.count))
-                } else {
-                    let start: Int = rest.count
-                    guard !budget.isSpent, (try? appendRow(row, field: 2, to: &rest)) != nil else { return false }
-                    budget.read(rest.count - start)
-                }
-                missing -= 1
-            }
-            return missing > 0 && !budget.isSpent
-        }
-        guard missing == 0, gaps.count >= rows else { return nil }
-        appendTail(more: count.keys > results, count: count.keys, to: &rest)
-        counters.ranges += 1
         let beginning: RangeCursor = RangeCursor(
             request, command, begun: currentRevision, RangeWalk(command, at: revision), pin: RevisionPin(revision.main))
-        return RangePlan(backend.committedVersion, rest, gaps, beginning)
+        guard
+            budget.allowsVisits(command.resultLimit)
+                || budget.allowsVisits(fewestResults(of: beginning.walk, command, in: request)),
+            let plan = RangePlan(from: beginning, in: self, header: header, &budget), plan.isLast,
+            plan.gaps.count >= rows
+        else { return nil }
+        counters.ranges += 1
+        return plan
+    }
+
+    /// Plans what ``appendPart(from:isHeld:header:_:into:)`` reads.
+    /// - Returns: nil for a first part, whose rows may have any size, without values, or if it is to be refused.
+    public func planPart(
+        from cursor: RangeCursor, isHeld: Bool, header: ResponseHeader, _ budget: inout ReadBudget
+    ) -> RangePlan? {
+        guard cursor.walk.rowBytes > 0, !cursor.command.keysOnly,
+            isHeld || (try? resolve(cursor.walk.revision.main)) != nil
+        else { return nil }
+        return RangePlan(from: cursor, in: self, header: header, &budget)
     }
 
     /// Begins the read of a plan anew, in slices.

@@ -1,10 +1,12 @@
 import ClusterSimulation
+import Foundation
 import MartletApply
 import MartletEtcdProto
 import MartletMVCC
 import MartletMemberCore
 import PlatformSim
 import Simulation
+import SwiftProtobuf
 import Testing
 
 @Suite("Ranges that other threads read") struct RangePlanTests {
@@ -15,9 +17,9 @@ import Testing
     }
 
     /// Its ten keys are in the backend's file.
-    private func filled() throws -> SimulatedMember {
+    private func filled(slice: Int = KeyValueStore.readSlice) throws -> SimulatedMember {
         var configuration = SimulatedMember.configuration()
-        configuration.plannedRangeRows = 5
+        (configuration.plannedRangeRows, configuration.readSlice) = (5, slice)
         let member = try SimulatedMember(on: SimDisk(), clock: ManualClock(), configuration: configuration)
         #expect(member.run { $0.isReady })
         for i in 0..<10 { _ = try call(KV.put("key \(i)", "old"), member) }
@@ -40,6 +42,27 @@ import Testing
         let pairs = try KV.pairs(try #require(member.takeResponse(1)).get())
         #expect(pairs.count == 10 && pairs.values.allSatisfy { $0 == "old" })
         #expect(member.run { !$0.isCompacting })
+    }
+
+    @Test("Of a stream the member reads only the first message itself", arguments: [1 << 20, 10])
+    func stream(limit: Int) throws {
+        let member = try filled(slice: 3)
+        let request = Etcdserverpb_RangeRequest.with { ($0.key, $0.rangeEnd) = (Data([0]), Data([0])) }
+        var messages = try call(.rangeStream(try request.serializedBytes()), member)
+        var next = member.cursors[1000]
+        try #require(next != nil)
+        while let cursor = next {
+            member.post([ClientRequest(callID: 1, body: .rangePart(cursor))])
+            try #require(member.run { $0.plans.count == 1 })
+            _ = try call(KV.put("key 9", "new"), member)
+            member.readPlans(limit: limit)
+            #expect(member.run { $0.responses[1] != nil })
+            next = member.cursors[1]
+            messages += try #require(member.takeResponse(1)).get()
+        }
+        let whole = try Etcdserverpb_RangeStreamResponse(serializedBytes: messages).rangeResponse
+        #expect(whole.kvs.map(\.key) == (0..<10).map { Data("key \($0)".utf8) } && whole.count == 10)
+        #expect(whole.kvs.allSatisfy { $0.value == Data("old".utf8) })
     }
 
     @Test("Beyond the limit of plans the member answers itself")

@@ -112,6 +112,6 @@ import Testing
             try real.put("other", String(repeating: "\(step)", count: 200_000))
             try real.commit()
         }
-        for (plan, expected) in planned { #expect(plan.read(limit: .max) == expected, "seed \(seed)") }
+        for (plan, expected) in planned { #expect(plan.read(limit: .max)?.bytes == expected, "seed \(seed)") }
     }
 }

@@ -12,8 +12,25 @@ import Testing
         for i in 0..<200 {
             try real.put("key/\(i * 7 % 90)", String(repeating: "v", count: i % 20 == 0 ? 3000 : i % 10))
             if i % 17 == 3 { try real.delete("key/\(i % 50)") }
+            if i == 170 { try real.commit() }
         }
         return real
+    }
+
+    /// As a member does it: by a plan if there is one. The limit is too low for a plan with a large value.
+    private func part(
+        _ real: TestStore, from cursor: RangeCursor, isHeld: Bool, _ budget: inout ReadBudget, into out: inout [UInt8]
+    ) throws -> RangeCursor? {
+        var (slice, cursor) = (budget, cursor)
+        if let plan = real.store.planPart(from: cursor, isHeld: isHeld, header: TestStore.header, &slice) {
+            if let (bytes, next) = plan.read(limit: 2000) {
+                out += bytes
+                return next
+            }
+            cursor = plan.beginning
+            #expect(real.store.planPart(from: cursor, isHeld: isHeld, header: TestStore.header, &slice) == nil)
+        }
+        return try real.store.appendPart(from: cursor, isHeld: isHeld, header: TestStore.header, &budget, into: &out)
     }
 
     /// - Returns: the messages, and how many slices gave none.
@@ -27,7 +44,7 @@ import Testing
             if slices > 0 { try between(slices) }
             var budget = ReadBudget(units: slice)
             var out: [UInt8] = [7]
-            next = try real.store.appendStreamPart(from: cursor, header: TestStore.header, &budget, into: &out)
+            next = try part(real, from: cursor, isHeld: false, &budget, into: &out)
             slices += 1
             #expect(out.removeFirst() == 7)
             if out.isEmpty {
@@ -152,7 +169,7 @@ import Testing
                 try real.delete("key/\(pieces * 5 % 90)")
                 if pieces % 7 == 0 { try real.compact(real.store.currentRevision) }
                 budget = ReadBudget(units: slice)
-                next = try real.store.appendRest(from: cursor, isHeld: true, &budget, into: &response)
+                next = try part(real, from: cursor, isHeld: true, &budget, into: &response)
                 #expect(response.count + (next?.left ?? 0) == expected.count)
             }
             #expect(response == expected, "\(request)")
@@ -175,7 +192,7 @@ import Testing
         #expect(rest.pin?.revision == real.store.currentRevision)
         try real.put("key/1", "later")
         try real.compact(real.store.currentRevision)
-        #expect(refusal { _ = try real.store.appendRest(from: rest, isHeld: false, &budget, into: &out) } == .compacted)
+        #expect(refusal { _ = try part(real, from: rest, isHeld: false, &budget, into: &out) } == .compacted)
     }
 
     @Test func refusesWhatItCannotShow() throws {

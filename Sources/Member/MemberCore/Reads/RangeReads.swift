@@ -75,7 +75,11 @@ struct RangeReads {
                 context.responses.refuse(read.address, error)
             }
         case .rangeStream(let bytes)?:
-            answerStream(read, context) { store throws(StoreError) in try store.beginStream(bytes) }
+            do throws(StoreError) {
+                answerPart(read, from: try context.applier.store.beginStream(bytes), context)
+            } catch {
+                context.responses.refuse(read.address, context.clientError(error))
+            }
         case .rangePart(let cursor)?: answerPart(read, from: cursor, context)
         case .txn(let bytes, _)?:
             begin(read, context) { store, header, budget, out throws(StoreError) in
@@ -88,10 +92,10 @@ struct RangeReads {
     private mutating func beginRange(
         _ read: AwaitedRead, _ command: RangeCommand, in request: [UInt8], _ context: MemberContext
     ) {
-        // The wait for a thread would count against a bound on the age.
-        if !command.rangeEnd.isEmpty, read.age == nil, answerWithPlan(command, in: request, to: read.address, context) {
-            return
+        func plan(_ rows: Int, _ slice: inout ReadBudget) -> RangePlan? {
+            context.applier.store.planRange(command, in: request, header: context.header, rows: rows, &slice)
         }
+        if !command.rangeEnd.isEmpty, answer(read, context, by: plan) { return }
         begin(read, context) { store, header, budget, out throws(StoreError) in
             try store.beginRange(command, in: request, header: header, &budget, into: &out)
         }
@@ -104,23 +108,21 @@ struct RangeReads {
 
     /// Leaves the reading of the rows to the sink.
     /// - Returns: false if the range is not suited, or too many plans are under way.
-    private mutating func answerWithPlan(
-        _ command: RangeCommand, in request: [UInt8], to address: RequestToken, _ context: MemberContext
+    private mutating func answer(
+        _ read: AwaitedRead, _ context: MemberContext, by plan: (_ rows: Int, inout ReadBudget) -> RangePlan?
     ) -> Bool {
-        guard let plannedRows, !cold.isCold(at: context.now), plans.count < MemberLimits.rangePlans else {
-            return false
-        }
         var slice: ReadBudget = ReadBudget(units: sliceUnits)
-        let plan: RangePlan? = context.applier.store.planRange(
-            command, in: request, header: context.header, rows: plannedRows, &slice)
-        guard let plan else { return false }
+        // The wait for a thread would count against a bound on the age.
+        guard let plannedRows, read.age == nil, !cold.isCold(at: context.now), plans.count < MemberLimits.rangePlans,
+            let plan = plan(plannedRows, &slice)
+        else { return false }
         budget.use(slice)
-        plans.append(plan.beginning.pin, until: context.now + MemberLimits.pinDuration)
-        context.responses.answer(address, with: plan)
+        plans.append(plan.pin, until: context.now + MemberLimits.pinDuration)
+        context.responses.answer(read.address, with: plan)
         return true
     }
 
-    /// Answers with the next part of a range that has been answered in part: as much as one slice reads.
+    /// Answers with the next part of a stream or a long range: as much as one slice reads.
     private mutating func answerPart(_ read: AwaitedRead, from cursor: RangeCursor, _ context: MemberContext) {
         if cursor.isBeginning {
             let isHeld: Bool = plans.contains(cursor.pin)
@@ -128,33 +130,19 @@ struct RangeReads {
                 try store.beginRange(at: cursor, isHeld: isHeld, header: header)
             }
         }
-        guard cursor.left != nil else { return answerStream(read, context) { _ in cursor } }
-        let isHeld = pinnedRevisions.contains(cursor.pin)
-        answerPart(read, context) { budget, out throws(StoreError) in
-            try context.applier.store.appendRest(from: cursor, isHeld: isHeld, &budget, into: &out)
+        let (store, isHeld): (KeyValueStore, Bool) = (context.applier.store, pinnedRevisions.contains(cursor.pin))
+        let isPlanned: Bool = answer(read, context) { _, slice in
+            store.planPart(from: cursor, isHeld: isHeld, header: context.header, &slice)
         }
-    }
-
-    /// Answers with the next message of a streamed range: as much as one slice reads.
-    private mutating func answerStream(
-        _ read: AwaitedRead, _ context: MemberContext,
-        from cursor: (KeyValueStore) throws(StoreError) -> RangeCursor
-    ) {
-        answerPart(read, context) { budget, out throws(StoreError) in
-            let store = context.applier.store
-            return try store.appendStreamPart(
-                from: try cursor(store), header: context.header, &budget, into: &out)
-        }
-    }
-
-    private mutating func answerPart(
-        _ read: AwaitedRead, _ context: MemberContext,
-        _ append: (inout ReadBudget, inout [UInt8]) throws(StoreError) -> RangeCursor?
-    ) {
+        if isPlanned { return }
         var slice = self.slice(at: context.now)
         var next: RangeCursor?
         context.responses.answer(read.address) { out throws(EtcdError) in
-            do throws(StoreError) { next = try append(&slice, &out) } catch { throw context.clientError(error) }
+            do throws(StoreError) {
+                next = try store.appendPart(from: cursor, isHeld: isHeld, header: context.header, &slice, into: &out)
+            } catch {
+                throw context.clientError(error)
+            }
         }
         budget.use(slice)
         if let next { context.responses.continueLast(of: read.address.sink, at: next) }

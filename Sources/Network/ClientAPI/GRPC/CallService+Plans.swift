@@ -21,12 +21,12 @@ extension CallService {
     /// The call remains pending meanwhile.
     func read(_ plan: RangePlan, for callID: UInt64) {
         let limit: Int = limits.memory.parts.keptRange
-        let result: EventLoopFuture<[UInt8]?> = rangeReaders.runIfActive(eventLoop: eventLoop) {
+        let result = rangeReaders.runIfActive(eventLoop: eventLoop) {
             plan.read(limit: limit)
         }
         result.assumeIsolated().whenComplete { [self] result in
-            if let message = try? result.get() {
-                return pass(ResponseBatch.Response(callID: callID, range: message.indices), message, nil, .now())
+            if let (message, next) = try? result.get() {
+                return pass(.init(callID: callID, range: message.indices, next: next), message, nil, .now())
             }
             var request: ClientRequest = ClientRequest(callID: callID, body: .rangePart(plan.beginning))
             if case .call(let call)? = pendingCalls[callID] {

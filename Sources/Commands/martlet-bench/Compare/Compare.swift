@@ -16,6 +16,9 @@ extension MartletBench {
         @Option(help: "Run only the workloads whose names contain this. May be repeated.")
         var only: [String] = []
 
+        @Flag(help: "Kubernetes' mix lists by RangeStream, as 1.37 does. The peer must be etcd 3.7 or later.")
+        var streamedLists: Bool = false
+
         @Option(help: "Number of rounds, each with new clusters.")
         var rounds: Int = 3
 
@@ -104,7 +107,8 @@ extension MartletBench {
                             comparison.last(group[0].name, unit: Capacity.unit, of: server)
                             ?? (nodes.isEmpty ? nil : Double(nodes[server]))
                         let size: Workload.Size = .init(
-                            keys: keys, valueBytes: valueSize, seconds: seconds, nodes: start)
+                            keys: keys, valueBytes: valueSize, seconds: seconds, nodes: start,
+                            streamsLists: streamedLists)
                         try await measure(group, size, on: programs[server]) { sample in
                             comparison.record(sample, of: server)
                             let line: String = """

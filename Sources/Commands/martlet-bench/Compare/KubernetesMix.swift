@@ -53,12 +53,18 @@ struct KubernetesMix {
         _ = try await cluster.settledDeviceUsage()
         let next: Int64 = try await cluster.call(.range([1])).revision + 1
         let slowLimit: Traffic.SlowLimit? = renewalLimit.map { .init(latency: $0, count: Int(nodes * seconds / 1000)) }
+        let streams: StreamedLists = StreamedLists(resource: pods, keys: size.keys)
+        // Both read as many keys.
+        let lists: Traffic =
+            size.streamsLists
+            ? Traffic(streams, .random(nodes * 0.001 * Double(Pages.size) / Double(streams.size), seed: 4))
+            : Traffic(Pages(resource: pods, keys: size.keys), .random(nodes * 0.001, seed: 4))
         // Each with the number of its kind of object.
         let traffic: [(Traffic, Int)] = [
             (Traffic(renewals, .random(nodes * 0.1, seed: 1), slowLimit: slowLimit), 0),
             (Traffic(updates, .random(nodes * 0.04, seed: 2)), 1),
             (Traffic(Reads(resource: pods, keys: size.keys), .random(nodes * 0.06, seed: 3)), 2),
-            (Traffic(Pages(resource: pods, keys: size.keys), .random(nodes * 0.001, seed: 4)), 2),
+            (lists, 2),
         ]
         let members: Int = cluster.ports.count
         let watched: [(Resource, Traffic?)] = [(leases, traffic[0].0), (objects, traffic[1].0), (pods, nil)]

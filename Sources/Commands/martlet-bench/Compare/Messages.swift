@@ -2,6 +2,8 @@ internal import MartletEtcdProto
 
 /// A call of the KV service.
 struct Request: Sendable {
+    static let streamPath: String = "/etcdserverpb.KV/RangeStream"
+
     let path: String
     let message: [UInt8]
 

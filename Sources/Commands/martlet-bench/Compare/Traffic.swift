@@ -140,7 +140,7 @@ private final class TrafficRun {
         if hasSentAll { return finishIfDone() }
         sent += 1
         let (request, tag): (Request, Int) = source.next()
-        connection.call(path: request.path, message: request.message).assumeIsolated().whenComplete { [self] result in
+        connection.response(to: request).assumeIsolated().whenComplete { [self] result in
             let now: NIODeadline = .now()
             do {
                 try source.receive(WireMessage(result.get()), tag: tag)

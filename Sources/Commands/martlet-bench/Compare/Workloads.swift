@@ -33,6 +33,7 @@ struct Workload: Sendable {
         let seconds: Double
         /// The load of a single trial of Kubernetes' mix, or the one with which a search begins.
         var nodes: Double?
+        var streamsLists: Bool = false
     }
 
     let name: String

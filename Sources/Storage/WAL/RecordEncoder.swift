@@ -40,7 +40,8 @@ package struct RecordEncoder {
         crc = mark.crc
     }
 
-    private static let keptCapacity = 4 << 20
+    /// Holds the full windows of three members, after growth by doubling. A new buffer costs a fault for each page.
+    private static let keptCapacity = 16 << 20
 
     /// The first record of a segment: the checksum of all data before it, which continues the chain.
     package mutating func appendChecksum() {

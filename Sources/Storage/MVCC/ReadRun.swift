@@ -182,6 +182,11 @@ public final class ReadRun {
             let size = response.bodies.count + (rest?.bytes ?? 0)
             guard size <= ReadRun.responseLimit else { throw .rejected(.responseTooLarge(size)) }
             guard isComplete else { return false }
+            if size <= kept, let start = rest.take()?.start {
+                // The prediction was wrong. A response that is whole in memory cannot fail at a compaction.
+                (walk, expectedBytes) = (start, size)
+                continue
+            }
             assert(walk == nil, "a part is complete before its walk has ended")
             response.ends.append(response.bodies.count)
         }

@@ -180,9 +180,9 @@ public struct MemberConfiguration: Sendable {
         }
         return MemberError(
             .dataDirectory,
-            "clients have stored keys of the v2 API, which Martlet would drop; run etcd on this directory until you "
-                + "have copied them to v3 from a member that has never run Martlet, and then start with "
-                + "--v2-deprecation=write-only-drop-data")
+            "clients have stored keys of the v2 API, which Martlet would drop; run etcd with --enable-v2=false on this "
+                + "directory until you have copied them to v3 from a member that has never run Martlet, and then start "
+                + "with --v2-deprecation=write-only-drop-data")
     }
 
     /// Election timeout in ticks.

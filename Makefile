@@ -288,6 +288,11 @@ kernel: static ## Members on NFS and SMB and under a memory limit, in Debian's k
 races: deps ## The tests of threads under ThreadSanitizer
 	.ci/races
 
+FUZZ_SECONDS ?= 600
+.PHONY: fuzz
+fuzz: deps ## libFuzzer and AddressSanitizer on the readers of HTTP2, WAL and Bolt; FUZZ_SECONDS=N in all, PARTS=NAMES
+	.ci/fuzz $(FUZZ_SECONDS) $(PARTS)
+
 .PHONY: arm64
 arm64: static ## Cross-compile for arm64; the smoke test, the released data and a mixed cluster under qemu (needs root)
 	@for tool in ip:iproute2 openssl; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done

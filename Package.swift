@@ -500,6 +500,22 @@ var targets: [Target] = [
     tests("Tidy", in: "Project", ["TestSupport"]),
 ]
 
+// Only `.ci/fuzz` builds this. The libraries and the simulated disk stay plain: their coverage would distract libFuzzer.
+if Context.environment["MARTLET_TARGETS"] == "martlet-fuzz" {
+    let sanitizers: [String] = ["-sanitize=address,fuzzer"]
+    let readers: [String] = [
+        "Base", "MartletEtcdProto", "MartletRaftProto", "MartletWAL", "MartletBolt", "MartletHTTP2",
+    ]
+    for target in targets where readers.contains(target.name) { target.swiftSettings?.append(.unsafeFlags(sanitizers)) }
+    targets.append(
+        .executableTarget(
+            name: "martlet-fuzz",
+            dependencies: [
+                "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletWAL", "MartletBolt",
+                "MartletHTTP2", "HTTP2TestSupport", nioCore, nioEmbedded, nioHTTP1,
+            ], path: "Tests/Helpers/martlet-fuzz", swiftSettings: strict, linkerSettings: [.unsafeFlags(sanitizers)]))
+}
+
 let package = Package(
     name: "martlet",
     // Those of grpc-swift, for MartletClient; the server is Linux's alone. What the client links, and uses an array's

@@ -285,7 +285,7 @@ kernel: static ## Members on NFS and SMB and under a memory limit, in Debian's k
 	Tests/Systems/kernel $(STATIC) $(PARTS)
 
 .PHONY: races
-races: deps ## The tests of threads under ThreadSanitizer
+races: testbuild ## The tests of threads, and three members with a load, under ThreadSanitizer
 	.ci/races
 
 FUZZ_SECONDS ?= 600

@@ -163,7 +163,9 @@ extension WriteAheadLog {
             commit = commit ?? found.commit
             // A snapshot recorded in an earlier segment has an index below this segment's first entry.
             if let index, let commit,
-                snapshots.contains(where: { $0.index.next() >= names[position].index && $0.index <= min(index, commit) }
+                snapshots.contains(where: {
+                    $0.index < .max && $0.index.next() >= names[position].index && $0.index <= min(index, commit)
+                }
                 )
             {
                 isEnough = true

@@ -61,6 +61,8 @@ package final class AppendLists: Workload {
     }
 
     private func readUntilAnswered(_ list: Int, at member: Int) {
-        read(list, at: member) { [unowned self] found in if found == nil { readUntilAnswered(list, at: member) } }
+        read(list, at: member) { [unowned self] found in
+            if found == nil, group.host.members.contains(member) { readUntilAnswered(list, at: member) }
+        }
     }
 }

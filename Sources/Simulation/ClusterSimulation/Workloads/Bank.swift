@@ -94,6 +94,8 @@ package final class Bank: Workload {
     }
 
     private func readUntilAnswered(at member: Int) {
-        read(at: member) { [unowned self] balances in if balances == nil { readUntilAnswered(at: member) } }
+        read(at: member) { [unowned self] balances in
+            if balances == nil, group.host.members.contains(member) { readUntilAnswered(at: member) }
+        }
     }
 }

@@ -73,7 +73,7 @@ package final class Registers: Workload {
         let operation = KeyOperation(client: clients + member, key: key, action: .get, call: 0)
         group.wait(.milliseconds(10)) { [unowned self] in
             try perform(operation, at: member) { [unowned self] isAnswered in
-                if !isAnswered { read(key, at: member) }
+                if !isAnswered, group.host.members.contains(member) { read(key, at: member) }
             }
         }
     }

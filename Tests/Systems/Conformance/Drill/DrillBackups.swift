@@ -85,14 +85,15 @@ final class DrillBackups: Sendable {
     }
 
     /// Makes two writes that every backup must be able to restore. Only while no member is sick and nobody compacts: a
-    /// backup that falls behind a compaction has a gap, which may hold all the writes of ``run()``.
+    /// backup that falls behind a compaction has a gap, which may hold all the writes of ``run()``. Their keys
+    /// outlast that gap: without a common write, `--verify` refuses to take both histories for one cluster's.
     func writeDue() async throws {
         try await awaitHealth()
         let start = Instant.now
         var revisions: [Int64] = []
         while revisions.count < 2 {
             guard .now - start < .seconds(30) else { throw Failed(description: "writes for the backups keep failing") }
-            if let revision = try? await write() {
+            if let revision = try? await write(below: "backup/due \(state.withLock { $0.dueRevisions.count })/") {
                 revisions.append(revision)
             } else {
                 try await Task.sleep(for: .milliseconds(200))
@@ -103,13 +104,13 @@ final class DrillBackups: Sendable {
     }
 
     /// - Returns: its revision, if the entries at it are known.
-    private func write() async throws -> Int64? {
+    private func write(below prefix: String = "backup/") async throws -> Int64? {
         let seconds = state.withLock {
             $0.nextSeconds += 1
             return $0.nextSeconds
         }
         let lease = try await client.grantLease(timeToLive: .seconds(seconds)).id
-        let revision = try await client.put("backup/\(seconds % 20)", "\(seconds)", lease: lease)
+        let revision = try await client.put(prefix + "\(seconds % 20)", "\(seconds)", lease: lease)
         let acknowledged = Instant.now
         let entries = try? await client.page(Self.keys, limit: 100, at: revision).entries
         state.withLock { $0.writes.append((revision, acknowledged, entries)) }

@@ -145,6 +145,7 @@ package struct ResponseBuffer {
         guard batches[sink].bytes.count >= bytes else { return }
         var batch: ResponseBatch = exchange(&batches[sink], with: ResponseBatch())
         swap(&batch.watches, &batches[sink].watches)
+        Self.checkInvariants(of: batch)
         full.append((sink, batch))
     }
 
@@ -164,6 +165,11 @@ package struct ResponseBuffer {
     private mutating func drain(_ sink: SinkID, into responses: inout [(sink: SinkID, batch: ResponseBatch)]) {
         var batch = ResponseBatch()
         swap(&batch, &batches[sink])
+        Self.checkInvariants(of: batch)
+        responses.append((sink, batch))
+    }
+
+    private static func checkInvariants(of batch: ResponseBatch) {
         assert(
             batch.responses.allSatisfy { $0.range.upperBound <= batch.bytes.count },
             "a response lies outside of the batch")
@@ -171,6 +177,5 @@ package struct ResponseBuffer {
             batch.responses.reduce(0) { $0 + $1.range.count } == batch.bytes.count,
             "bytes belong to no response, or to two")
         assert(batch.stages.count <= batch.responses.count, "a response has the stages of two requests")
-        responses.append((sink, batch))
     }
 }

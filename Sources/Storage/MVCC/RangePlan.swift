@@ -25,6 +25,7 @@ public final class RangePlan: Sendable {
     fileprivate let isLast: Bool
     /// Where the store reads the same itself, if ``read(limit:)`` gives nothing.
     public let beginning: RangeCursor
+    /// Delays compactions while the plan exists, and lets the member count its plans.
     public let pin: RevisionPin
 
     /// Finds the next results in the index. Nil if a row cannot be read.
@@ -79,7 +80,7 @@ public final class RangePlan: Sendable {
             }
         }
         out.append(contentsOf: rest[copied...])
-        return true
+        return out.count <= limit
     }
 }
 

@@ -24,6 +24,8 @@ import Testing
         var (slice, cursor) = (budget, cursor)
         if let plan = real.store.planPart(from: cursor, isHeld: isHeld, header: TestStore.header, &slice) {
             if let (bytes, next) = plan.read(limit: 2000) {
+                // The last message gets its header afterwards.
+                #expect(bytes.count <= 2100)
                 out += bytes
                 return next
             }

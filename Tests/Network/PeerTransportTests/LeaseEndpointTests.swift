@@ -15,6 +15,16 @@ import Testing
         return socket.response()
     }
 
+    /// `String(contentsOfFile:)` stops at the first short read, which is after one page of the kernel's table.
+    private static func sockets(matching format: String, _ port: Int) throws -> Int {
+        let file = try #require(fopen("/proc/net/tcp", "re"))
+        defer { fclose(file) }
+        let pattern = String(format: format, port)
+        var (line, count) = ([CChar](repeating: 0, count: 512), 0)
+        while fgets(&line, 512, file) != nil { if strstr(line, pattern) != nil { count += 1 } }
+        return count
+    }
+
     @Test func etcdIsAnswered() async throws {
         let peer = try await TestPeer(1)
         let alive = try post("/leases", [8, 56], to: peer)
@@ -32,10 +42,7 @@ import Testing
         a.know(b)
         b.know(a)
         // Closed connections stay in the kernel's table for a minute.
-        func connections() throws -> Int {
-            try String(contentsOfFile: "/proc/net/tcp", encoding: .utf8).ranges(of: String(format: ":%04X ", b.port))
-                .count
-        }
+        func connections() throws -> Int { try Self.sockets(matching: ":%04X ", b.port) }
         let before = try connections()
         for number in 1...100 as ClosedRange<UInt64> {
             var work = PeerWork()
@@ -47,7 +54,7 @@ import Testing
                     a.host.contains { if case .leaseAnswered(number, .alive(5)) = $0 { true } else { false } }
                 })
         }
-        #expect(try connections() - before < 50)
+        #expect(try (1..<before + 50).contains(connections()))
         await a.stop()
         await b.stop()
     }
@@ -56,10 +63,7 @@ import Testing
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         a.know(b)
         b.know(a)
-        let pattern = String(format: ":%04X 01 ", b.port)
-        let established: @Sendable () -> Int? = {
-            try? String(contentsOfFile: "/proc/net/tcp", encoding: .utf8).ranges(of: pattern).count
-        }
+        let port = b.port
         var work = PeerWork()
         work.leaseRequests = (1...50).map {
             ForwardedLeaseRequest(number: $0, request: LeaseRequest(.keepAlive, of: LeaseID(56)), leader: b.id)
@@ -68,7 +72,7 @@ import Testing
         #expect(
             await becomesTrue { a.host.contains { if case .leaseAnswered(50, .alive(5)) = $0 { true } else { false } } }
         )
-        #expect(await becomesTrue { (1..<20).contains(established() ?? 0) })
+        #expect(await becomesTrue { (1..<20).contains((try? Self.sockets(matching: ":%04X 01 ", port)) ?? 0) })
         await a.stop()
         await b.stop()
     }

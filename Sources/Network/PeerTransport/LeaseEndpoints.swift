@@ -40,15 +40,23 @@ extension PeerEndpoints {
 extension TransportCore {
     /// Sends the leader a request about a lease.
     func forward(_ forwarded: ForwardedLeaseRequest) {
-        let request = forwarded.request
-        let peer = peer(forwarded.leader)
+        post(forwarded.request.message, to: forwarded.request.path, at: forwarded.leader) { [weak self] result in
+            self?.report(.leasesAnswered([(forwarded.number, LeaseResponse(result, to: forwarded.request))]))
+        }
+    }
+
+    func post(
+        _ message: [UInt8], to path: String, at leader: MemberID,
+        finish: @escaping (Result<ReceivedResponse, any Error>) -> Void
+    ) {
+        let peer = peer(leader)
         // The keys of a lease may fill the largest message that a client takes.
         let post = PeerRequest(
-            method: .POST, path: request.path, headers: ["Content-Type": "application/protobuf"], body: request.message,
+            method: .POST, path: path, headers: ["Content-Type": "application/protobuf"], body: message,
             timeout: requestTimeout, responseLimit: Int(Int32.max))
-        leaseConnections.send(post, to: peer?.urls.current ?? "", through: connector) { [weak self] result in
+        leaseConnections.send(post, to: peer?.urls.current ?? "", through: connector) { result in
             if case .failure = result { peer?.urls.moveOn() }
-            self?.report(.leaseAnswered(number: forwarded.number, LeaseResponse(result, to: request)))
+            finish(result)
         }
     }
 }

@@ -31,6 +31,22 @@ final class MemberClient {
         submit(.lease(request), deadline: core.now() + Self.leaseTimeout, finish)
     }
 
+    /// Submits renewals together, so that they share a read index.
+    /// - Parameter finish: called once, on the event loop, with the member's first responses. A renewal that waits for
+    ///   an entry, such as its lease's revocation, has nil, and does not delay the others.
+    func renew(_ leases: [LeaseID], finish: @escaping ([Result<[UInt8], EtcdError>?]) -> Void) {
+        var results = [Result<[UInt8], EtcdError>?](repeating: nil, count: leases.count)
+        var isAnswered = false
+        let deadline = core.now() + Self.leaseTimeout
+        let requests = leases.enumerated().map { [eventLoop = core.eventLoop] index, lease in
+            request(.lease(LeaseRequest(.keepAlive, of: lease, isForwarded: true)), deadline) { result in
+                results[index] = result
+                if !exchange(&isAnswered, with: true) { eventLoop.assumeIsolated().execute { finish(results) } }
+            }
+        }
+        submit(requests)
+    }
+
     /// How long a request from another member waits until this one has applied what was committed when it arrived.
     private static let leaseTimeout: Duration = .seconds(1)
 
@@ -76,14 +92,20 @@ final class MemberClient {
     private func submit(
         _ body: ClientRequest.Body, deadline: Instant? = nil, _ finish: @escaping (Result<[UInt8], EtcdError>) -> Void
     ) {
+        submit([request(body, deadline, finish)])
+    }
+
+    private func request(
+        _ body: ClientRequest.Body, _ deadline: Instant?, _ finish: @escaping (Result<[UInt8], EtcdError>) -> Void
+    ) -> ClientRequest {
         lastCallID += 1
-        let callID = lastCallID
-        waiting[callID] = finish
-        let sink = self.sink ?? makeSink()
-        let request = ClientRequest(callID: callID, body: body, deadline: deadline, isFromPeer: true)
-        if core.host?.submit([request], sink: sink) != true {
-            waiting.removeValue(forKey: callID)?(.failure(.tooManyRequests))
-        }
+        waiting[lastCallID] = finish
+        return ClientRequest(callID: lastCallID, body: body, deadline: deadline, isFromPeer: true)
+    }
+
+    private func submit(_ requests: [ClientRequest]) {
+        guard core.host?.submit(requests, sink: sink ?? makeSink()) != true else { return }
+        for request in requests { waiting.removeValue(forKey: request.callID)?(.failure(.tooManyRequests)) }
     }
 
     private func makeSink() -> LoopResponseSink {

@@ -35,6 +35,8 @@ package enum PeerLimits {
     package static let responseBytes = 4 << 20
     /// The largest body of a peer's request, except for raft's messages and snapshots.
     package static let requestBytes = 64 << 10
+    /// Renewals that a follower forwards in one request.
+    static let renewalsPerRequest: Int = 512
     /// Databases that are sent at the same time to members that request them; each keeps pages of the file in use.
     static let databases = 2
     /// Members that may wait at the same time for this one to compare its data with theirs.

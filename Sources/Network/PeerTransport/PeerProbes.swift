@@ -17,7 +17,7 @@ final class PeerProbes {
     /// The checksums of each peer that were last reported to the member.
     private var reportedChecksums: [MemberID: PeerChecksums] = [:]
     /// Whether each peer was last reported as a Martlet.
-    private var reportedPrograms: [MemberID: Bool] = [:]
+    private(set) var reportedPrograms: [MemberID: Bool] = [:]
     /// When each peer was last probed at its request.
     private var requestedProbes: [MemberID: Instant] = [:]
 

@@ -28,6 +28,8 @@ enum PeerRoute: Equatable {
     case database
     /// Martlet's own: the member's state, for the console of another.
     case report
+    /// Martlet's own: renewals of several leases.
+    case renewals
 
     private static let streamPrefix = "/raft/stream/"
     private static let promotePrefix = "/members/promote/"
@@ -49,6 +51,7 @@ enum PeerRoute: Equatable {
         case "/martlet/divergence": self = .divergence
         case "/martlet/database": self = .database
         case "/martlet/report": self = .report
+        case "/martlet/renewals": self = .renewals
         default:
             if path.hasPrefix(Self.streamPrefix) {
                 self = try Self.stream(path.dropFirst(Self.streamPrefix.count))
@@ -72,7 +75,7 @@ enum PeerRoute: Equatable {
     /// The only method that the endpoint takes; nil for any.
     var method: String? {
         switch self {
-        case .pipeline, .snapshot, .promote, .divergence: "POST"
+        case .pipeline, .snapshot, .promote, .divergence, .renewals: "POST"
         case .stream, .members, .hashKV, .version, .downgradeEnabled, .database, .report: "GET"
         case .probing, .leases, .leasesInternal: nil
         }
@@ -83,7 +86,7 @@ enum PeerRoute: Equatable {
         switch self {
         case .pipeline, .stream, .snapshot, .database: true
         case .probing, .members, .promote, .hashKV, .version, .downgradeEnabled, .leases, .leasesInternal,
-            .divergence, .report:
+            .divergence, .report, .renewals:
             false
         }
     }

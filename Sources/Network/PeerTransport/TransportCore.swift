@@ -40,7 +40,7 @@ final class TransportCore {
     /// Metrics of senders without an ID.
     private let unknownSenders = PeerMetrics(.none)
     private var databaseSyncs = NetworkStatistics().databaseSyncs
-    private var probes: PeerProbes?
+    private(set) var probes: PeerProbes?
     let leaseConnections = ConnectionPool()
     private(set) lazy var survey: PeerSurvey = PeerSurvey(self)
     private var receivedDatabases = 0
@@ -145,7 +145,7 @@ final class TransportCore {
         for change in work.changes where change.isRemoval { apply(change) }
         for snapshot in work.snapshots { send(snapshot) }
         for promotion in work.promotions { forward(promotion) }
-        for request in work.leaseRequests { forward(request) }
+        forward(work.leaseRequests)
         if work.asksVersions { requestVersions() }
         if let checksums = work.effects {
             let isUrgent = checksums.isQuarantined != checksumHeader.checksums.isQuarantined

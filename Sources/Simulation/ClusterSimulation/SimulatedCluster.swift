@@ -386,7 +386,7 @@ package final class SimulatedCluster {
                 case .failure(.leaseNotFound)?: .notFound
                 case .failure?, nil: nil
                 }
-            return .leaseAnswered(number: request.number, response)
+            return .leasesAnswered([(request.number, response)])
         }
     }
 

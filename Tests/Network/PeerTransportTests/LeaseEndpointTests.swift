@@ -3,6 +3,7 @@ import Foundation
 import MartletMemberCore
 import MartletMemberRuntime
 import MartletPeerTransport
+import Synchronization
 import TestSupport
 import Testing
 
@@ -49,10 +50,7 @@ import Testing
             let request = LeaseRequest(.keepAlive, of: LeaseID(56))
             work.leaseRequests = [ForwardedLeaseRequest(number: number, request: request, leader: b.id)]
             a.transport.send(work)
-            #expect(
-                await becomesTrue {
-                    a.host.contains { if case .leaseAnswered(number, .alive(5)) = $0 { true } else { false } }
-                })
+            #expect(await becomesTrue { a.host.leaseAnswers.count { $0 == .alive(5) } == number })
         }
         #expect(try (1..<before + 50).contains(connections()))
         await a.stop()
@@ -66,12 +64,11 @@ import Testing
         let port = b.port
         var work = PeerWork()
         work.leaseRequests = (1...50).map {
-            ForwardedLeaseRequest(number: $0, request: LeaseRequest(.keepAlive, of: LeaseID(56)), leader: b.id)
+            ForwardedLeaseRequest(
+                number: $0, request: LeaseRequest(.timeToLive(keys: false), of: LeaseID(56)), leader: b.id)
         }
         a.transport.send(work)
-        #expect(
-            await becomesTrue { a.host.contains { if case .leaseAnswered(50, .alive(5)) = $0 { true } else { false } } }
-        )
+        #expect(await becomesTrue { a.host.leaseAnswers.compactMap(\.self).count == 50 })
         #expect(await becomesTrue { (1..<20).contains((try? Self.sockets(matching: ":%04X 01 ", port)) ?? 0) })
         await a.stop()
         await b.stop()
@@ -94,18 +91,67 @@ import Testing
             question(7, .keepAlive, 56, of: 3),
         ]
         a.transport.send(work)
-        let expected: [(UInt64, LeaseResponse?)] = [
-            (1, .alive(5)), (2, .timeToLive(seconds: 4, granted: 5, keys: [[107]])), (3, .notFound), (4, .notFound),
-            // It does not lead, is too slow, is no member: the question is put again.
-            (5, nil), (6, nil), (7, nil),
+        // The last three are put again: it does not lead, is too slow, is no member.
+        let expected: [LeaseResponse?] = [
+            .alive(5), .timeToLive(seconds: 4, granted: 5, keys: [[107]]), .notFound, .notFound, nil, nil, nil,
         ]
-        for (number, answer) in expected {
-            let came = await becomesTrue {
-                a.host.contains { if case .leaseAnswered(number, answer) = $0 { true } else { false } }
-            }
-            #expect(came, "question \(number)")
-        }
+        #expect(await becomesTrue { a.host.leaseAnswers == expected })
         await a.stop()
         await b.stop()
+    }
+
+    private func renew(_ leases: [Int64], from follower: TestPeer, at leader: TestPeer) async -> [LeaseResponse?] {
+        var work = PeerWork()
+        work.leaseRequests = leases.enumerated().map {
+            ForwardedLeaseRequest(
+                number: UInt64($0), request: LeaseRequest(.keepAlive, of: LeaseID($1)), leader: leader.id)
+        }
+        follower.transport.send(work)
+        #expect(await becomesTrue { follower.host.leaseAnswers.count == leases.count })
+        return follower.host.leaseAnswers
+    }
+
+    private func identifiedPair() async throws -> (TestPeer, TestPeer) {
+        let (a, b) = (try await TestPeer(1), try await TestPeer(2))
+        #expect(await TestPeer.meet(a, b))
+        #expect(await becomesTrue { a.host.contains { if case .program(_, true) = $0 { true } else { false } } })
+        return (a, b)
+    }
+
+    @Test(arguments: [2, 512, 513, 1300]) func renewalsTravelTogether(count: Int) async throws {
+        let (a, b) = try await identifiedPair()
+        let kinds: [(lease: Int64, answer: LeaseResponse?)] = [
+            (56, .alive(5)), (55, nil), (58, nil), (0, .notFound), (.min, .notFound), (.max, .notFound),
+        ]
+        var random = SeededGenerator(seed: UInt64(count))
+        let asked = (0..<count).compactMap { _ in kinds.randomElement(using: &random) }
+        #expect(await renew(asked.map(\.lease), from: a, at: b) == asked.map(\.answer))
+        let submissions = b.host.submissions.load(ordering: .relaxed)
+        #expect(submissions == (count + 511) / 512)
+        await a.stop()
+        await b.stop()
+    }
+
+    @Test func aWaitingRenewalDelaysNoOther() async throws {
+        let (a, b) = try await identifiedPair()
+        #expect(await renew([56, 59, 57], from: a, at: b) == [.alive(5), .notFound, .alive(5)])
+        await a.stop()
+        await b.stop()
+    }
+
+    @Test func aLostBatchIsReported() async throws {
+        let (a, b) = try await identifiedPair()
+        await b.stop()
+        #expect(await renew([56, 57], from: a, at: b) == [nil, nil])
+        await a.stop()
+    }
+
+    @Test func aBadBatchIsRefused() async throws {
+        let peer = try await TestPeer(1)
+        for body: [UInt8] in [[], [8], [10, 9, 56], [UInt8](repeating: 8, count: 2 * 513)] {
+            #expect(try post("/martlet/renewals", body, to: peer).hasPrefix("HTTP/1.1 400 "))
+        }
+        #expect(try post("/martlet/renewals", [10, 2, 56, 57], to: peer).hasSuffix("\r\n\u{8}\u{5}\u{8}\u{5}"))
+        await peer.stop()
     }
 }

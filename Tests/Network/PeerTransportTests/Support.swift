@@ -24,6 +24,7 @@ import Testing
 final class FakeHost: PeerHost {
     private let reports = Mutex<[PeerReport]>([])
     private let takes = Mutex(true)
+    let submissions = Atomic(0)
     let members: [MemberStatistics.Member]
 
     init(members: [MemberStatistics.Member] = []) { self.members = members }
@@ -43,12 +44,15 @@ final class FakeHost: PeerHost {
     }
 
     func submit(_ requests: [ClientRequest], sink: any ResponseSink) -> Bool {
+        submissions.add(1, ordering: .relaxed)
         var batch = ResponseBatch()
         for request in requests {
             switch request.body {
             case .memberPromote(let id, _):
                 let error: EtcdError? = id == MemberID(7) ? nil : .memberNotFound
                 batch.responses.append(.init(callID: request.callID, range: 0..<0, error: error))
+            // Its revocation takes longer than the renewals beside it.
+            case .lease(let question) where question.lease == LeaseID(59) && requests.count > 1: break
             case .lease(let question): answer(question, request.callID, &batch)
             case .snapshot:
                 let copy = try? copy.withLock { $0 }?()
@@ -98,6 +102,13 @@ final class FakeHost: PeerHost {
             default: []
             }
         }
+    }
+
+    /// In the order of the requests' numbers.
+    var leaseAnswers: [LeaseResponse?] {
+        var found: [(number: UInt64, answer: LeaseResponse?)] = []
+        for case .leasesAnswered(let answers) in all { found += answers }
+        return found.sorted { $0.number < $1.number }.map(\.answer)
     }
 
     var all: [PeerReport] { reports.withLock { $0 } }

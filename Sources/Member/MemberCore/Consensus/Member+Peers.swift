@@ -51,7 +51,7 @@ extension Member {
             integrity.handle(report, context)
             refuseClientsInQuarantine()
         case .promoted(let number, let error): reconfiguration.forwardedAnswer(number, error, context)
-        case .leaseAnswered(let number, let answer): leases.forwardedAnswer(number, answer, context)
+        case .leasesAnswered(let all): for (number, answer) in all { leases.forwardedAnswer(number, answer, context) }
         case .removedFromCluster: reconfiguration.leave(context)
         }
     }

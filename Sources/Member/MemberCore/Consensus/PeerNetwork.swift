@@ -99,8 +99,8 @@ public enum PeerReport: Sendable {
     case corruption(CorruptionReport)
     /// The leader's response to a forwarded promotion.
     case promoted(number: UInt64, EtcdError?)
-    /// The leader's response to a lease request; nil when it could not be reached, or is not the leader.
-    case leaseAnswered(number: UInt64, LeaseResponse?)
+    /// The leader's responses to lease requests; nil when it could not be reached, or is not the leader.
+    case leasesAnswered([(number: UInt64, answer: LeaseResponse?)])
     /// A peer reports that this member was removed from the cluster: it must stop.
     case removedFromCluster
 

@@ -1,0 +1,80 @@
+internal import Base
+internal import MartletEtcdProto
+internal import MartletMemberCore
+
+// Renewals that reach a follower together go to a Martlet leader in one request. By etcd's route each takes a
+// connection of its own, and an HTTP exchange that costs several times as much as the renewal. Format:
+// docs/formats/peer.md, "Leases".
+
+/// What the response to a batch has in place of a lease's TTL.
+private enum RenewalOutcome: Int64 {
+    case notFound = -1, refused = -2, pending = -3
+}
+
+extension PeerEndpoints {
+    func renewals(_ body: [UInt8], _ respond: @escaping (PeerResponse) -> Void) {
+        guard let ids = try? WireMessage(body).elements(1), (1...PeerLimits.renewalsPerRequest).contains(ids.count)
+        else { return respond(.text(400, "error unmarshalling request")) }
+        memberClient.renew(ids.map { LeaseID(Int64(bitPattern: $0)) }) { results in
+            var message: [UInt8] = []
+            for result in results {
+                let value: Int64 =
+                    switch result {
+                    case .success(let bytes)?: (try? WireMessage(bytes).signed(3)) ?? RenewalOutcome.refused.rawValue
+                    case .failure(.leaseNotFound)?: RenewalOutcome.notFound.rawValue
+                    case .failure?: RenewalOutcome.refused.rawValue
+                    case nil: RenewalOutcome.pending.rawValue
+                    }
+                Wire.appendVarintField(1, UInt64(bitPattern: value), to: &message)
+            }
+            respond(PeerResponse(200, [("Content-Type", "application/protobuf")], bytes: message))
+        }
+    }
+}
+
+extension TransportCore {
+    /// Sends the lease requests of one iteration of the member. None waits for a batch to fill.
+    func forward(_ requests: [ForwardedLeaseRequest]) {
+        guard let leader = requests.last?.leader else { return }
+        let isMartlet = probes?.reportedPrograms[leader] == true
+        var batch: [ForwardedLeaseRequest] = []
+        for next in requests {
+            guard isMartlet, next.leader == leader, next.request.kind == .keepAlive else {
+                forward(next)
+                continue
+            }
+            batch.append(next)
+            if batch.count == PeerLimits.renewalsPerRequest { renew(exchange(&batch, with: []), at: leader) }
+        }
+        if batch.count > 1 { renew(batch, at: leader) } else if let only = batch.first { forward(only) }
+    }
+
+    private func renew(_ batch: [ForwardedLeaseRequest], at leader: MemberID) {
+        var message: [UInt8] = []
+        for next in batch { Wire.appendVarintField(1, UInt64(bitPattern: next.request.lease.rawValue), to: &message) }
+        post(message, to: "/martlet/renewals", at: leader) { [weak self] result in
+            guard let self, !isStopped else { return }
+            guard case .success(let response) = result else {
+                report(.leasesAnswered(batch.map { ($0.number, nil) }))
+                return
+            }
+            guard response.status == 200, let values = try? WireMessage(response.body).elements(1),
+                values.count == batch.count
+            else {
+                // Releases up to 0.3.0 lack the route, and a proxy between the members may not pass it.
+                for next in batch { forward(next) }
+                return
+            }
+            var answers: [(number: UInt64, answer: LeaseResponse?)] = []
+            for (next, value) in zip(batch, values.map { Int64(bitPattern: $0) }) {
+                switch RenewalOutcome(rawValue: value) {
+                case nil where value >= 0: answers.append((next.number, .alive(value)))
+                case .notFound?: answers.append((next.number, .notFound))
+                case .refused?: answers.append((next.number, nil))
+                case .pending?, nil: forward(next)
+                }
+            }
+            report(.leasesAnswered(answers))
+        }
+    }
+}

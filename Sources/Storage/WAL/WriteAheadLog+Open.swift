@@ -14,6 +14,9 @@ public struct WALContents: Sendable {
 }
 
 extension WriteAheadLog {
+    /// No log counts this far. A higher index or sequence number is damage, and could overflow at a later write.
+    private static let highestNumber: UInt64 = UInt64(Int64.max)
+
     /// Opens a log for appending and reads the records after `snapshot`, which must be one of `validSnapshots`.
     ///
     /// Everything that was read is durable when the call returns: after a failed sync the page cache may hold data that
@@ -49,6 +52,11 @@ extension WriteAheadLog {
         } catch {
             throw .malformed(file: names[start].description, offset: 0, reason: error)
         }
+        let lastIndex = max(reading.lastIndex, snapshot.index)
+        guard lastIndex.rawValue <= highestNumber else {
+            throw .entryGap(
+                file: reader.fileName, offset: reader.offset, expected: LogIndex(highestNumber), found: lastIndex)
+        }
         let contents = WALContents(metadata: metadata, hardState: reading.hardState, entries: reading.entries)
         let tail = segments[segments.count - 1].file
         let end = reader.offset
@@ -71,7 +79,7 @@ extension WriteAheadLog {
             disk: disk, clock: clock, directory: directory, options: options,
             opened: Opened(
                 segments: segments, offset: end, reserved: reserved, crc: reader.crc.value, metadata: data,
-                hardState: reading.hardState, lastIndex: max(reading.lastIndex, snapshot.index)))
+                hardState: reading.hardState, lastIndex: lastIndex))
         return (log, contents)
     }
 
@@ -213,7 +221,11 @@ extension WriteAheadLog {
     package static func segmentNames(on disk: any Disk, _ directory: String) throws(WALError) -> [SegmentName] {
         let names = try onDisk { () throws(DiskError) in try disk.list(directory) }
         let segments = names.compactMap { SegmentName($0) }.sorted()
-        guard !segments.isEmpty else { throw .notFound(directory: directory) }
+        guard let last = segments.last else { throw .notFound(directory: directory) }
+        guard last.sequence <= highestNumber else {
+            let expected = segments.last { $0.sequence <= highestNumber }.map { $0.sequence + 1 } ?? 0
+            throw .missingSegment(file: last.description, expected: expected, found: last.sequence)
+        }
         return segments
     }
 }

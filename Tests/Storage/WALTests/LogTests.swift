@@ -356,4 +356,25 @@ import Testing
         try fill(try create(on: disk))
         #expect(try disk.list("/data") == ["wal"])
     }
+
+    @Test("A segment whose number cannot grow is refused", arguments: [UInt64.max, UInt64.max - 1] as [UInt64])
+    func highestSequence(sequence: UInt64) throws {
+        let disk = try makeDisk()
+        try create(on: disk).close()
+        let paths = [0, sequence].map { "\(directory)/\(SegmentName(sequence: $0, index: .zero))" }
+        try disk.rename(paths[0], to: paths[1])
+        #expect(throws: WALError.self) { try open(on: disk) }
+    }
+
+    @Test("A snapshot whose index cannot grow is refused", arguments: [UInt64.max, UInt64.max - 1] as [UInt64])
+    func highestIndex(index: UInt64) throws {
+        let disk = try makeDisk()
+        let log = try create(on: disk)
+        var snapshot = WALSnapshot()
+        (snapshot.index, snapshot.term) = (LogIndex(index), Term(1))
+        snapshot.confState = ConfState(voters: [MemberID(1)])
+        _ = try log.saveSnapshot(snapshot)
+        try log.close()
+        #expect(throws: WALError.self) { try open(on: disk, at: snapshot) }
+    }
 }

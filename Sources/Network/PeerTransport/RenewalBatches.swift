@@ -1,6 +1,7 @@
 internal import Base
 internal import MartletEtcdProto
 internal import MartletMemberCore
+internal import NIOCore
 
 // Renewals that reach a follower together go to a Martlet leader in one request. By etcd's route each takes a
 // connection of its own, and an HTTP exchange that costs several times as much as the renewal. Format:
@@ -33,13 +34,20 @@ extension PeerEndpoints {
 }
 
 extension TransportCore {
-    /// Sends the lease requests of one iteration of the member. None waits for a batch to fill.
+    /// Sends the lease requests at the end of the event loop's iteration. None waits for a batch to fill.
     func forward(_ requests: [ForwardedLeaseRequest]) {
-        guard let leader = requests.last?.leader else { return }
-        let isMartlet = probes?.reportedPrograms[leader] == true
+        if leaseRequests.isEmpty, !requests.isEmpty { eventLoop.assumeIsolated().execute { self.sendLeaseRequests() } }
+        leaseRequests += requests
+    }
+
+    private func sendLeaseRequests() {
+        let requests = exchange(&leaseRequests, with: [])
+        guard !isStopped, let leader = requests.last?.leader else { return }
+        // A member that has just started gets a burst before its first probe.
+        let isEtcd = probes?.reportedPrograms[leader] == false
         var batch: [ForwardedLeaseRequest] = []
         for next in requests {
-            guard isMartlet, next.leader == leader, next.request.kind == .keepAlive else {
+            guard !isEtcd, next.leader == leader, next.request.kind == .keepAlive else {
                 forward(next)
                 continue
             }
@@ -61,7 +69,7 @@ extension TransportCore {
             guard response.status == 200, let values = try? WireMessage(response.body).elements(1),
                 values.count == batch.count
             else {
-                // Releases up to 0.3.0 lack the route, and a proxy between the members may not pass it.
+                // etcd and Martlet 0.3.0 lack the route, and a proxy between the members may not pass it.
                 for next in batch { forward(next) }
                 return
             }

@@ -42,6 +42,8 @@ final class TransportCore {
     private var databaseSyncs = NetworkStatistics().databaseSyncs
     private(set) var probes: PeerProbes?
     let leaseConnections = ConnectionPool()
+    /// Those of this iteration of the event loop, which are not sent yet.
+    var leaseRequests: [ForwardedLeaseRequest] = []
     private(set) lazy var survey: PeerSurvey = PeerSurvey(self)
     private var receivedDatabases = 0
     /// Posted messages, and envelopes of snapshots, that are not complete yet.

@@ -111,15 +111,14 @@ import Testing
         return follower.host.leaseAnswers
     }
 
-    private func identifiedPair() async throws -> (TestPeer, TestPeer) {
+    private func pair() async throws -> (TestPeer, TestPeer) {
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         #expect(await TestPeer.meet(a, b))
-        #expect(await becomesTrue { a.host.contains { if case .program(_, true) = $0 { true } else { false } } })
         return (a, b)
     }
 
     @Test(arguments: [2, 512, 513, 1300]) func renewalsTravelTogether(count: Int) async throws {
-        let (a, b) = try await identifiedPair()
+        let (a, b) = try await pair()
         let kinds: [(lease: Int64, answer: LeaseResponse?)] = [
             (56, .alive(5)), (55, nil), (58, nil), (0, .notFound), (.min, .notFound), (.max, .notFound),
         ]
@@ -133,14 +132,14 @@ import Testing
     }
 
     @Test func aWaitingRenewalDelaysNoOther() async throws {
-        let (a, b) = try await identifiedPair()
+        let (a, b) = try await pair()
         #expect(await renew([56, 59, 57], from: a, at: b) == [.alive(5), .notFound, .alive(5)])
         await a.stop()
         await b.stop()
     }
 
     @Test func aLostBatchIsReported() async throws {
-        let (a, b) = try await identifiedPair()
+        let (a, b) = try await pair()
         await b.stop()
         #expect(await renew([56, 57], from: a, at: b) == [nil, nil])
         await a.stop()

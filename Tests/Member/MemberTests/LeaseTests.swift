@@ -88,6 +88,22 @@ import Testing
         throw MemberError(.corruption, "\(key) is still there")
     }
 
+    @Test func aRenewalHasARevisionAtWhichItsLeaseLived() throws {
+        let cluster = try started()
+        let follower = (try #require(cluster.leader) + 1) % 3
+        let id = try grant(0, 60, at: follower, cluster)
+        try put("k", lease: id, at: follower, cluster)
+        cluster[follower].post([ClientRequest(callID: 9, body: .lease(LeaseRequest(.keepAlive, of: LeaseID(id))))])
+        cluster[follower].iterate()
+        let sent = try #require(exchange(&cluster[follower].outgoing, with: []).flatMap(\.leaseRequests).first)
+        let revoked: Etcdserverpb_LeaseRevokeResponse = try ask(.leaseRevoke(LeaseID(id)), at: follower, cluster)
+        cluster[follower].receive(.leasesAnswered([(sent.number, .alive(60))]))
+        #expect(try cluster.run { $0[follower].responses[9] != nil })
+        let bytes = try #require(try cluster[follower].takeResponse(9)?.get())
+        let renewed = try Etcdserverpb_LeaseKeepAliveResponse(serializedBytes: bytes)
+        #expect(renewed.ttl == 60 && renewed.header.revision == revoked.header.revision - 1)
+    }
+
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func aLeaseEndsWithItsKeys(seed: UInt64) throws {
         let cluster = try started(seed: seed)
         let leader = try #require(cluster.leader)

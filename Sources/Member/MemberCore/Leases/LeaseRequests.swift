@@ -102,6 +102,8 @@ package struct LeaseWaiter: Sendable, Equatable {
     package var address: RequestToken
     package var deadline: Instant
     package var identity: ClientIdentity
+    /// This member's revision when it forwarded the request.
+    var forwardedAt: Int64?
 }
 
 /// Renewals of leases that have expired: whether such a lease still exists is only certain when its revocation is

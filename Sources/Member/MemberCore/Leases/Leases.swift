@@ -172,7 +172,9 @@ struct Leases {
     }
 
     private func answer(_ waiter: LeaseWaiter, _ answer: LeaseResponse, _ context: MemberContext) {
-        let header = waiter.request.isForwarded ? nil : context.currentHeader
+        var header = waiter.request.isForwarded ? nil : context.currentHeader
+        // The lease's revocation may have overtaken the leader's response, and must not seem to precede the renewal.
+        if case .alive = answer, let revision = waiter.forwardedAt { header?.revision = revision }
         context.responses.answer(waiter.address) { out throws(EtcdError) in
             try answer.append(to: &out, for: waiter.request, header: header)
         }
@@ -184,6 +186,8 @@ struct Leases {
     mutating func forward(_ waiter: LeaseWaiter, _ context: MemberContext) {
         if waiter.request.isForwarded { return context.responses.refuse(waiter.address, .notPrimaryLessor) }
         let number = context.ids.next()
+        var waiter = waiter
+        waiter.forwardedAt = context.applier.store.currentRevision
         forwarded.insert(number, waiter)
         send(waiter.request, number, context)
     }

@@ -97,7 +97,7 @@ extension CallService {
             do throws(WireError) { id = LeaseID(try WireMessage(message).signed(1)) } catch {
                 throw .malformedRequest
             }
-            let callID: UInt64 = pendingCalls.insert(.keepAlive(stream))
+            let callID: UInt64 = pendingCalls.insert(.keepAlive(stream, number: stream.begun))
             keepAlives.renewals += 1
             stream.begin(among: keepAlives.renewals)
             requests.append(
@@ -110,9 +110,20 @@ extension CallService {
     }
 
     /// Processes a response of the member, which may arrive after the end of the call.
-    func renewed(_ stream: KeepAliveStream<Connection>, _ result: Result<ArraySlice<UInt8>, EtcdError>) {
+    func renewed(_ stream: KeepAliveStream<Connection>, _ number: Int, _ result: Result<ArraySlice<UInt8>, EtcdError>) {
         keepAlives.renewals -= 1
         guard !stream.isClosed else { return }
+        guard number == stream.finished else {
+            stream.early[number] = result.map { Array($0) }
+            return
+        }
+        send(result, on: stream)
+        while !stream.isClosed, let next = stream.early.removeValue(forKey: stream.finished) {
+            send(next.map { $0[...] }, on: stream)
+        }
+    }
+
+    private func send(_ result: Result<ArraySlice<UInt8>, EtcdError>, on stream: KeepAliveStream<Connection>) {
         switch result {
         case .success(let message):
             stream.connection.send(stream.key.stream, message: message)

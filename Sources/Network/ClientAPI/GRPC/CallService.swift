@@ -19,7 +19,7 @@ package final class CallService<Connection: CallConnection> {
     enum Waiter {
         case call(Call)
         case probe(EventLoopPromise<EtcdError?>)
-        case keepAlive(KeepAliveStream<Connection>)
+        case keepAlive(KeepAliveStream<Connection>, number: Int)
         /// A stream that goes on if the member has a leader.
         case openedStream(CallKey)
         /// A service within the server.
@@ -404,8 +404,8 @@ extension CallService {
         switch waiter {
         case .probe(let promise):
             promise.succeed(response.error)
-        case .keepAlive(let stream):
-            renewed(stream, response.error.map { .failure($0) } ?? .success(bytes[response.range]))
+        case .keepAlive(let stream, let number):
+            renewed(stream, number, response.error.map { .failure($0) } ?? .success(bytes[response.range]))
         case .openedStream(let key):
             if let error = response.error { endStream(key, error) }
         case .local(let promise):
@@ -493,7 +493,7 @@ extension CallService {
             call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             counters.finish(call.method, error.code)
         case .probe(let promise): promise.succeed(error)
-        case .keepAlive(let stream): renewed(stream, .failure(error))
+        case .keepAlive(let stream, let number): renewed(stream, number, .failure(error))
         case .openedStream(let key): endStream(key, error)
         case .local(let promise): promise.fail(error)
         case nil: break

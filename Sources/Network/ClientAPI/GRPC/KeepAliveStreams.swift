@@ -12,8 +12,11 @@ final class KeepAliveStream<Connection: CallConnection> {
     let client: StreamClient
     /// The call is over, even if renewals are still in progress.
     fileprivate(set) var isClosed = false
-    /// Renewals that the member is working on.
-    private var underWay = 0
+    /// Renewals that have begun, and those of them whose responses have been sent.
+    private(set) var begun: Int = 0, finished: Int = 0
+    /// Responses that wait for earlier ones, by the renewal's number: etcd answers a stream in order.
+    var early: [Int: Result<[UInt8], EtcdError>] = [:]
+    private var underWay: Int { begun - finished }
     /// The client sends no more; the call ends with the last response.
     private var isHalfClosed = false
     private var isPaused = false
@@ -27,8 +30,8 @@ final class KeepAliveStream<Connection: CallConnection> {
     /// A renewal has been handed to the member.
     /// - Parameter all: the renewals in progress on the event loop.
     func begin(among all: Int) {
-        underWay += 1
-        guard all >= ClientLimits.renewalsPerLoop, !isPaused else { return }
+        begun += 1
+        guard max(all, underWay) >= ClientLimits.renewalsPerLoop, !isPaused else { return }
         isPaused = true
         connection.pauseReading(key.stream)
     }
@@ -36,8 +39,8 @@ final class KeepAliveStream<Connection: CallConnection> {
     /// The response to a renewal has been sent.
     /// - Returns: whether the call is over with it.
     func finish(among all: Int) -> Bool {
-        underWay -= 1
-        if isPaused, underWay == 0 || all <= ClientLimits.renewalsPerLoop / 2 {
+        finished += 1
+        if isPaused, underWay == 0 || max(all, underWay) <= ClientLimits.renewalsPerLoop / 2 {
             isPaused = false
             connection.resumeReading(key.stream)
         }

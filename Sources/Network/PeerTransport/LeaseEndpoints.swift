@@ -38,12 +38,31 @@ extension PeerEndpoints {
 }
 
 extension TransportCore {
-    /// Sends the leader a request about a lease.
+    /// Sends the leader a request about a lease, by etcd's route.
     func forward(_ forwarded: ForwardedLeaseRequest) {
-        post(forwarded.request.message, to: forwarded.request.path, at: forwarded.leader) { [weak self] result in
-            self?.report(.leasesAnswered([(forwarded.number, LeaseResponse(result, to: forwarded.request))]))
+        guard let leader = peer(forwarded.leader) else { return retry([forwarded]) }
+        leader.leaseRequests.append(forwarded)
+        sendWaiting(of: forwarded.client, to: leader)
+    }
+
+    private func sendWaiting(of client: ClientKey?, to leader: Peer) {
+        while !isStopped, let next = leader.leaseRequests.next(of: client, at: now()) {
+            post(next.request.message, to: next.request.path, at: leader.id) { [weak self] result in
+                guard let self else { return }
+                leader.leaseRequests.finish(client)
+                if let answer = LeaseResponse(result, to: next.request) {
+                    report(.leasesAnswered([(next.number, answer)]))
+                } else {
+                    // The member may know of another leader by now.
+                    retry([next] + leader.leaseRequests.takeWaiting(of: client))
+                }
+                sendWaiting(of: client, to: leader)
+            }
         }
     }
+
+    /// Lets the member send requests again with its next tick.
+    func retry(_ requests: [ForwardedLeaseRequest]) { report(.leasesAnswered(requests.map { ($0.number, nil) })) }
 
     func post(
         _ message: [UInt8], to path: String, at leader: MemberID,

@@ -34,6 +34,7 @@ final class Peer {
     private var others: [Message] = []
     /// Snapshots that are being sent to this peer.
     var snapshots: [SnapshotSender] = []
+    var leaseRequests: LeaseRequestQueue = LeaseRequestQueue()
 
     init(_ id: MemberID, urls: [String], core: TransportCore, record: PeerMetrics) {
         self.id = id

@@ -35,6 +35,9 @@ package enum PeerLimits {
     package static let responseBytes = 4 << 20
     /// The largest body of a peer's request, except for raft's messages and snapshots.
     package static let requestBytes = 64 << 10
+    /// Single lease requests under way to a leader, from which on each client has one at a time. Those of all followers
+    /// must leave room among the leader's ``connections``.
+    package static let leaseRequests: Int = connections / 8
     /// Renewals that a follower forwards in one request.
     static let renewalsPerRequest: Int = 512
     /// Databases that are sent at the same time to members that request them; each keeps pages of the file in use.

@@ -54,7 +54,7 @@ extension TransportCore {
             batch.append(next)
             if batch.count == PeerLimits.renewalsPerRequest { renew(exchange(&batch, with: []), at: leader) }
         }
-        if batch.count > 1 { renew(batch, at: leader) } else if let only = batch.first { forward(only) }
+        if !batch.isEmpty { renew(batch, at: leader) }
     }
 
     private func renew(_ batch: [ForwardedLeaseRequest], at leader: MemberID) {
@@ -62,10 +62,7 @@ extension TransportCore {
         for next in batch { Wire.appendVarintField(1, UInt64(bitPattern: next.request.lease.rawValue), to: &message) }
         post(message, to: "/martlet/renewals", at: leader) { [weak self] result in
             guard let self, !isStopped else { return }
-            guard case .success(let response) = result else {
-                report(.leasesAnswered(batch.map { ($0.number, nil) }))
-                return
-            }
+            guard case .success(let response) = result else { return retry(batch) }
             guard response.status == 200, let values = try? WireMessage(response.body).elements(1),
                 values.count == batch.count
             else {
@@ -74,15 +71,19 @@ extension TransportCore {
                 return
             }
             var answers: [(number: UInt64, answer: LeaseResponse?)] = []
+            var pending: [ForwardedLeaseRequest] = []
             for (next, value) in zip(batch, values.map { Int64(bitPattern: $0) }) {
                 switch RenewalOutcome(rawValue: value) {
                 case nil where value >= 0: answers.append((next.number, .alive(value)))
                 case .notFound?: answers.append((next.number, .notFound))
-                case .refused?: answers.append((next.number, nil))
-                case .pending?, nil: forward(next)
+                case .refused?, nil: answers.append((next.number, nil))
+                case .pending?: pending.append(next)
                 }
             }
+            guard !answers.isEmpty else { return retry(batch) }
             report(.leasesAnswered(answers))
+            // Among new renewals these could be passed over for ever.
+            if !pending.isEmpty { renew(pending, at: leader) }
         }
     }
 }

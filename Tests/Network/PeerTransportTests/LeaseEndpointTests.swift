@@ -61,14 +61,16 @@ import Testing
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         a.know(b)
         b.know(a)
-        let port = b.port
+        let (port, before) = (b.port, try Self.sockets(matching: ":%04X ", b.port))
         var work = PeerWork()
-        work.leaseRequests = (1...50).map {
+        work.leaseRequests = (1...500).map {
             ForwardedLeaseRequest(
                 number: $0, request: LeaseRequest(.timeToLive(keys: false), of: LeaseID(56)), leader: b.id)
         }
         a.transport.send(work)
-        #expect(await becomesTrue { a.host.leaseAnswers.compactMap(\.self).count == 50 })
+        #expect(await becomesTrue { a.host.leaseAnswers.compactMap(\.self).count == 500 })
+        // The table has both ends of each connection, also of closed ones.
+        #expect(try Self.sockets(matching: ":%04X ", port) - before < 2 * (PeerLimits.leaseRequests + 50))
         #expect(await becomesTrue { (1..<20).contains((try? Self.sockets(matching: ":%04X 01 ", port)) ?? 0) })
         await a.stop()
         await b.stop()

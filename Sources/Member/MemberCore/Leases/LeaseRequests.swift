@@ -86,6 +86,9 @@ public struct ForwardedLeaseRequest: Sendable, Equatable {
     public var number: UInt64
     public var request: LeaseRequest
     public var leader: MemberID
+    package var client: ClientKey?
+    /// When the client stops waiting.
+    package var deadline: Instant?
 
     public init(number: UInt64, request: LeaseRequest, leader: MemberID) {
         assert(leader != .none, "only a leader keeps the time of lease \(request.lease)")

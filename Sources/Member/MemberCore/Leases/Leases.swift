@@ -189,14 +189,15 @@ struct Leases {
         var waiter = waiter
         waiter.forwardedAt = context.applier.store.currentRevision
         forwarded.insert(number, waiter)
-        send(waiter.request, number, context)
+        send(waiter, number, context)
     }
 
-    private mutating func send(_ request: LeaseRequest, _ number: UInt64, _ context: MemberContext) {
+    private mutating func send(_ waiter: LeaseWaiter, _ number: UInt64, _ context: MemberContext) {
         guard context.hasLeader, !context.node.isLeader else { return }
         forwarded.markSent(number)
-        context.outgoing.leaseRequests.append(
-            ForwardedLeaseRequest(number: number, request: request, leader: context.node.leader))
+        var request = ForwardedLeaseRequest(number: number, request: waiter.request, leader: context.node.leader)
+        (request.client, request.deadline) = (waiter.address.client, waiter.deadline)
+        context.outgoing.leaseRequests.append(request)
     }
 
     /// The leader's response to a forwarded request; nil when it could not be reached: then the request is sent again
@@ -223,7 +224,7 @@ struct Leases {
                 forwarded.remove(number)
                 own.append(waiter)
             } else {
-                send(waiter.request, number, context)
+                send(waiter, number, context)
             }
         }
         return own

@@ -102,7 +102,8 @@ extension CallService {
             stream.begin(among: keepAlives.renewals)
             requests.append(
                 ClientRequest(
-                    callID: callID, body: .lease(LeaseRequest(.keepAlive, of: id)),
+                    callID: callID, client: stream.connection.client(of: key.stream),
+                    body: .lease(LeaseRequest(.keepAlive, of: id)),
                     requiresLeader: stream.client.requiresLeader, credentials: stream.client.credentials.current))
         } catch {
             endKeepAlive(stream, error)

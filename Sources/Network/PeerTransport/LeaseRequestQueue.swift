@@ -1,0 +1,51 @@
+package import MartletMemberCore
+internal import NIOCore
+package import Platform
+
+/// The lease requests for one leader that take a connection each. A pure state machine.
+///
+/// An etcd forwards one renewal of a stream at a time. A client with thousands of leases would otherwise open as many
+/// connections, and cost the leader its heartbeats. Each client may always have one request under way, so none waits
+/// for another; more only while all together are below ``PeerLimits/leaseRequests``.
+package struct LeaseRequestQueue {
+    private struct Client {
+        var underWay: Int = 0
+        var waiting: CircularBuffer<ForwardedLeaseRequest> = CircularBuffer(initialCapacity: 2)
+    }
+
+    private var clients: [ClientKey?: Client] = [:]
+    private var underWay: Int = 0
+
+    package init() {}
+
+    package var isEmpty: Bool { clients.isEmpty }
+
+    package mutating func append(_ request: ForwardedLeaseRequest) {
+        clients[request.client, default: Client()].waiting.append(request)
+    }
+
+    /// The client's next request, if it may be sent now. Those that the member has already timed out are dropped.
+    package mutating func next(of key: ClientKey?, at now: Instant) -> ForwardedLeaseRequest? {
+        guard var client = clients.removeValue(forKey: key) else { return nil }
+        defer { if client.underWay > 0 { clients[key] = client } }
+        while let deadline = client.waiting.first?.deadline, deadline <= now { client.waiting.removeFirst() }
+        guard client.underWay == 0 || underWay < PeerLimits.leaseRequests, let request = client.waiting.popFirst()
+        else { return nil }
+        client.underWay += 1
+        underWay += 1
+        return request
+    }
+
+    /// A request has ended. Call ``next(of:at:)`` afterwards.
+    package mutating func finish(_ key: ClientKey?) {
+        assert(clients[key]?.underWay ?? 0 > 0, "no request is under way")
+        clients[key]?.underWay -= 1
+        underWay -= 1
+    }
+
+    /// Removes and returns the client's requests that have not been sent.
+    package mutating func takeWaiting(of key: ClientKey?) -> [ForwardedLeaseRequest] {
+        defer { clients[key]?.waiting.removeAll() }
+        return clients[key].map { Array($0.waiting) } ?? []
+    }
+}

@@ -83,7 +83,9 @@ import Testing
                             victim = number
                         }
                     }
-                    await servers[victim].crash()
+                    // A killed etcd 3.5.1 can lose an applied entry (etcd #13766). Its ranges then differ from the
+                    // other members' at the same revision, and no restore could equal both.
+                    if source == "etcd 3.5" { await servers[victim].stop() } else { await servers[victim].crash() }
                     try await Task.sleep(for: .milliseconds(random.next() % 500))
                     servers[victim] = try await TestServer.start(program, servers[victim].options)
                 }
@@ -100,8 +102,7 @@ import Testing
             for server in servers { members.append(try await server.everything()) }
             let divergence = members.dropFirst().flatMap { Self.difference($0.entries, from: members[0].entries) }
             let agreement = "the source's members end at \(members.map(\.revision)), and differ in \(divergence)"
-            if !divergence.isEmpty { print("\(source), seed \(seed): \(agreement)") }
-            #expect(divergence.isEmpty || source != "martlet")
+            #expect(divergence.isEmpty, "\(source), seed \(seed): \(agreement)")
             for server in servers { await server.crash() }
 
             let (stretches, pages) = (try await RunningBackup.list(path), samples.pages.withLock { $0 })

@@ -45,4 +45,13 @@ import Testing
         withExtendedLifetime(service) { loop.advanceTime(by: .seconds(1)) }
         #expect(connection.events.contains(.resume(1)))
     }
+
+    @Test func eachStreamIsAClient() {
+        let service = makeService(EmbeddedEventLoop(), member)
+        let second = StreamingCall(stream: 3, method: Method.leaseKeepAlive.rawValue, deadline: nil, metadata: nil)
+        var events = [opened, .opened(second), .message(1, [8, 1]), .message(3, [8, 1]), .message(1, [8, 2])]
+        service.receive(&events, on: FakeConnection(id: 1))
+        let clients = member.submissions[0].map(\.client)
+        #expect(clients[0] == clients[2] && clients[0] != clients[1])
+    }
 }

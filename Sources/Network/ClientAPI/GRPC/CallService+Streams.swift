@@ -102,8 +102,7 @@ extension CallService {
             stream.begin(among: keepAlives.renewals)
             requests.append(
                 ClientRequest(
-                    callID: callID, client: stream.connection.client(of: key.stream),
-                    body: .lease(LeaseRequest(.keepAlive, of: id)),
+                    callID: callID, client: stream.number, body: .lease(LeaseRequest(.keepAlive, of: id)),
                     requiresLeader: stream.client.requiresLeader, credentials: stream.client.credentials.current))
         } catch {
             endKeepAlive(stream, error)

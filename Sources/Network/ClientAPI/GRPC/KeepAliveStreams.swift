@@ -10,6 +10,8 @@ final class KeepAliveStream<Connection: CallConnection> {
     let key: CallKey
     let connection: Connection
     let client: StreamClient
+    /// To the member each stream is a client, so those of a proxy's connection do not wait for each other.
+    let number: UInt32
     /// The call is over, even if renewals are still in progress.
     fileprivate(set) var isClosed = false
     /// Renewals that have begun, and those of them whose responses have been sent.
@@ -21,7 +23,8 @@ final class KeepAliveStream<Connection: CallConnection> {
     private var isHalfClosed = false
     private var isPaused = false
 
-    init(_ key: CallKey, _ client: StreamClient, on connection: Connection) {
+    init(_ key: CallKey, _ client: StreamClient, number: UInt32, on connection: Connection) {
+        self.number = number
         self.key = key
         self.client = client
         self.connection = connection
@@ -60,6 +63,8 @@ struct KeepAliveStreams<Connection: CallConnection> {
     private var streams: [CallKey: KeepAliveStream<Connection>] = [:]
     /// The renewals that the member is working on, also for calls that have ended.
     var renewals: Int = 0
+    /// Counts down, away from the numbers of connections.
+    private var lastNumber: UInt32 = 0
 
     subscript(key: CallKey) -> KeepAliveStream<Connection>? { streams[key] }
 
@@ -69,7 +74,8 @@ struct KeepAliveStreams<Connection: CallConnection> {
     }
 
     mutating func open(_ key: CallKey, _ client: StreamClient, on connection: Connection) {
-        streams[key] = KeepAliveStream(key, client, on: connection)
+        lastNumber &-= 1
+        streams[key] = KeepAliveStream(key, client, number: lastNumber, on: connection)
     }
 
     /// - Returns: the call, if there was one.

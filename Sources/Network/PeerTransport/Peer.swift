@@ -35,6 +35,7 @@ final class Peer {
     /// Snapshots that are being sent to this peer.
     var snapshots: [SnapshotSender] = []
     var leaseRequests: LeaseRequestQueue = LeaseRequestQueue()
+    var renewalBatches: Int = 0
 
     init(_ id: MemberID, urls: [String], core: TransportCore, record: PeerMetrics) {
         self.id = id

@@ -38,6 +38,8 @@ package enum PeerLimits {
     /// Single lease requests under way to a leader, from which on each client has one at a time. Those of all followers
     /// must leave room among the leader's ``connections``.
     package static let leaseRequests: Int = connections / 8
+    /// Batches of renewals under way to a leader. Each takes a connection, for as long as the leader hangs.
+    static let renewalBatches: Int = connections / 16
     /// Renewals that a follower forwards in one request.
     static let renewalsPerRequest: Int = 512
     /// Databases that are sent at the same time to members that request them; each keeps pages of the file in use.

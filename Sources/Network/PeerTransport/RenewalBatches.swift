@@ -58,9 +58,15 @@ extension TransportCore {
     }
 
     private func renew(_ batch: [ForwardedLeaseRequest], at leader: MemberID) {
+        guard let peer = peer(leader), peer.renewalBatches < PeerLimits.renewalBatches else {
+            for next in batch { forward(next) }
+            return
+        }
+        peer.renewalBatches += 1
         var message: [UInt8] = []
         for next in batch { Wire.appendVarintField(1, UInt64(bitPattern: next.request.lease.rawValue), to: &message) }
         post(message, to: "/martlet/renewals", at: leader) { [weak self] result in
+            peer.renewalBatches -= 1
             guard let self, !isStopped else { return }
             guard case .success(let response) = result else { return retry(batch) }
             guard response.status == 200, let values = try? WireMessage(response.body).elements(1),

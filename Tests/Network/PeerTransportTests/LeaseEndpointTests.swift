@@ -147,6 +147,55 @@ import Testing
         await a.stop()
     }
 
+    private func follower(of leader: RoguePeer) async throws -> TestPeer {
+        let follower = try await TestPeer(1)
+        var work = PeerWork()
+        work.changes = [.add(MemberID(2), peerURLs: ["http://127.0.0.1:\(leader.port)"])]
+        follower.transport.send(work)
+        return follower
+    }
+
+    private func renewal(_ number: UInt64) -> PeerWork {
+        var work = PeerWork()
+        work.leaseRequests = [
+            ForwardedLeaseRequest(
+                number: number, request: LeaseRequest(.keepAlive, of: LeaseID(56)), leader: MemberID(2))
+        ]
+        return work
+    }
+
+    private static let alive = RoguePeer.Reaction.answer(
+        Array("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n".utf8) + [0x10, 56, 0x18, 5], hangsUp: false)
+
+    @Test func aLeaderWithoutBatchesIsAskedAsEtcdAsks() async throws {
+        let missing = Array("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".utf8)
+        let leader = try await RoguePeer { line in
+            if line.contains("/martlet/renewals") { return .answer(missing, hangsUp: false) }
+            return line.contains("/leases") ? Self.alive : .silence
+        }
+        let follower = try await follower(of: leader)
+        follower.transport.send(renewal(1))
+        #expect(await becomesTrue { follower.host.leaseAnswers == [.alive(5)] })
+        #expect(leader.count("/martlet/renewals") == 1)
+        await follower.stop()
+        try await leader.stop()
+    }
+
+    @Test func hangingBatchesAreBounded() async throws {
+        let leader = try await RoguePeer { $0.contains("/leases") ? Self.alive : .silence }
+        let follower = try await follower(of: leader)
+        for number in 1...100 as ClosedRange<UInt64> {
+            follower.transport.send(renewal(number))
+            // A trip through the event loop, so that the next renewal is in another batch.
+            for _ in 1...2 { _ = await follower.statistics() }
+        }
+        #expect(await becomesTrue { leader.count("/martlet/renewals") + leader.count("/leases") == 100 })
+        let timedOut = follower.host.leaseAnswers.count { $0 == nil }
+        #expect((64...64 + timedOut).contains(leader.count("/martlet/renewals")))
+        await follower.stop()
+        try await leader.stop()
+    }
+
     @Test func aBadBatchIsRefused() async throws {
         let peer = try await TestPeer(1)
         for body: [UInt8] in [[], [8], [10, 9, 56], [UInt8](repeating: 8, count: 2 * 513)] {

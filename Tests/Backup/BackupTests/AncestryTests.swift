@@ -127,6 +127,25 @@ import Testing
         }
     }
 
+    /// A grant takes a raft entry and no revision. With more of those than its snapshot has revisions, a restored
+    /// cluster looks like one that was emptied or reverted.
+    @Test(arguments: [(3, false, false), (3, true, true), (40, false, true)])
+    func aRestoreShowsByItsRaftIndex(revisions: Int, isBumped: Bool, shows: Bool) async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            try await backUp(String(repeating: "a", count: revisions), of: server, in: path)
+            try await withRestored(path, isBumped ? Self.bump : [], on: server.program) { restored in
+                for _ in 1...5 { _ = try await restored.ctl("lease grant 600") }
+                try await backUp("b", of: restored, in: path)
+            }
+            try await expectNewest(shows ? "ab" : nil, in: path)
+            let history = try #require(try await RunningBackup.list(path).last).history
+            try await withRestored(path, ["--history", history], on: server.program) { restored in
+                let keys = try await restored.ctl("get a z --keys-only")
+                #expect(keys.split(separator: "\n") == ["a", "b"])
+            }
+        }
+    }
+
     @Test func aRestoredClusterMayRewriteAllKeys() async throws {
         try await withMember(arguments: Self.quick) { server, path in
             try await backUp("a", of: server, in: path)

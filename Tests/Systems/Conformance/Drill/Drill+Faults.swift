@@ -240,7 +240,9 @@ extension Drill {
             guard result.status == 0 else { throw Failed(description: "\(tool): \(result.errorText)") }
         }
         let snapshot = disk.directory + "/snapshot"
-        try await cluster.put("restored", "kept", at: 0)
+        // Without a bump, a backup knows a restore only if the snapshot has more revisions than the clients' logins and
+        // grants take raft entries afterwards; see `AncestryTests.aRestoreShowsByItsRaftIndex`.
+        for _ in 1...300 { try await cluster.put("restored", "kept", at: 0) }
         try await run(
             "martletctl", ["--endpoints", sick.endpoint] + security.clientArguments + ["snapshot", "save", snapshot])
         try await cluster.put("restored", "lost", at: 0)

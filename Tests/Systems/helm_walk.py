@@ -17,16 +17,14 @@ REPEATING: str = "repeating changes nothing"
 GETS_THROUGH: str = "a step gets through"
 KEEPS_DATA: str = "no data are lost"
 STEPS: list[str] = ("upgrade wrong-image resize resize restore late-restore rollback failed-rollback reinstall").split()
-# Keeps the hooks and the backup off the node, as a required anti-affinity for the whole release does with a member on
-# every node. Members are left out, so that one node is enough.
+# Keeps the hooks and the backup off all nodes, as a required anti-affinity for the whole release does with a member on
+# every node. Members are left out, and all nodes have one `os`, so that the number of nodes does not matter.
 OTHER_PODS: Values = {
     "matchLabels": {"app.kubernetes.io/name": "martlet"},
     "matchExpressions": [{"key": "app.kubernetes.io/component", "operator": "NotIn", "values": ["member"]}],
 }
 ANTI_AFFINITY: Values = {
-    "requiredDuringSchedulingIgnoredDuringExecution": [
-        {"topologyKey": "kubernetes.io/hostname", "labelSelector": OTHER_PODS}
-    ]
+    "requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "kubernetes.io/os", "labelSelector": OTHER_PODS}]
 }
 
 

@@ -18,7 +18,9 @@ import Testing
         (list as? [[String: Any]] ?? []).map { $0.mapValues { "\($0)" } }
     }
 
-    @Test(arguments: ["97ac59d", "51d8a6f", "24c0f6e", "0.1.0", "19e9dfd", "0.2.0", "8653fc1", "0.3.0", "08192d7"])
+    @Test(arguments: [
+        "97ac59d", "51d8a6f", "24c0f6e", "0.1.0", "19e9dfd", "0.2.0", "8653fc1", "0.3.0", "08192d7", "0.4.0",
+    ])
     func dataDirectoryOpensWhole(release: String) async throws {
         let data = try Data(contentsOf: URL(fileURLWithPath: "\(Self.folder)/\(release).json"))
         let expected = try #require(try JSONSerialization.jsonObject(with: data) as? [String: Any])

@@ -236,7 +236,7 @@ final class BackupWorld {
         }
         while try recording.writeNext(with: writer) != nil {}
         if sending { try unlessRefused { while try copier.sendContinuation(writer.recentLines()) {} } }
-        if usersOnly, !isDue, memory.snapshot != nil {
+        if usersOnly, !isDue, link != nil, memory.snapshot != nil {
             memory.snapshot?.position.users = users
         } else if let link {
             var header: BackupHeader = BackupHeader(

@@ -128,14 +128,24 @@ package struct LineEnd {
     private func extends(_ other: LineEnd) throws -> Bool {
         let links = [line, other.line].map { $0.chain.last?.link?.after ?? 0 }
         guard (revision, time, line.start, links[0]) > (other.revision, other.time, other.line.start, links[1]),
-            try !other.forks(after: self)
+            try !other.forks(after: self), try !hasOlderUsers(after: other)
         else { return false }
-        if beganAfter(other), let ours = position?.users, ours.isKnown, ours < other.position?.users ?? ours {
-            return false
-        }
         guard revision > other.revision, line.isLinked else { return true }
         let next = line.chain.file(holding: other.revision + 1)?.time ?? time
         return other.time <= max(line.start, min(time + Self.skew, next + Heartbeat.timeout))
+    }
+
+    /// Whether the cluster had a lower auth revision after the other's end. A revert can undo a change of users alone.
+    private func hasOlderUsers(after other: LineEnd) throws -> Bool {
+        guard let ours = position, let theirs = other.position?.users, ours.users.isKnown else { return false }
+        let next = line.chain.file(holding: other.line.lastRevision + 1)
+        if ours.users < theirs {
+            let isLater = next != nil || line.confirmedTime > other.line.confirmedTime + Heartbeat.timeout
+            return beganAfter(other) || (isLater && ours.usersCheck == .answered)
+        }
+        // The users may have changed again since. A writer whose watch lags also has newer users at a lower revision.
+        guard let first = try next.flatMap(line.header)?.position, first.time > other.line.endTime else { return false }
+        return first.usersCheck == .answered && first.users.isKnown && first.users < theirs
     }
 
     /// Within one history: whether all files that only this line has were written after the other's end.
@@ -145,6 +155,11 @@ package struct LineEnd {
         let own = line.chain.filter { !shared.contains($0) && includes($0) }
         let early = own.prefix { ($0.time, $0.revision) <= (other.time, other.revision) }
         guard early.count < own.count else { return false }
+        // A reverted host records the step of its clock before the writes that it has missed. Writers without an
+        // origin, up to 0.3.0, leave no heartbeat that could confirm the state.
+        let isConfirmed = line.heartbeats.contains { line.has($0) && $0.confirmed >= own[0].time }
+        guard isConfirmed || position?.origin.history == 0 || own.contains(where: { $0.kind != .step })
+        else { return false }
         guard let last = early.last else {
             if hasPredecessor(other) { return true }
             // Once a clone's first files have expired, nothing else shows whether both backups ran at the same time.

@@ -173,8 +173,10 @@ import Testing
         let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
         var total: (restored: Int, refused: Int, claims: Int) = (0, 0, 0)
         // In two a shorter line ends later than a longer one with the same revisions. In the third the clock steps back
-        // on the line that a revert then loses.
-        for seed in Array(first..<first + (isSoak ? 400 : 8)) + [2_053_894_877, 2_053_894_893, 2_521_434_559] {
+        // on the line that a revert then loses. In the fourth a reverted host has sent only its clock's step. In the
+        // last two a revert undoes a change of users, and no write.
+        let known: [UInt64] = [2_053_894_877, 2_053_894_893, 2_521_434_559, 674_423_937, 674_424_003, 674_424_172]
+        for seed in Array(first..<first + (isSoak ? 400 : 8)) + known {
             let run: Run = try Run(seed: seed)
             try run.play(rounds: 60)
             #expect(run.faults.isEmpty, "seed \(seed): \(run.faults.joined(separator: "\n"))")

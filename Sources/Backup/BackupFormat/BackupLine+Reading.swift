@@ -81,7 +81,18 @@ extension BackupLine {
             }
             return position
         } catch is BackupDamage {
-            return heartbeats.last { $0.position.revision == revision }?.position
+            return heartbeats.last { $0.position.revision == revision && has($0) }?.position
         }
+    }
+
+    /// The checksums of the last writes up to a revision; none if they are unknown. Later headers repeat those of a
+    /// damaged file.
+    package func checksums(upTo revision: Int64) throws -> [UInt32] {
+        if let position = try position(at: revision) { return position.checksums }
+        let rest = chain.drop { $0.revision < revision }.prefix { $0.revision - revision < ChangeBatch.overlap }
+        for file in rest where file.kind != .snapshot {
+            if let later = try header(file)?.position { return later.checksums.dropLast(Int(file.revision - revision)) }
+        }
+        return []
     }
 }

@@ -93,22 +93,25 @@ package struct LineEnd {
 
     /// Compares the checksums of the writes up to a revision. Nil if one of the lines lacks them.
     func agrees(with other: LineEnd, at revision: Int64) throws -> Bool? {
-        guard other.line.chain.first?.firstRevision ?? .max <= revision,
-            let ours = try line.position(at: revision)?.checksums, !ours.isEmpty,
-            let theirs = try other.line.position(at: revision)?.checksums, !theirs.isEmpty
-        else { return nil }
-        return zip(ours.reversed(), theirs.reversed()).allSatisfy { $0 == $1 }
+        guard [line, other.line].allSatisfy({ $0.chain.first?.firstRevision ?? .max <= revision }) else { return nil }
+        let ours = try line.checksums(upTo: revision)
+        let theirs = ours.isEmpty ? [] : try other.line.checksums(upTo: revision)
+        return theirs.isEmpty ? nil : zip(ours.reversed(), theirs.reversed()).allSatisfy { $0 == $1 }
     }
 
     func agrees(with other: LineEnd) throws -> Bool? {
         let (shared, last) = (min(revision, other.revision), min(line.lastRevision, other.line.lastRevision))
-        let beats = [line, other.line].compactMap { $0.heartbeats.last?.position.revision }.filter { $0 < last }
-        for revision in [shared, last] + beats.sorted(by: >) {
-            if let answer = try agrees(with: other, at: revision) { return answer }
+        if let answer = try agrees(with: other, at: shared) ?? agrees(with: other, at: last) { return answer }
+        // A line whose last file is damaged is compared without it. Any other damaged file could hide a fork.
+        for line in [line, other.line] {
+            guard let file = line.chain.last, file.holds(last), try line.checksums(upTo: last).isEmpty else { continue }
+            if let answer = try agrees(with: other, at: file.revisionBefore) { return answer }
         }
         // A history that begins at a compacted revision, or with an empty cluster, has no checksum for its start.
-        let starts = [origin.revision, other.origin.revision]
-        return starts.max() == shared && position != nil && other.position != nil ? true : nil
+        guard max(origin.revision, other.origin.revision) == shared, position != nil, other.position != nil
+        else { return nil }
+        let starters = [self, other].filter { $0.origin.revision == shared }
+        return try starters.contains { try $0.line.position(at: shared)?.checksums.isEmpty != false } ? true : nil
     }
 
     /// A restore can keep the cluster ID, but it resets the raft index.
@@ -155,11 +158,13 @@ package struct LineEnd {
         let own = line.chain.filter { !shared.contains($0) && includes($0) }
         let early = own.prefix { ($0.time, $0.revision) <= (other.time, other.revision) }
         guard early.count < own.count else { return false }
-        // A reverted host records the step of its clock before the writes that it has missed. Writers without an
-        // origin, up to 0.3.0, leave no heartbeat that could confirm the state.
+        // A reverted host may still be catching up with the writes that it has missed. Writers without an origin, up
+        // to 0.3.0, leave no heartbeat that could confirm the state.
         let isConfirmed = line.heartbeats.contains { line.has($0) && $0.confirmed >= own[0].time }
-        guard isConfirmed || position?.origin.history == 0 || own.contains(where: { $0.kind != .step })
-        else { return false }
+        if !isConfirmed, position?.origin.history != 0 {
+            if own.allSatisfy({ $0.kind == .step }) { return false }
+            if revision < other.revision, try agrees(with: other, at: revision) != false { return false }
+        }
         guard let last = early.last else {
             if hasPredecessor(other) { return true }
             // Once a clone's first files have expired, nothing else shows whether both backups ran at the same time.

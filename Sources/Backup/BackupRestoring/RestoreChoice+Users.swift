@@ -36,7 +36,7 @@ extension RestoreChoice {
         let lost = line.afterLostMarks.last { $0.revisionBefore <= source.revision && $0.time > since }
         for file in [unusable, lost].compactMap(\.self) {
             let next = try line.chain.drop { $0 != file }.prefix(2).compactMap(line.header).first?.position
-            if let next = next ?? line.heartbeats.last?.position, next.users <= found,
+            if let next = next ?? line.heartbeats.last(where: line.has)?.position, next.users <= found,
                 next.users.isKnown || next.origin.history > 0
             {
                 continue

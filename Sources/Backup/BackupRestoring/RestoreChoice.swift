@@ -57,6 +57,13 @@ package struct RestoreChoice {
             end.moment = head.moment.flatMap { other.line.moments(at: $0.time).first }
             if (end.moment == nil) == (head.moment == nil) { replicas.append(end) }
         }
+        // Where the head's own file is damaged, two forks can both pass for its replicas.
+        for (index, end) in replicas.enumerated().dropFirst() {
+            guard try replicas[1..<index].contains(where: { try $0.agrees(with: end) == false }) else { continue }
+            if name == nil { throw RestoreRefusal(Self.severalClusters, offering: replicas) }
+            replicas = [head]
+            break
+        }
         // All members must start from the same snapshot, so the order ignores which running backup is ahead.
         func rank(_ end: LineEnd) -> (Int64, Int64, Int64) {
             (end.revision, end.line.chain.last { $0.kind == .mark && end.includes($0) }?.time ?? 0, end.line.start)

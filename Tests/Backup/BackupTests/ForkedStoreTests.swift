@@ -48,6 +48,44 @@ import Testing
         #expect(try BackupLocation(world.store).lines().count == 1 && world.restore(.newest).puts == world.cluster.puts)
     }
 
+    @Test func aRevertedHostThatIsCatchingUpDoesNotPassForTheNewest() throws {
+        let world = try BackupWorld()
+        let host = try world.boot()
+        try world.write(5, with: host)
+        let image = try world.image(of: host, withMemory: false)
+        try world.write(3, with: host)
+        var received = world.cluster
+        try world.write(3, with: host)
+        world.stop(host)
+        world.wait(60_000)
+        let reverted = try world.boot(image)
+        try world.elsewhere(&received) { try world.record(reverted, sending: false) }
+        let (writer, copier) = try #require(reverted.process)
+        try copier.sendContinuation(writer.recentLines())
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        try world.record(reverted)
+        #expect(try world.restore(.newest) == world.cluster.state)
+    }
+
+    /// - Parameter later: the writes in the next file. With 40 its header lacks the damaged one's checksums.
+    @Test(arguments: [1, 40]) func aLostForkDoesNotStandInForADamagedFile(later: Int) throws {
+        let world = try BackupWorld()
+        let (host, other) = (try world.boot(), try world.boot())
+        try world.write(5, with: host)
+        let before = world.cluster
+        try world.write(1, with: other)
+        world.stop(other)
+        world.become(before)
+        try world.write(1, with: host)
+        let path = try #require(world.store.list().last { $0.hasPrefix("\(host.history)/changes-") })
+        for _ in 0..<later { world.put() }
+        try world.record(host)
+        world.store.contents.withLock { $0.objects[path] = [1] }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest, named: host.history) }
+        #expect(try world.restore(.revision(6), named: host.history) == before.state)
+    }
+
     @Test func aRevisionThatTheClusterHasLostRestores() throws {
         let world: BackupWorld = try BackupWorld()
         let (lost, host): ([Int], BackupWorld.Host) = try revert(world)

@@ -114,7 +114,7 @@ import Testing
                     all.objects[path] = nil
                     all.damaged.remove(path)
                 } else {
-                    all.objects[path]?.removeLast(1)
+                    _ = all.objects[path]?.popLast()
                     all.damaged.insert(path)
                 }
             }
@@ -172,10 +172,13 @@ import Testing
     @Test func aRestoreGivesAStateThatExistedOrRefuses() throws {
         let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
         var total: (restored: Int, refused: Int, claims: Int) = (0, 0, 0)
-        // In two a shorter line ends later than a longer one with the same revisions. In the third the clock steps back
-        // on the line that a revert then loses. In the fourth a reverted host has sent only its clock's step. In the
-        // last two a revert undoes a change of users, and no write.
-        let known: [UInt64] = [2_053_894_877, 2_053_894_893, 2_521_434_559, 674_423_937, 674_424_003, 674_424_172]
+        let known: [UInt64] = [
+            2_053_894_877, 2_053_894_893,  // A shorter line ends later than a longer one with the same revisions.
+            2_521_434_559,  // The clock steps back on the line that a revert then loses.
+            674_423_937,  // A reverted host has sent only its clock's step.
+            674_424_003, 674_424_172,  // A revert undoes a change of users, and no write.
+            3_632_259_659,  // The files in which a history differs from two lost forks are damaged.
+        ]
         for seed in Array(first..<first + (isSoak ? 400 : 8)) + known {
             let run: Run = try Run(seed: seed)
             try run.play(rounds: 60)

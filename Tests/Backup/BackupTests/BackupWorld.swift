@@ -303,8 +303,11 @@ final class BackupWorld {
         copier.survey(local)
         try unlessRefused { try copier.sendHeartbeats(writer.heartbeats) }
         guard listing, let reach = copier.state.reach, reach.history == memory.recording?.history else { return nil }
-        copied += host.uncopied.filter { $0.puts.count < reach.revision }
-        host.uncopied.removeAll { $0.puts.count < reach.revision }
+        // After a revert the store may hold the revision from before, and refuse every file that would show the revert.
+        let stored = store.list().compactMap { BackupName.parse(path: $0)?.1.time }.max() ?? 0
+        func isCopied(_ seen: Sighting) -> Bool { seen.puts.count < reach.revision && seen.time <= stored }
+        copied += host.uncopied.filter(isCopied)
+        host.uncopied.removeAll(where: isCopied)
         return reach
     }
 

@@ -31,20 +31,48 @@ extension RestoreChoice {
         if found < max(wanted, written ?? wanted) { return "they changed, and no snapshot has those of the target" }
         if let doubt = try unconfirmed(found), try !nextMarkConfirms(point) { return doubt }
 
-        // Without the last mark, the next readable header must show that the auth revision has stayed the same.
         let since = point.marked?.time ?? point.snapshot.time
-        let lost = line.afterLostMarks.last { $0.revisionBefore <= source.revision && $0.time > since }
-        for file in [unusable, lost].compactMap(\.self) {
-            let next = try line.chain.drop { $0 != file }.prefix(2).compactMap(line.header).first?.position
-            if let next = next ?? line.heartbeats.last(where: line.has)?.position, next.users <= found,
-                next.users.isKnown || next.origin.history > 0
-            {
-                continue
-            }
-            return "the mark or snapshot of revision \(file.revisionBefore) is missing or damaged in \(line.path)"
+        if let doubt = try Self.lostMark(in: source, unusable: unusable, after: since, found) { return doubt }
+        for end in replicas where !end.line.isSame(as: line) {
+            let mark = try Self.unusableMark(in: end, after: since)
+            guard let doubt = try Self.lostMark(in: end, unusable: mark, after: since, found) else { continue }
+            // The source stands in for a replica's mark only if it was following the cluster at the target.
+            let wasFollowing =
+                try source.moment.map(line.state(at:))?.isCertain
+                ?? (line.lastRevision > head.revision || line.confirmedTime >= end.time)
+            if !wasFollowing { return doubt }
         }
         let isNewest = line.isLinked || point.snapshot == line.snapshots.last(where: source.includes)
         return isNewest ? nil : "the last snapshot before the target is damaged"
+    }
+
+    /// The last mark up to the target, if neither it nor its snapshot tells its users.
+    private static func unusableMark(in end: LineEnd, after time: Int64) throws -> BackupName? {
+        guard let mark = end.line.chain.last(where: { $0.kind == .mark && end.includes($0) }), mark.time > time else {
+            return nil
+        }
+        let snapshot = end.line.snapshots.last { $0.link == mark.link }
+        return try end.line.state(in: mark) == nil && snapshot.flatMap(end.line.header) == nil ? mark : nil
+    }
+
+    /// Without a line's last mark, the next readable header or heartbeat must show that the auth revision has stayed.
+    private static func lostMark(in end: LineEnd, unusable: BackupName?, after time: Int64, _ users: UsersVersion)
+        throws -> String?
+    {
+        let line = end.line
+        func doubt(_ revision: Int64) -> String {
+            "the mark or snapshot of revision \(revision) is missing or damaged in \(line.path)"
+        }
+        let lost = line.afterLostMarks.last { $0.revisionBefore <= end.revision && $0.time > time }
+        for file in [unusable, lost].compactMap(\.self) {
+            let next = try line.chain.drop { $0 != file }.prefix(2).compactMap(line.header).first?.position
+            guard let next = next ?? line.heartbeats.last(where: line.has)?.position, next.users <= users,
+                next.users.isKnown || next.origin.history > 0
+            else { return doubt(file.revisionBefore) }
+        }
+        guard let beat = line.heartbeats.last?.position, line.chain.last.map(end.includes) == true else { return nil }
+        let isLastLost = beat.revision == end.revision && beat.chain != line.chain.last?.link?.after
+        return isLastLost && users < beat.users ? doubt(end.revision) : nil
     }
 
     /// If the cluster did not report its auth revision at the target, its next answer must show no change.

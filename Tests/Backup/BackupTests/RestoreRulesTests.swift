@@ -90,7 +90,10 @@ import Testing
             for path in sound.keys.sorted() {
                 let left = [nil, [1], sound[path].map { Array($0.dropLast()) }][random.next(below: 3)]
                 world.store.contents.withLock { $0.objects[path] = left }
-                check(mayRefuse: true, "\(left?.count ?? 0) bytes of \(path)")
+                // The loss of a file matters most to the moment that it records.
+                let own = BackupName.parse(path: path).flatMap { _, file in states.firstIndex { $0.time >= file.time } }
+                let moment = random.chance(2, in: 3) ? own : nil
+                check(mayRefuse: true, at: moment, "\(left?.count ?? 0) bytes of \(path)")
                 if hosts.count > 1 || path.contains("/mark-") || path.contains("/alive-") {
                     let found = Result { try world.restore(.newest, acceptingOlderUsers: true).puts }
                     #expect(
@@ -101,8 +104,8 @@ import Testing
             }
         }
 
-        private func check(mayRefuse: Bool, _ context: String) {
-            let (last, past) = (states[states.count - 1], states[random.next(below: states.count)])
+        private func check(mayRefuse: Bool, at index: Int? = nil, _ context: String) {
+            let (last, past) = (states[states.count - 1], states[index ?? random.next(below: states.count)])
             let atRevision = states.filter { $0.state.puts == past.state.puts }
             let revision = RestoreChoice.Target.revision(Int64(past.state.puts.count + 1))
             for (target, right) in [(.newest, [last]), (.time(past.time), [past]), (revision, atRevision)] {
@@ -212,6 +215,25 @@ import Testing
         #expect((during == nil) == hasChanged)
         #expect(try world.restore(.time(before)).users == 0)
         #expect(try world.restore(.time(world.now)) == world.cluster.state)
+    }
+
+    @Test(arguments: [nil, [1]] as [[UInt8]?], [0, 1]) func aFormerHostDoesNotStandInForALaterChangeOfUsers(
+        left: [UInt8]?, laterPuts: Int
+    ) throws {
+        let world = try BackupWorld()
+        let former = try world.boot()
+        try world.write(3, with: former)
+        try world.beat(former, isFinal: true)
+        let host = try world.boot()
+        try world.write(2, with: host)
+        world.changeUsers()
+        try world.record(host, hasRoom: false)
+        let (time, mark) = (world.now, try #require(world.store.list().last { $0.contains("/mark-") }))
+        for _ in 0..<laterPuts { world.put() }
+        try world.record(host, hasRoom: false)
+        world.store.contents.withLock { $0.objects[mark] = left }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.time(time)) }
+        #expect(try world.restore(.time(time), acceptingOlderUsers: true).puts.count == 5)
     }
 
     @Test func theScrubReportsTheLostSnapshotOfAnEarlierHistory() throws {

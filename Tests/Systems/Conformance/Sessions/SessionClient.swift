@@ -102,6 +102,10 @@ actor SessionClient {
             observation.failure = "\(error)"
         }
         observation.streams.merge(takeRecords()) { $1 }
+        if case .watch(let request, let number) = step, request.createRequest.startRevision < 0 {
+            // etcd 3.5 reports a compaction only if its timer syncs the watch before `cancelNewest` ends it.
+            observation.streams[number]?.controls.removeAll { !$0.created && $0.compactRevision != 0 }
+        }
         observation.revision = revision
         return observation
     }

@@ -161,8 +161,7 @@ package struct LineEnd {
         // A reverted host may still be catching up with the writes that it has missed. Writers without an origin, up
         // to 0.3.0, leave no heartbeat that could confirm the state.
         let isConfirmed = line.heartbeats.contains { line.has($0) && $0.confirmed >= own[0].time }
-        let hasSnapshot = line.snapshots.contains { new in new.time > other.time && own.contains { $0.link == new.link }
-        }
+        let hasSnapshot = line.snapshots.contains { it in it.time > other.time && own.contains { $0.link == it.link } }
         if !isConfirmed, !hasSnapshot, position?.origin.history != 0 {
             if own.allSatisfy({ $0.kind == .step }) { return false }
             if revision < other.revision, try agrees(with: other, at: revision) != false { return false }

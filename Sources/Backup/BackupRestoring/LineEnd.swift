@@ -146,9 +146,15 @@ package struct LineEnd {
             let isLater = next != nil || line.confirmedTime > other.line.confirmedTime + Heartbeat.timeout
             return beganAfter(other) || (isLater && ours.usersCheck == .answered)
         }
-        // The users may have changed again since. A writer whose watch lags also has newer users at a lower revision.
-        guard let first = try next.flatMap(line.header)?.position, first.time > other.line.endTime else { return false }
-        return first.usersCheck == .answered && first.users.isKnown && first.users < theirs
+        // The users may have changed again since.
+        guard let first = try next.flatMap(line.header)?.position, first.usersCheck == .answered, first.users.isKnown,
+            first.users < theirs
+        else { return false }
+        if first.time > other.line.endTime { return true }
+        // A writer whose watch lags also has newer users at a lower revision, but not in a snapshot.
+        let marked = try other.line.chain.reversed().first { try other.line.state(in: $0) != nil }
+        let taken = try other.line.snapshots.last.flatMap(other.line.header)?.position.users
+        return try [marked.flatMap(other.line.state(in:))?.users, taken].contains { first.users < $0 ?? first.users }
     }
 
     /// Within one history: whether all files that only this line has were written after the other's end.

@@ -86,6 +86,25 @@ import Testing
         #expect(try world.restore(.revision(6), named: host.history) == before.state)
     }
 
+    @Test(arguments: [false, true]) func aClockThatIsAheadBringsBackNoRevertedUsers(usersOnly: Bool) throws {
+        let world = try BackupWorld()
+        let (host, ahead) = (try world.boot(), try world.boot())
+        ahead.clockOffset = 45_000
+        try world.write(3, with: host)
+        try world.record(ahead)
+        let before = world.cluster
+        world.changeUsers()
+        try world.record(ahead, usersOnly: usersOnly)
+        try world.keepHouse(ahead)
+        world.become(before)
+        try world.write(3, with: host, each: 20_000)
+        let (time, state) = (world.now, world.cluster.state)
+        world.changeUsers()
+        try world.write(1, with: host)
+        #expect((try? world.restore(.time(time))) ?? state == state)
+        #expect(try world.restore(.time(time), named: host.history) == state)
+    }
+
     @Test func aRevisionThatTheClusterHasLostRestores() throws {
         let world: BackupWorld = try BackupWorld()
         let (lost, host): ([Int], BackupWorld.Host) = try revert(world)

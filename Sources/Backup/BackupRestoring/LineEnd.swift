@@ -93,7 +93,7 @@ package struct LineEnd {
 
     /// Compares the checksums of the writes up to a revision. Nil if one of the lines lacks them.
     func agrees(with other: LineEnd, at revision: Int64) throws -> Bool? {
-        guard [line, other.line].allSatisfy({ $0.chain.first?.firstRevision ?? .max <= revision }) else { return nil }
+        guard [line, other.line].allSatisfy({ $0.chain.first?.revisionBefore ?? .max <= revision }) else { return nil }
         let ours = try line.checksums(upTo: revision)
         let theirs = ours.isEmpty ? [] : try other.line.checksums(upTo: revision)
         return theirs.isEmpty ? nil : zip(ours.reversed(), theirs.reversed()).allSatisfy { $0 == $1 }

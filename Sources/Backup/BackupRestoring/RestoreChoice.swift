@@ -54,7 +54,7 @@ package struct RestoreChoice {
         if name == nil { earlier = all.filter { $0.line.start < head.line.start && $0.revision > 1 } }
         for other in all where try !other.line.isSame(as: head.line) && other.isReplica(of: whole) {
             var end = other.upTo(head.revision)
-            end.moment = head.moment.flatMap { other.line.moments(at: $0.time).first }
+            end.moment = head.moment.flatMap { other.line.lacksClockStep ? nil : other.line.moments(at: $0.time).first }
             if (end.moment == nil) == (head.moment == nil) { replicas.append(end) }
         }
         // Where the head's own file is damaged, two forks can both pass for its replicas.

@@ -19,6 +19,8 @@ import Testing
         private let troublesStore: Bool
         /// The reader gets files without links, as in version 2.
         private let isLinkless: Bool
+        /// Seeds from 2⁴⁰ on play 20 rounds with more faults, and check nearly each.
+        private let isHarsh: Bool
         private var hosts: [BackupWorld.Host]
         private var images: [BackupWorld.Image] = []
         private var claims: [(time: Int64, history: Int64, puts: [Int])] = []
@@ -28,13 +30,19 @@ import Testing
             (self.world, random, self.isLinkless) = (world, SeededGenerator(seed: seed), isLinkless)
             (stepsClocks, harmsStore) = (seed % 4 == 2 || seed % 8 == 7, seed % 4 == 3)
             troublesStore = seed % 8 == 1 || seed % 8 == 6
+            isHarsh = seed >= 1 << 40
             hosts = [try world.boot()]
         }
 
         func play(rounds: Int) throws {
-            for round in 1...rounds {
+            for round in 1...(isHarsh ? 20 : rounds) {
                 world.wait(Int64(1000 + random.next(below: 25_000)))
                 if random.chance(1, in: 3) { try disturb() }
+                if isHarsh {
+                    if random.chance(1, in: 3) { try disturb() }
+                    if harmsStore, random.chance(1, in: 2) { harm() }
+                    if random.chance(1, in: 6) { world.changeUsers() }
+                }
                 for _ in 0..<random.next(below: 3) { world.put() }
                 if random.chance(1, in: 12) { world.changeUsers() }
                 if troublesStore, random.chance(1, in: 6) { trouble() }
@@ -45,6 +53,7 @@ import Testing
                     // It has just recorded, so what it claims is the cluster's state.
                     if random.chance(1, in: 2) { try keepHouse(host) }
                 }
+                if isHarsh, round > 5 { try check() }
                 guard round % 10 == 0 else { continue }
                 try check()
                 if !faults.isEmpty, !isLinkless {
@@ -178,8 +187,11 @@ import Testing
             674_423_937,  // A reverted host has sent only its clock's step.
             674_424_003, 674_424_172,  // A revert undoes a change of users, and no write.
             3_632_259_659,  // The files in which a history differs from two lost forks are damaged.
+            6_000_000_000_345,  // A new history lacks its first file, and begins at the last revision of a lost one.
+            6_000_000_000_555,  // A replica has lost a step of its clock.
         ]
-        for seed in Array(first..<first + (isSoak ? 400 : 8)) + known {
+        let harsh = (first..<first + (isSoak ? 200 : 0)).map { $0 + 1 << 40 }
+        for seed in Array(first..<first + (isSoak ? 400 : 8)) + harsh + known {
             let run: Run = try Run(seed: seed)
             try run.play(rounds: 60)
             #expect(run.faults.isEmpty, "seed \(seed): \(run.faults.joined(separator: "\n"))")

@@ -22,8 +22,6 @@ import Testing
         var request: any (Message & Sendable)
         /// In the short form, too.
         var isShort = false
-        /// etcd 3.5.1 is asked as well. It takes minutes for the others, or ends for want of memory.
-        var isForEtcd = true
         /// Keys go with it: they are put anew.
         var deletesKeys = false
     }
@@ -99,8 +97,7 @@ import Testing
                 request: txn(127, of: operation(.requestRange(range { $0.countOnly = true })))),
             Heavy(
                 name: "txn: put, 1,680 nested with 20 counts each", method: "KV/Txn",
-                request: nested(txn(20, of: operation(.requestRange(range { $0.countOnly = true })), writes: false)),
-                isForEtcd: false),
+                request: nested(txn(20, of: operation(.requestRange(range { $0.countOnly = true })), writes: false))),
             Heavy(
                 name: "txn: 128 compares of all values", method: "KV/Txn",
                 request: Etcdserverpb_TxnRequest.with {
@@ -109,7 +106,7 @@ import Testing
                 }, isShort: true),
             Heavy(
                 name: "txn: 1,680 nested with 20 compares of all versions each", method: "KV/Txn",
-                request: nested(.with { $0.compare = Array(repeating: versions, count: 20) }), isForEtcd: false),
+                request: nested(.with { $0.compare = Array(repeating: versions, count: 20) })),
             Heavy(name: "all keys", method: "KV/Range", request: range()),
             Heavy(
                 name: "all keys by value, descending, keys only", method: "KV/Range",
@@ -269,8 +266,5 @@ import Testing
             #expect(seen.gap < Self.electionTimeout, "\(heavy.name): no put for \(seen.gap)")
             #expect(!seen.changesOfLeader, "\(heavy.name)")
         }
-        // For the metrics beside it.
-        guard Self.isSoak, let etcd = Programs.etcd35(for: purpose) else { return }
-        _ = try await measure(etcd, requests.filter(\.isForEtcd))
     }
 }

@@ -155,7 +155,7 @@ import Testing
         try await withRevert { server, path in
             let far = path + "-far"
             let backup = try RunningBackup(path, of: [server.endpoint], to: far)
-            try await eventually(backup.log) { try files("snapshot-", in: far).count == 2 }
+            try await eventually(backup.log) { try files("snapshot-", in: far).count { !$0.hasSuffix(".part") } == 2 }
             await backup.kill()
             // The line that the cluster has lost is the longer one.
             let refusal = try await utl([

@@ -44,16 +44,6 @@ import Testing
         }
     }
 
-    private func startsRecord(_ offset: Int64, in segment: [UInt8]) -> Bool {
-        var start = 0
-        while start + 8 <= segment.count {
-            let length = segment[start..<start + 7].reversed().reduce(0) { $0 << 8 | Int($1) }
-            if start >= offset || length == 0 { return start == offset && length > 0 }
-            start += 8 + (length + 7) / 8 * 8
-        }
-        return false
-    }
-
     private func result(_ base: Base, _ seed: UInt64) throws -> Result {
         var random = SeededGenerator(seed: seed)
         let image = base.run.disk.crash(.keepUnsynced)
@@ -61,12 +51,7 @@ import Testing
         let offset = Int64(random.next(below: Int(file.size)))
         switch Damage.allCases[random.next(below: 3)] {
         case .bit: try image.flipBit(random.next(below: 8), at: offset, of: file.path)
-        case .cut:
-            let isBetweenRecords =
-                try file.path.hasSuffix(".wal") && startsRecord(offset, in: image.contents(of: file.path))
-            let isLast = file.path == base.files.map(\.path).max()
-            // A log that ends with a whole record is a valid log, so no reader can tell that cut.
-            try image.open(file.path, .readWrite).truncate(to: offset + (isBetweenRecords && isLast ? 9 : 0))
+        case .cut: try image.open(file.path, .readWrite).truncate(to: offset)
         case .shortRead:
             image.inject(
                 Fault(.read, path: file.path, after: random.next(below: 3), .shortRead(count: Int(offset))))

@@ -149,10 +149,10 @@ package struct BackupLine: Sendable {
                     let end = try old.chain.last.flatMap(old.header)?.position
                 else { continue }
                 // Files of 0.3.0 lack the link, but a short one repeats the checksums of the revisions before it.
-                let overlaps = next.position.checksums.count > first.revision - end.revision
-                guard next.changesBefore == end.changesChain || (overlaps && end.agrees(with: next.position)) else {
-                    continue
-                }
+                let overlaps = end.origin.history == 0 && next.position.checksums.count > first.revision - end.revision
+                guard next.changesBefore == end.changesChain || (overlaps && end.agrees(with: next.position)),
+                    end.users <= next.position.users || !next.position.users.isKnown
+                else { continue }
                 let others = old.snapshots + old.superseded + line.snapshots + line.superseded
                 line = BackupLine(
                     old.start, Parts(chain: old.chain + line.chain, others: others), old.paths, at: old.location)

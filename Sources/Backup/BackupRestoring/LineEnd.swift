@@ -110,8 +110,8 @@ package struct LineEnd {
         // A history that begins at a compacted revision, or with an empty cluster, has no checksum for its start.
         guard max(origin.revision, other.origin.revision) == shared, position != nil, other.position != nil
         else { return nil }
-        let starters = [self, other].filter { $0.origin.revision == shared }
-        return try starters.contains { try $0.line.position(at: shared)?.checksums.isEmpty != false } ? true : nil
+        let starters = [self, other].filter { $0.origin.revision == shared }.map(\.line)
+        return try starters.contains { try $0.position(at: shared)?.checksums.isEmpty ?? !$0.isLinked } ? true : nil
     }
 
     /// A restore can keep the cluster ID, but it resets the raft index.
@@ -146,10 +146,13 @@ package struct LineEnd {
             let isLater = next != nil || line.confirmedTime > other.line.confirmedTime + Heartbeat.timeout
             return beganAfter(other) || (isLater && ours.usersCheck == .answered)
         }
-        // The users may have changed again since.
-        guard let first = try next.flatMap(line.header)?.position, first.usersCheck == .answered, first.users.isKnown,
-            first.users < theirs
-        else { return false }
+        // The users may have changed again since. If the next file is damaged, an earlier one must have the other's.
+        guard let next else { return false }
+        guard let first = try line.header(next)?.position else {
+            let before = try line.chain.prefix { $0 != next }.suffix(2).compactMap(line.header)
+            return !before.contains { theirs <= $0.position.users }
+        }
+        guard first.usersCheck == .answered, first.users.isKnown, first.users < theirs else { return false }
         if first.time > other.line.endTime { return true }
         // A writer whose watch lags also has newer users at a lower revision, but not in a snapshot.
         let marked = try other.line.chain.reversed().first { try other.line.state(in: $0) != nil }

@@ -64,6 +64,12 @@ extension RestoreChoice {
             "the mark or snapshot of revision \(revision) is missing or damaged in \(line.path)"
         }
         let lost = line.afterLostMarks.last { $0.revisionBefore <= end.revision && $0.time > time }
+        // A heartbeat left at the mark before it shows a fork, whose users may differ at the same auth revision.
+        if let lost, let mark = line.chain.prefix(while: { $0 != lost }).last, mark.kind == .mark,
+            line.heartbeats.dropLast().contains(where: { $0.position.chain == mark.link?.after })
+        {
+            return doubt(mark.revision)
+        }
         for file in [unusable, lost].compactMap(\.self) {
             let next = try line.chain.drop { $0 != file }.prefix(2).compactMap(line.header).first?.position
             guard let next = next ?? line.heartbeats.last(where: line.has)?.position, next.users <= users,

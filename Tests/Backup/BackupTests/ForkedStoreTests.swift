@@ -86,7 +86,49 @@ import Testing
         #expect(try world.restore(.revision(6), named: host.history) == before.state)
     }
 
-    @Test(arguments: [false, true]) func aClockThatIsAheadBringsBackNoRevertedUsers(usersOnly: Bool) throws {
+    @Test func replicasThatContradictEachOtherAreRefused() throws {
+        let world = try BackupWorld()
+        let (host, right, lost) = (try world.boot(), try world.boot(), try world.boot())
+        try world.write(5, with: host)
+        try world.record(right)
+        let before = world.cluster
+        try world.write(1, with: lost)
+        world.become(before)
+        try world.write(1, with: right)
+        let state = world.cluster.state
+        try world.write(1, with: host)
+        let path = try #require(world.store.list().last { $0.hasPrefix("\(host.history)/changes-") })
+        world.store.contents.withLock { $0.objects[path] = [1] }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.revision(7)) }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.revision(7), named: host.history) }
+        #expect(try world.restore(.revision(7), named: right.history) == state)
+    }
+
+    /// - Parameter losesChanges: the second fork loses its copy of a write that both have; otherwise a mark.
+    @Test(arguments: [(false, false), (true, false), (false, true)])
+    func aLostFileDoesNotJoinTwoForks(losesChanges: Bool, hasSameAuthRevision: Bool) throws {
+        let world = try BackupWorld()
+        let host = try world.boot()
+        try world.write(5, with: host)
+        let image = try world.image(of: host, withMemory: false)
+        if losesChanges { try world.write(1, with: host) }
+        let before = world.cluster
+        world.changeUsers()
+        try world.record(host, usersOnly: true)
+        world.stop(host)
+        if !hasSameAuthRevision { world.become(before) }
+        world.wait(20_000)
+        let (reverted, old) = (try world.boot(image), world.store.list())
+        try world.record(reverted, snapshot: !losesChanges)
+        let lost = Set(world.store.list()).subtracting(old)
+        world.put()
+        try world.record(reverted)
+        world.store.contents.withLock { for path in lost { $0.objects[path] = nil } }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+    }
+
+    @Test(arguments: [false, true], [false, true])
+    func aClockThatIsAheadBringsBackNoRevertedUsers(usersOnly: Bool, isDamaged: Bool) throws {
         let world = try BackupWorld()
         let (host, ahead) = (try world.boot(), try world.boot())
         ahead.clockOffset = 45_000
@@ -98,9 +140,13 @@ import Testing
         try world.keepHouse(ahead)
         world.become(before)
         try world.write(3, with: host, each: 20_000)
+        if isDamaged { try world.record(host, snapshot: true) }
         let (time, state) = (world.now, world.cluster.state)
         world.changeUsers()
         try world.write(1, with: host)
+        for path in world.store.list() where isDamaged && BackupName.parse(path: path)?.1.holds(5) == true {
+            world.store.contents.withLock { $0.objects[path] = [1] }
+        }
         #expect((try? world.restore(.time(time))) ?? state == state)
         #expect(try world.restore(.time(time), named: host.history) == state)
     }

@@ -14,7 +14,7 @@ import Testing
 
 /// Bits that flip, files that end early and reads that come back short, anywhere in the log and the snapshot files: the
 /// member refuses to start or says what it repaired, or the damage does no harm. It never traps, and never serves
-/// something else in silence.
+/// something else in silence, but for `Result.olderLog`.
 @Suite("Damaged logs and snapshots") struct DamageTests {
     enum Damage: UInt64, CaseIterable {
         case bit
@@ -27,6 +27,9 @@ import Testing
         case refused
         /// The end of the log was lost, and the log of the process says so.
         case repaired
+        /// The last segment was cut exactly between two records. An intact log of etcd ends like that after any
+        /// repair, so nothing shows the loss.
+        case olderLog
     }
 
     /// A run that was ended by a power cut which lost nothing.
@@ -44,14 +47,28 @@ import Testing
         }
     }
 
+    /// Whether a segment ends with a whole record, and without reserved space.
+    private func endsWithRecord(_ segment: [UInt8]) -> Bool {
+        var start = 0
+        while start + 8 <= segment.count {
+            let length = segment[start..<start + 7].reversed().reduce(0) { $0 << 8 | Int($1) }
+            if length == 0 { return false }
+            start += 8 + (length + 7) / 8 * 8
+        }
+        return start == segment.count
+    }
+
     private func result(_ base: Base, _ seed: UInt64) throws -> Result {
         var random = SeededGenerator(seed: seed)
         let image = base.run.disk.crash(.keepUnsynced)
         let file = base.files[random.next(below: base.files.count)]
         let offset = Int64(random.next(below: Int(file.size)))
+        var isValidLog = false
         switch Damage.allCases[random.next(below: 3)] {
         case .bit: try image.flipBit(random.next(below: 8), at: offset, of: file.path)
-        case .cut: try image.open(file.path, .readWrite).truncate(to: offset)
+        case .cut:
+            try image.open(file.path, .readWrite).truncate(to: offset)
+            isValidLog = try file.path == base.files.map(\.path).max() && endsWithRecord(image.contents(of: file.path))
         case .shortRead:
             image.inject(
                 Fault(.read, path: file.path, after: random.next(below: 3), .shortRead(count: Int(offset))))
@@ -79,6 +96,7 @@ import Testing
         let expected = base.run.model.states[Int(revision)].map { ($0.key, $0.value.mod) }.sorted { $0.0 < $1.0 }
         #expect(rows.elementsEqual(expected) { $0 == $1 }, comment)
         guard revision < base.run.acknowledged else { return .harmless }
+        if isValidLog { return .olderLog }
         let tells = member.openingLines.contains { $0.level == .warn && $0.message == "repairing WAL" }
         #expect(tells, "\(base.run.acknowledged - revision) changes lost in silence; \(comment)")
         return .repaired

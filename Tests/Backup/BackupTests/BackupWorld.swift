@@ -304,8 +304,13 @@ final class BackupWorld {
         try unlessRefused { try copier.sendHeartbeats(writer.heartbeats) }
         guard listing, let reach = copier.state.reach, reach.history == memory.recording?.history else { return nil }
         // After a revert the store may hold the revision from before, and refuse every file that would show the revert.
-        let stored = store.list().compactMap { BackupName.parse(path: $0)?.1.time }.max() ?? 0
-        func isCopied(_ seen: Sighting) -> Bool { seen.puts.count < reach.revision && seen.time <= stored }
+        // It may also take a later snapshot, and refuse the changes before that.
+        let files = store.list().compactMap { BackupName.parse(path: $0) }
+        func isCopied(_ seen: Sighting) -> Bool {
+            let revision = Int64(seen.puts.count + 1)
+            return revision <= reach.revision && files.contains { seen.time <= $1.time }
+                && files.contains { $0 == seen.history && ($1.revision == revision || $1.holds(revision)) }
+        }
         copied += host.uncopied.filter(isCopied)
         host.uncopied.removeAll(where: isCopied)
         return reach

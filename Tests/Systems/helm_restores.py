@@ -30,7 +30,6 @@ def cutover(release: Release) -> None:
     check(not release.get("pods")["items"], "the old release has stopped")
     install = restore[0].text.replace(EXAMPLE_TIME, moment)
     release.refuses(install.replace("install db2", "install db"), "a cluster has run under")
-    release.uninstall()
     release.name = release.set = "db2"
     release.add_certificates()
     release.run("sed -i 's/^replicas: 1/replicas: 3/' db2.yaml")

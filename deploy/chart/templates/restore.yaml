@@ -44,6 +44,11 @@ and without it, so no later change of the values can change which data serve.
     (not (lookup "v1" "PersistentVolumeClaim" $namespace $restore.claim)) }}
 {{- fail (printf "there is no claim %s to restore from" $restore.claim) }}
 {{- end }}
+{{- /* The job refuses this, too, but never starts if the two old volumes are on different nodes. */}}
+{{- if and (eq (toString $restore.claim) (printf "backup-%s-backup-0" $name))
+    (lookup "v1" "ConfigMap" $namespace (print $name "-last")) }}
+{{- fail "a cluster has run under this release's name: install a release with another name" }}
+{{- end }}
 {{- include "martlet.restoreJob" (dict "root" . "restore" $restore "source" $restore.claim "token" "$(UID)"
     "bump" (dig "bumpRevision" 1000000000 $restore | int64) "usesBucket" (or $restore.bucket $location)
     "variables" (include "martlet.restoreVariables" .)) }}

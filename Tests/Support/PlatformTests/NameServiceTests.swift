@@ -1,6 +1,7 @@
 import Base
 import Dispatch
 import MartletPlatformLinux
+import Synchronization
 import Testing
 
 @Suite struct NameServiceTests {
@@ -75,10 +76,13 @@ import Testing
     }
 
     @Test func aLateAnswerServesTheNextTry() async throws {
-        let answer = DispatchSemaphore(value: 0)
+        let (answer, end) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
+        let started = Atomic(0)
         let lookups = SharedLookups<Int>(deadline: .seconds(2)) { _ in
-            answer.wait()
-            return .success(1)
+            // On one semaphore, a second lookup could take the signal that is meant for the first.
+            let number = started.add(1, ordering: .relaxed).newValue
+            (number == 1 ? answer : end).wait()
+            return .success(number)
         }
         func ask() async -> Int? {
             await withCheckedContinuation { reply in lookups.ask("a") { reply.resume(returning: try? $0.get()) } }
@@ -87,6 +91,6 @@ import Testing
         answer.signal()
         #expect(await ask() == 1)
         #expect(await ask() == 1)
-        answer.signal()
+        end.signal()
     }
 }

@@ -147,7 +147,11 @@ actor ChangeRecorder {
         let reading: BackupClock.Reading = clock.read()
         let stamped: (time: Int64, step: ClockStep?)? = recording?.stamp(reading)
         if let step = stamped?.step { status.log("warning: \(step)") }
-        return (stamped?.time ?? reading.time, reading.runTime, recording?.steps ?? 0)
+        let now = stamped?.time ?? reading.time
+        // Once the clock is set back, an earlier answer would seem to follow the next writes, as in a reverted cluster.
+        if confirmed.time > now { confirmed.time = 0 }
+        if probed?.time ?? 0 > now { probed = nil }
+        return (now, reading.runTime, recording?.steps ?? 0)
     }
 
     func take(_ events: [Data], isFragment: Bool, from source: BackupSource) async throws {

@@ -1,11 +1,14 @@
 import Base
 import Foundation
+import MartletBackupFormat
 import MartletClient
 import TestSupport
 import Testing
 
 /// The clock of the backup's host steps.
 @Suite struct BackupClockTests {
+    private typealias ClockStep = TestSupport.ClockStep
+
     private static let month = 30 * 86_400
 
     private func withClock(_ body: (inout TestServer, _ path: String, ClockStep) async throws -> Void) async throws {
@@ -62,6 +65,23 @@ import Testing
         }
     }
 
+    /// To a restore, a confirmation that is later than the next write looks like that of a reverted cluster.
+    @Test func aHeartbeatConfirmsNoTimeThatIsStillToCome() async throws {
+        try await withClock { server, path, clock in
+            try clock.set(path, ahead: 1800)
+            let backup = try RunningBackup(path, of: [server.endpoint], environment: clock.environment(path))
+            try await backup.claim(try await put("a", into: server))
+            server.pause()
+            try clock.set(path, ahead: 0)
+            backup.child.signal(.terminate)
+            _ = await backup.child.waitForEnd()
+            await server.crash()
+            let beat = try #require(FileManager.default.subpaths(atPath: path)?.compactMap(Heartbeat.init).first)
+            #expect(beat.isFinal && backup.log.contains("clock stepped"), "\(backup.log)")
+            #expect(beat.confirmed <= beat.time)
+        }
+    }
+
     @Test func aTimeIsFoundOrRefusedWithAWord() async throws {
         try await withClock { server, path, clock in
             var backup = try RunningBackup(path, of: [server.endpoint], environment: clock.environment(path))
@@ -102,7 +122,8 @@ import Testing
             #expect(try await get(path, at: times["f"] ?? "").errorText.contains("has shown that time more than once"))
             try await write("h", ahead: back)
             #expect(try await get(path, at: times["f"] ?? "").errorText.contains("has shown that time more than once"))
-            #expect(try await utl(["backup", "list", path, "--verify"]).status == 0)
+            let verified = try await utl(["backup", "list", path, "--verify"])
+            #expect(verified.status == 0, "\(verified.errorText)")
         }
     }
 }

@@ -80,7 +80,8 @@ package struct BackupHeader: Equatable, Sendable {
             position.chain, UInt64(steppedFrom), UInt64(position.recipients), changesBefore,
             UInt64(position.outageTime), UInt64(position.outageRevision),
         ]
-        let later = position.origin.fields + [position.usersCheck.rawValue, position.predecessor]
+        var later = position.origin.fields + [position.usersCheck.rawValue, position.predecessor]
+        if kind != .snapshot { later.append(position.usersChecksum.rawValue) }
         for (field, number) in zip(1..., numbers + later) where number != 0 {
             Wire.appendVarintField(field, number, to: &fields)
         }
@@ -143,6 +144,7 @@ package struct BackupHeader: Equatable, Sendable {
         position.origin = BackupOrigin(history: later[2], revision: later[3], raftIndex: try message.unsigned(25))
         position.usersCheck = UsersCheck(rawValue: try message.unsigned(26)) ?? .unsupported
         position.predecessor = try message.unsigned(27)
+        position.usersChecksum = UsersChecksum(rawValue: try message.unsigned(28))
         let checksums: [UInt8] = try message.byteString(11)
         guard let kind = BackupName.Kind(rawValue: try message.unsigned(1)), checksums.count % 4 == 0,
             (0..<timeLimit).contains(position.time), (0..<timeLimit).contains(position.runTime),

@@ -32,6 +32,18 @@ package enum UsersCheck: UInt64, Sendable {
     case unsupported
 }
 
+/// Tells apart the users and roles of one auth revision, which a cluster counts again after a revert.
+package struct UsersChecksum: Equatable, Sendable {
+    /// 0 in files of 0.3.0 and earlier, and before a history's first snapshot.
+    let rawValue: UInt64
+
+    package init(rawValue: UInt64 = 0) { self.rawValue = rawValue }
+
+    package init(_ checksum: UInt32, at version: UsersVersion) { rawValue = version.ordinal << 32 | UInt64(checksum) }
+
+    package func belongs(to version: UsersVersion) -> Bool { version.isKnown && rawValue >> 32 == version.ordinal }
+}
+
 /// The state of a history at the end of one of its files.
 package struct BackupPosition: Equatable, Sendable {
     package var clusterID: UInt64 = 0
@@ -55,6 +67,8 @@ package struct BackupPosition: Equatable, Sendable {
     /// The cluster's auth revision, when it was last asked.
     package var users: UsersVersion = UsersVersion()
     package var usersCheck: UsersCheck = .answered
+    /// That of the last mark with users. Snapshots do not store it.
+    package var usersChecksum: UsersChecksum = UsersChecksum()
     package var origin: BackupOrigin = BackupOrigin()
     /// The fingerprint of the line that this one was seen to continue, or 0.
     package var predecessor: UInt64 = 0
@@ -75,6 +89,11 @@ package struct BackupPosition: Equatable, Sendable {
         if checksums.count >= ChangeBatch.overlap { checksums.removeFirst() }
         checksums.append(checksum)
         chain = ChainLink.extend(chain, by: UInt64(revision), UInt64(time), UInt64(checksum))
+    }
+
+    /// Whether both have marked the users of one auth revision, and these differ.
+    package func contradictsUsers(of other: BackupPosition) -> Bool {
+        usersChecksum != other.usersChecksum && [self, other].allSatisfy { $0.usersChecksum.belongs(to: users) }
     }
 
     /// Whether both are of one cluster, and have the same checksums for the revisions that both know.

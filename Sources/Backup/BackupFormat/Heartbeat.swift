@@ -38,6 +38,7 @@ package struct Heartbeat: Sendable {
         position.users = UsersVersion(revision: fields[10] >> 1, isEnabled: fields[10] & 1 == 1)
         position.origin = BackupOrigin(history: signed[11], revision: signed[12], raftIndex: fields[13])
         base = fields.dropFirst(14).first ?? 0
+        position.usersChecksum = UsersChecksum(rawValue: fields.dropFirst(15).first ?? 0)
         guard self.path == path else { return nil }
     }
 
@@ -46,7 +47,7 @@ package struct Heartbeat: Sendable {
         var fields = [time, isFinal ? 1 : 0, confirmed, witnessed, stored].map { (field: Int64) in UInt64(field) }
         fields += [position.clusterID, UInt64(position.revision), position.raftIndex, position.chain]
         fields += [UInt64(position.checksums.last ?? 0), position.users.ordinal] + position.origin.fields
-        if base != 0 { fields.append(base) }
+        fields += [base, position.usersChecksum.rawValue].reversed().drop { $0 == 0 }.reversed()
         return "\(BackupName.history(history))/alive-" + fields.map { String($0, radix: 16) }.joined(separator: "-")
     }
 

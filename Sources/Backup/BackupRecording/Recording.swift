@@ -1,5 +1,6 @@
 internal import Base
 package import MartletBackupFormat
+internal import MartletBackupRestoring
 
 /// The end of a history: what is durable, and the files that are to follow, in the order of the chain.
 package struct Recording: Sendable {
@@ -62,6 +63,7 @@ package struct Recording: Sendable {
         -> ChainLink
     {
         seal()
+        if let state { open.position.usersChecksum = state.usersChecksum }
         let mark: ChangeBatch = ChangeBatch(marking: snapshot, with: state, after: open.position, at: time)
         add(mark)
         return ChainLink(before: mark.chainBefore, after: mark.position.chain)

@@ -16,6 +16,11 @@ extension MarkedState {
         return UsersVersion(revision: max(1, revision), isEnabled: value("authEnabled") == [1])
     }
 
+    package var usersChecksum: UsersChecksum {
+        let names = [BackendBucket.authRoles, .authUsers].map(\.nameBytes)
+        return UsersChecksum(CRC32C.checksum(rows.filter { names.contains($0.bucket) }.flatMap(\.value)), at: users)
+    }
+
     package static func rows(of database: Database) throws -> [Row] {
         let version: ReadTransaction = try database.beginRead()
         defer { version.close() }

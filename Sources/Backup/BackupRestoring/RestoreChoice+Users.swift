@@ -29,6 +29,9 @@ extension RestoreChoice {
         }
         let written = try head.line.chain.file(holding: head.revision).flatMap(head.line.header)?.position.users
         if found < max(wanted, written ?? wanted) { return "they changed, and no snapshot has those of the target" }
+        guard try matchChecksum(&point, at: found) else {
+            return "\(head.line.path) has lost the mark of other users with the same auth revision, as after a revert"
+        }
         if let doubt = try unconfirmed(found), try !nextMarkConfirms(point) { return doubt }
 
         let since = point.marked?.time ?? point.snapshot.time
@@ -44,6 +47,32 @@ extension RestoreChoice {
         }
         let isNewest = line.isLinked || point.snapshot == line.snapshots.last(where: source.includes)
         return isNewest ? nil : "the last snapshot before the target is damaged"
+    }
+
+    /// Gives `point` the users that the target's own line has recorded, where they differ at the same auth revision.
+    /// - Returns: false if their mark is lost.
+    private func matchChecksum(_ point: inout RestoredPoint, at version: UsersVersion) throws -> Bool {
+        let (line, used) = (head.line, try Self.markOfUsers(of: point))
+        let isFromReplica = point.users != nil || !point.line.isSame(as: line)
+        guard used != nil || isFromReplica else { return true }
+        let included = line.chain.count(where: head.includes)
+        let files = line.chain.prefix(included + 2)
+        var positions = try files.dropFirst(max(0, included - 1)).compactMap(line.header).map(\.position)
+        if isFromReplica { positions += line.heartbeats.suffix(1).map(\.position) }
+        let recorded = positions.map(\.usersChecksum).filter { $0.belongs(to: version) }
+        for checksum in recorded where checksum != used?.usersChecksum {
+            if files.dropFirst(included).contains(where: line.afterLostMarks.contains) { return false }
+            let marks = try files.filter { $0.kind == .mark }.suffix(4).compactMap(line.state(in:))
+            guard let own = marks.last(where: { $0.usersChecksum == checksum }) else { return false }
+            // Members of etcd 3.4 each hash a password with their own salt, so a replica's later mark may differ too.
+            if checksum == recorded[0], own.time > used?.time ?? 0 { point.users = own }
+        }
+        return true
+    }
+
+    private static func markOfUsers(of point: RestoredPoint) throws -> MarkedState? {
+        let ownMark = point.line.chain.first { $0.link == point.snapshot.link }
+        return try point.users ?? point.marked ?? ownMark.flatMap(point.line.state(in:))
     }
 
     /// The last mark up to the target, if neither it nor its snapshot tells its users.
@@ -64,12 +93,6 @@ extension RestoreChoice {
             "the mark or snapshot of revision \(revision) is missing or damaged in \(line.path)"
         }
         let lost = line.afterLostMarks.last { $0.revisionBefore <= end.revision && $0.time > time }
-        // A heartbeat left at the mark before it shows a fork, whose users may differ at the same auth revision.
-        if let lost, let mark = line.chain.prefix(while: { $0 != lost }).last, mark.kind == .mark,
-            line.heartbeats.dropLast().contains(where: { $0.position.chain == mark.link?.after })
-        {
-            return doubt(mark.revision)
-        }
         for file in [unusable, lost].compactMap(\.self) {
             let next = try line.chain.drop { $0 != file }.prefix(2).compactMap(line.header).first?.position
             guard let next = next ?? line.heartbeats.last(where: line.has)?.position, next.users <= users,
@@ -100,8 +123,7 @@ extension RestoreChoice {
 
     /// Whether the first snapshot after the target still had the same auth revision. Even etcd 3.4 stores it.
     private func nextMarkConfirms(_ point: RestoredPoint) throws -> Bool {
-        let ownMark = point.line.chain.first { $0.link == point.snapshot.link }
-        guard let used = try point.users ?? point.marked ?? ownMark.flatMap(point.line.state(in:)) else { return false }
+        guard let used = try Self.markOfUsers(of: point) else { return false }
         for mark in head.line.chain where !head.includes(mark) {
             guard let next = try head.line.state(in: mark), !head.includes(next.snapshot(mark.link)) else { continue }
             return next.users == used.users

@@ -118,16 +118,22 @@ package struct RestoreChoice {
             throw RestoreRefusal(
                 "the changes up to revision \(stored) are missing in \(end.line.path)", offering: [head])
         }
-        for beat in head.line.orphanedHeartbeats where beat.stored > head.revision && beat.time > head.time {
-            let name = BackupName.history(beat.history)
-            throw RestoreRefusal("the files up to revision \(beat.stored) are missing in \(name)", offering: [head])
+        let end = head.position ?? BackupPosition()
+        for beat in head.line.orphanedHeartbeats where beat.time > head.time {
+            let last = beat.position
+            let isComparable = last.clusterID == end.clusterID && last.revision == head.revision
+            let hasOtherVersion = end.users.isKnown && last.users.isKnown && end.users != last.users
+            let hasOtherUsers = isComparable && (hasOtherVersion || end.contradictsUsers(of: last))
+            guard beat.stored > head.revision || hasOtherUsers else { continue }
+            let (name, revision) = (BackupName.history(beat.history), max(beat.stored, head.revision))
+            throw RestoreRefusal("the files up to revision \(revision) are missing in \(name)", offering: [head])
         }
         // A reverted or cloned backup of an idle cluster writes heartbeats, but no file that would fork the history.
         for beat in head.line.heartbeats where beat.position.revision > head.line.steps.last?.revision ?? 0 {
             if !head.line.has(beat), all.contains(where: { $0.line.has(beat) }) { continue }
-            let hasOldUsers = beat.position.users < head.position?.users ?? UsersVersion()
+            let hasOtherUsers = beat.position.users < end.users || end.contradictsUsers(of: beat.position)
             let next = head.line.chain.file(holding: beat.position.revision + 1)?.time
-            guard beat.confirmed > next ?? (hasOldUsers ? head.line.endTime : .max) else { continue }
+            guard beat.confirmed > next ?? (hasOtherUsers ? head.line.endTime : .max) else { continue }
             throw RestoreRefusal(severalClusters, offering: [head.upTo(beat.position.revision), head])
         }
     }

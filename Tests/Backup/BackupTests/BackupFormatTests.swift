@@ -160,6 +160,7 @@ import Testing
             (position.revision, position.checksums) = (number(), [UInt32(random.next() >> 33) + 1])
             position.users = UsersVersion(revision: UInt64(number()), isEnabled: random.chance(1, in: 2))
             position.origin = BackupOrigin(history: number(), revision: number(), raftIndex: random.next())
+            position.usersChecksum = UsersChecksum(rawValue: random.chance(1, in: 2) ? random.next() : 0)
             var beat = Heartbeat(history: number(), at: position, time: number())
             (beat.isFinal, beat.confirmed, beat.stored) = (random.chance(1, in: 2), number(), number())
             beat.base = random.chance(1, in: 2) ? random.next() : 0

@@ -19,8 +19,10 @@ final class BackupWorld {
         var puts: [Int] = []
         /// The last one holds.
         var users: [Int] = [0]
+        /// Set where a cluster counts an auth revision again after a revert.
+        var reusedVersion: UsersVersion?
 
-        var usersVersion: UsersVersion { UsersVersion(revision: UInt64(users[users.count - 1] + 1)) }
+        var usersVersion: UsersVersion { reusedVersion ?? UsersVersion(revision: UInt64(users[users.count - 1] + 1)) }
         var state: State { State(users: users[users.count - 1], puts: puts) }
         var head: ClusterHead {
             var head = ClusterHead(clusterID: id, revision: Int64(puts.count + 1), raftIndex: raftIndex)
@@ -230,8 +232,10 @@ final class BackupWorld {
         if hasRoom, isDue || memory.snapshot?.position.users != users {
             let row: MarkedState.Row = MarkedState.Row(
                 bucket: Array("auth".utf8), key: Array("authRevision".utf8), value: users.revision.bigEndianBytes)
+            let user = MarkedState.Row(
+                bucket: Array("authUsers".utf8), key: [1], value: UInt64(cluster.state.users).bigEndianBytes)
             let state: MarkedState = MarkedState(
-                revision: cluster.head.revision, time: receivedAt ?? time, steps: recording.steps, rows: [row])
+                revision: cluster.head.revision, time: receivedAt ?? time, steps: recording.steps, rows: [row, user])
             link = recording.mark((content, time), with: marksHaveState ? state : nil, at: time)
         }
         while try recording.writeNext(with: writer) != nil {}
@@ -358,7 +362,7 @@ final class BackupWorld {
                 numbers.append(Int(String(decoding: section.bytes[change.key], as: UTF8.self)) ?? -1)
             }
         }
-        let marked = (point.users ?? point.marked).map { Int(UInt64(bigEndianBytes: $0.rows[0].value)) - 1 }
+        let marked = (point.users ?? point.marked).map { Int(UInt64(bigEndianBytes: $0.rows[1].value)) }
         return State(users: marked ?? numbers[0], puts: Array(numbers.dropFirst()))
     }
 

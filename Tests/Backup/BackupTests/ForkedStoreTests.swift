@@ -105,8 +105,7 @@ import Testing
     }
 
     /// - Parameter losesChanges: the second fork loses its copy of a write that both have; otherwise a mark.
-    @Test(arguments: [(false, false), (true, false), (false, true)])
-    func aLostFileDoesNotJoinTwoForks(losesChanges: Bool, hasSameAuthRevision: Bool) throws {
+    @Test(arguments: [false, true]) func aLostFileDoesNotJoinTwoForks(losesChanges: Bool) throws {
         let world = try BackupWorld()
         let host = try world.boot()
         try world.write(5, with: host)
@@ -116,7 +115,7 @@ import Testing
         world.changeUsers()
         try world.record(host, usersOnly: true)
         world.stop(host)
-        if !hasSameAuthRevision { world.become(before) }
+        world.become(before)
         world.wait(20_000)
         let (reverted, old) = (try world.boot(image), world.store.list())
         try world.record(reverted, snapshot: !losesChanges)

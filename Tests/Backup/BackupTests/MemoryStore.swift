@@ -119,6 +119,7 @@ final class MemoryStore: FileStore {
             (header.chainBefore, header.position.chain) = (nil, 0)
             (header.position.origin, header.position.outageRevision) = (BackupOrigin(), 0)
             if header.kind != .snapshot { header.position.users = UsersVersion() }
+            header.position.usersChecksum = UsersChecksum()
             if !checksums { header.position.checksums = [] }
             guard let file = header.name else { continue }
             try older.write(

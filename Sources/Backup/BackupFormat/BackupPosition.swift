@@ -78,6 +78,9 @@ package struct BackupPosition: Equatable, Sendable {
     /// After marks and steps, the chain checksum before the first of them; otherwise 0.
     var beforeMarks: UInt64 = 0
 
+    /// Whether a mark or a step follows the last revision.
+    package var endsWithMark: Bool { beforeMarks != 0 }
+
     /// The chain checksum after the last revision.
     var changesChain: UInt64 { beforeMarks == 0 ? chain : beforeMarks }
 

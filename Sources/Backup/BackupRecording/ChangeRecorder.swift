@@ -115,6 +115,7 @@ actor ChangeRecorder {
             stream = ChangeStream(after: revision)
         }
         recording?.rewind(for: head, confirmed: confirmed.time)
+        if recording?.doubtsUsers == true { newest?.position.users = UsersVersion() }
         (awaited, probed, usersMissedAt, leases) = (nil, nil, nil, LeaseMemory())
         return stream.next
     }

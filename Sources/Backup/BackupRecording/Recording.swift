@@ -19,6 +19,8 @@ package struct Recording: Sendable {
     private var detector: StepDetector
     /// The users or their check have changed, and the empty mark that records this is still to be written.
     private var owesMark: Bool = false
+    /// Only a snapshot can show whether the users are still the same.
+    package private(set) var doubtsUsers: Bool = false
 
     package init(continuing end: BackupWriter.End) {
         (history, durable, hasFiles) = (end.history, end.position, true)
@@ -63,7 +65,12 @@ package struct Recording: Sendable {
         -> ChainLink
     {
         seal()
-        if let state { open.position.usersChecksum = state.usersChecksum }
+        if let state {
+            open.position.usersChecksum = state.usersChecksum
+            if exchange(&doubtsUsers, with: false), open.position.usersCheck == .overdue {
+                open.position.usersCheck = .answered
+            }
+        }
         let mark: ChangeBatch = ChangeBatch(marking: snapshot, with: state, after: open.position, at: time)
         add(mark)
         return ChainLink(before: mark.chainBefore, after: mark.position.chain)
@@ -89,7 +96,8 @@ package struct Recording: Sendable {
         let hadUsers = open.position.usersCheck == .unsupported || users.revision > 1
         if let answer, users.isKnown, users < answer { owesMark = true }
         open.position.users = max(answer ?? users, users)
-        record(answer.map { $0.isKnown || !hadUsers } == true ? .answered : .unsupported, at: time)
+        let check: UsersCheck = doubtsUsers ? .overdue : .answered
+        record(answer.map { $0.isKnown || !hadUsers } == true ? check : .unsupported, at: time)
     }
 
     /// The cluster has not answered a request for its auth revision.
@@ -114,8 +122,13 @@ package struct Recording: Sendable {
         let steps: [ChangeBatch] = sealed.map(\.batch).filter { $0.kind == .step }
         (sealed, open) = ([], ChangeBatch(after: durable))
         let hasNewUsers = durable.users.isKnown && durable.users < (head.users ?? durable.users)
-        if hasNewUsers { open.position.usersCheck = .overdue }
-        if hasFiles, head.revision > durable.revision || hasNewUsers {
+        // Without a write after the last change of users, a revert of that change leaves no trace in the keys, and
+        // another change may have taken its auth revision.
+        let isUnconfirmed = durable.endsWithMark || durable.usersCheck == .overdue
+        doubtsUsers = !hasNewUsers && durable.users.revision > 1 && isUnconfirmed
+        if doubtsUsers { owesMark = true }
+        if hasNewUsers || doubtsUsers { open.position.usersCheck = .overdue }
+        if hasFiles, head.revision > durable.revision || hasNewUsers || doubtsUsers {
             if durable.revision >= durable.outageRevision { open.position.outageTime = max(confirmed, durable.time) }
             open.position.outageRevision = head.revision
         }

@@ -166,7 +166,7 @@ struct SnapshotSchedule: Sendable {
         (position.time, position.runTime, position.steps) = arrival
         let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
         let link: ChainLink = try await recorder.mark((file.tail, arrival.time), with: state, asking: source)
-        position.chain = link.after
+        (position.chain, position.usersCheck) = (link.after, await recorder.durable.usersCheck)
         var header: BackupHeader = BackupHeader(
             .snapshot, history: history, from: revision, to: position, contentBytes: file.byteCount)
         header.chainBefore = link.before

@@ -141,23 +141,40 @@ package struct LineEnd {
     /// Whether the cluster had a lower auth revision after the other's end. A revert can undo a change of users alone.
     private func hasOlderUsers(after other: LineEnd) throws -> Bool {
         guard let ours = position, let theirs = other.position?.users, ours.users.isKnown else { return false }
-        let next = line.chain.file(holding: other.line.lastRevision + 1)
-        if ours.users < theirs {
-            let isLater = next != nil || line.confirmedTime > other.line.confirmedTime + Heartbeat.timeout
-            return beganAfter(other) || (isLater && ours.usersCheck == .answered)
+        if beganAfter(other) {
+            let first = try line.chain.first.flatMap(line.header)?.position.users ?? ours.users
+            if (first.isKnown ? first : ours.users) < theirs { return true }
         }
-        // The users may have changed again since. If the next file is damaged, an earlier one must have the other's.
-        guard let next else { return false }
-        guard let first = try line.header(next)?.position else {
+        let isLater = line.confirmedTime > other.line.confirmedTime + Heartbeat.timeout
+        let hasNext = line.chain.file(holding: other.line.lastRevision + 1) != nil
+        if ours.users < theirs { return (isLater || hasNext) && ours.usersCheck == .answered }
+        return try hasUndone(theirs, of: LineEnd(other.line))
+    }
+
+    /// Whether the writes after the other's revision have a lower auth revision than `theirs`, which it had by then.
+    func hasUndone(_ theirs: UsersVersion, of other: LineEnd) throws -> Bool {
+        guard let next = line.chain.file(holding: other.revision + 1) else { return false }
+        // If the next file is damaged, an earlier one must have the other's users.
+        guard try line.header(next) != nil else {
             let before = try line.chain.prefix { $0 != next }.suffix(2).compactMap(line.header)
             return !before.contains { theirs <= $0.position.users }
         }
-        guard first.usersCheck == .answered, first.users.isKnown, first.users < theirs else { return false }
-        if first.time > other.line.endTime { return true }
-        // A writer whose watch lags also has newer users at a lower revision, but not in a snapshot.
-        let marked = try other.line.chain.reversed().first { try other.line.state(in: $0) != nil }
-        let taken = try other.line.snapshots.last.flatMap(other.line.header)?.position.users
-        return try [marked.flatMap(other.line.state(in:))?.users, taken].contains { first.users < $0 ?? first.users }
+        // The auth revision of a line never falls, so its first answer from there on decides.
+        for file in line.chain.drop(while: { $0 != next }) {
+            guard let first = try line.header(file)?.position else { continue }
+            guard first.users < theirs, first.usersCheck != .unsupported else { return false }
+            guard first.usersCheck == .answered else { continue }
+            guard first.users.isKnown else { return false }
+            let files = other.line.chain.filter(other.includes)
+            if first.time > files.last?.time ?? other.line.endTime { return true }
+            // A writer whose watch lags also has newer users at a lower revision, but not in a snapshot.
+            let marked = try files.reversed().first { try other.line.state(in: $0) != nil }
+            let taken = try other.line.snapshots.last(where: other.includes).flatMap(other.line.header)?.position.users
+            return try [marked.flatMap(other.line.state(in:))?.users, taken].contains {
+                first.users < $0 ?? first.users
+            }
+        }
+        return false
     }
 
     /// Within one history: whether all files that only this line has were written after the other's end.

@@ -50,7 +50,13 @@ extension RestoreChoice {
                 point.clusterID = try (source.position ?? source.line.header(snapshot)?.position)?.clusterID ?? 0
                 let doubt = try addUsers(to: &point, from: source).map { "users and roles may be outdated: \($0)" }
                 if let doubt, !acceptingOlderUsers {
-                    failures.append(RestoreRefusal(doubt, offering: [source], adding: " --accept-older-users"))
+                    var refusal = RestoreRefusal(doubt, offering: [source], adding: " --accept-older-users")
+                    // With its own name, a replica that ends early would give only its own keys.
+                    if source.revision < head.revision, sources[0].line.isSame(as: source.line) {
+                        let flags = "--revision \(head.revision) --accept-older-users"
+                        refusal.candidates.insert(("all keys, from several histories", flags), at: 0)
+                    }
+                    failures.append(refusal)
                     break
                 }
                 do { try replay(&point) } catch let damage as BackupDamage {

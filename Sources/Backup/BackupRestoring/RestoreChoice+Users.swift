@@ -22,17 +22,19 @@ extension RestoreChoice {
         }
         var found = try point.marked?.users ?? line.header(point.snapshot)?.position.users ?? UsersVersion()
         let wanted = try replicas.map(Self.users).max() ?? found
-        for replica in replicas where found < wanted {
-            let marks = replica.line.chain.filter { $0.kind == .mark }
-            let near = try marks.prefix(marks.count(where: replica.includes) + 2).suffix(4).map(replica.line.state(in:))
-            if let state = near.first(where: { $0?.users == wanted }) { (point.users, found) = (state, wanted) }
+        var lender = source
+        for replica in replicas where try found < wanted && Self.users(at: replica) == wanted {
+            guard let state = try Self.mark(of: wanted, in: replica) else { continue }
+            (point.users, found, lender) = (state, wanted, replica)
         }
         let written = try head.line.chain.file(holding: head.revision).flatMap(head.line.header)?.position.users
         if found < max(wanted, written ?? wanted) { return "they changed, and no snapshot has those of the target" }
-        guard try matchChecksum(&point, at: found) else {
-            return "\(head.line.path) has lost the mark of other users with the same auth revision, as after a revert"
+        let hasLostMark = unusable != nil || later.contains(where: line.afterLostMarks.contains)
+        if hasLostMark || !lender.line.isSame(as: head.line) {
+            if let doubt = try checkStandIn(&point, at: found, from: lender) { return doubt }
         }
-        if let doubt = try unconfirmed(found), try !nextMarkConfirms(point) { return doubt }
+        if let lost = historyWithOtherUsers { return "\(lost) had others, and its files are missing" }
+        if let doubt = try Self.unconfirmed(found, of: point, in: head) { return doubt }
 
         let since = point.marked?.time ?? point.snapshot.time
         if let doubt = try Self.lostMark(in: source, unusable: unusable, after: since, found) { return doubt }
@@ -49,25 +51,66 @@ extension RestoreChoice {
         return isNewest ? nil : "the last snapshot before the target is damaged"
     }
 
-    /// Gives `point` the users that the target's own line has recorded, where they differ at the same auth revision.
-    /// - Returns: false if their mark is lost.
-    private func matchChecksum(_ point: inout RestoredPoint, at version: UsersVersion) throws -> Bool {
+    /// The last mark with this auth revision up to the target, or else the next one.
+    private static func mark(of version: UsersVersion, in end: LineEnd) throws -> MarkedState? {
+        let marks = end.line.chain.filter { $0.kind == .mark }
+        let count = marks.count(where: end.includes)
+        // After a reconnection in doubt, the same auth revision may stand for other users.
+        let ahead = try marks.dropFirst(count).prefix(2).prefix {
+            try end.line.header($0)?.position.usersCheck ?? .overdue != .overdue
+        }
+        return try (marks.prefix(count).suffix(2).reversed() + ahead).compactMap(end.line.state(in:))
+            .first { $0.users == version }
+    }
+
+    /// A revert can reuse an auth revision, so users from an older mark or a replica need the checksum that the
+    /// target's own line has recorded. Where that differs, `point` gets the line's own users.
+    /// - Returns: why the users may be outdated; nil if they are right.
+    private func checkStandIn(_ point: inout RestoredPoint, at version: UsersVersion, from lender: LineEnd) throws
+        -> String?
+    {
         let (line, used) = (head.line, try Self.markOfUsers(of: point))
-        let isFromReplica = point.users != nil || !point.line.isSame(as: line)
-        guard used != nil || isFromReplica else { return true }
+        let isFromReplica = !lender.line.isSame(as: line)
+        guard used != nil || isFromReplica else { return nil }
         let included = line.chain.count(where: head.includes)
         let files = line.chain.prefix(included + 2)
         var positions = try files.dropFirst(max(0, included - 1)).compactMap(line.header).map(\.position)
-        if isFromReplica { positions += line.heartbeats.suffix(1).map(\.position) }
+        if isFromReplica, files.count == line.chain.count { positions += line.heartbeats.suffix(1).map(\.position) }
         let recorded = positions.map(\.usersChecksum).filter { $0.belongs(to: version) }
+        let conflict = "\(line.path) has other users with the same auth revision, as after a revert"
         for checksum in recorded where checksum != used?.usersChecksum {
-            if files.dropFirst(included).contains(where: line.afterLostMarks.contains) { return false }
+            if files.dropFirst(included).contains(where: line.afterLostMarks.contains) { return conflict }
             let marks = try files.filter { $0.kind == .mark }.suffix(4).compactMap(line.state(in:))
-            guard let own = marks.last(where: { $0.usersChecksum == checksum }) else { return false }
+            guard let own = marks.last(where: { $0.usersChecksum == checksum }) else { return conflict }
             // Members of etcd 3.4 each hash a password with their own salt, so a replica's later mark may differ too.
-            if checksum == recorded[0], own.time > used?.time ?? 0 { point.users = own }
+            guard checksum == recorded[0], own.time > used?.time ?? 0 else { continue }
+            guard head.includes(own.snapshot(nil)) else { return conflict }
+            point.users = own
         }
-        return true
+        guard isFromReplica, recorded.isEmpty, try !Self.nextMarkConfirms(point, in: head) else { return nil }
+        // Without a checksum, only a write after the replica's last mark shows that no revert has undone its users.
+        if let last = lender.line.chain.last(where: lender.includes), last.kind != .changes,
+            last.revision < head.revision, version.revision > 1, head.position?.origin.history != 0
+        {
+            let next = try lender.line.chain.file(holding: last.revision + 1).flatMap(lender.line.header)?.position
+            guard let next, next.users == version || next.outageRevision <= last.revision else {
+                return "only \(lender.line.path) has them, from before revision \(last.revision + 1)"
+            }
+        }
+        return try Self.unconfirmed(version, of: point, in: lender)
+    }
+
+    /// A later history of which only the heartbeat is left, and which has the target's revision with other users.
+    private var historyWithOtherUsers: String? {
+        guard let end = head.position, end.users.isKnown, end.revision == head.revision else { return nil }
+        let later = head.line.orphanedHeartbeats.filter {
+            head.time < $0.time && $0.history <= head.moment?.time ?? .max
+        }
+        return later.first {
+            let last = $0.position
+            return last.clusterID == end.clusterID && last.revision == end.revision && last.users.isKnown
+                && (last.users != end.users || end.contradictsUsers(of: last))
+        }.map { BackupName.history($0.history) }
     }
 
     private static func markOfUsers(of point: RestoredPoint) throws -> MarkedState? {
@@ -104,29 +147,35 @@ extension RestoreChoice {
         return isLastLost && users < beat.users ? doubt(end.revision) : nil
     }
 
-    /// If the cluster did not report its auth revision at the target, its next answer must show no change.
-    private func unconfirmed(_ users: UsersVersion) throws -> String? {
-        let start = head.line.chain.lastIndex { head.includes($0) || $0.holds(head.revision) } ?? 0
+    /// If a line had no answer about the users at the target, its next answer or snapshot must show no change.
+    private static func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: LineEnd) throws -> String? {
+        let start = end.line.chain.lastIndex { end.includes($0) || $0.holds(end.revision) } ?? 0
+        func doubt(_ reason: String) throws -> String? { try nextMarkConfirms(point, in: end) ? nil : reason }
         let silence = "the cluster did not answer whether they had changed"
-        var missed: [UsersCheck] = []
-        for file in head.line.chain[start...] {
-            guard let position = try head.line.header(file)?.position else { continue }
+        var missed: [BackupPosition] = []
+        for file in end.line.chain[start...] {
+            guard let position = try end.line.header(file)?.position else { continue }
             switch position.usersCheck {
-            case .answered: return missed.isEmpty || position.users <= users ? nil : silence
-            case .unanswered, .overdue: missed.append(position.usersCheck)
-            case .unsupported: return "etcd 3.4 does not report their changes"
+            case .answered:
+                if missed.contains(where: position.contradictsUsers) {
+                    return try doubt("they differed after a reconnection")
+                }
+                return try missed.isEmpty || position.users <= users ? nil : doubt(silence)
+            case .unanswered, .overdue: missed.append(position)
+            case .unsupported: return try doubt("etcd 3.4 does not report their changes")
             }
         }
         // A cluster that is lost takes its last changes of users with it, like its last writes.
-        return missed.contains(.overdue) ? silence : nil
+        return try missed.contains { $0.usersCheck == .overdue } ? doubt(silence) : nil
     }
 
-    /// Whether the first snapshot after the target still had the same auth revision. Even etcd 3.4 stores it.
-    private func nextMarkConfirms(_ point: RestoredPoint) throws -> Bool {
-        guard let used = try Self.markOfUsers(of: point) else { return false }
-        for mark in head.line.chain where !head.includes(mark) {
-            guard let next = try head.line.state(in: mark), !head.includes(next.snapshot(mark.link)) else { continue }
-            return next.users == used.users
+    /// Whether the first snapshot after the target still had the same users; of etcd 3.4, the same auth revision.
+    private static func nextMarkConfirms(_ point: RestoredPoint, in end: LineEnd) throws -> Bool {
+        guard let used = try markOfUsers(of: point) else { return false }
+        for mark in end.line.chain where !end.includes(mark) {
+            guard let next = try end.line.state(in: mark), !end.includes(next.snapshot(mark.link)) else { continue }
+            let isSalted = try end.line.header(mark)?.position.usersCheck == .unsupported
+            return isSalted ? next.users == used.users : next.usersChecksum == used.usersChecksum
         }
         return false
     }

@@ -55,6 +55,8 @@ package struct RestoreChoice {
         for other in all where try !other.line.isSame(as: head.line) && other.isReplica(of: whole) {
             var end = other.upTo(head.revision)
             end.moment = head.moment.flatMap { other.line.lacksClockStep ? nil : other.line.moments(at: $0.time).first }
+            let reached = end.upTo(end.line.chain.last(where: end.includes)?.revision ?? end.revision)
+            if reached.revision < head.revision, try head.hasUndone(Self.users(at: reached), of: reached) { continue }
             if (end.moment == nil) == (head.moment == nil) { replicas.append(end) }
         }
         // Where the head's own file is damaged, two forks can both pass for its replicas.
@@ -118,16 +120,11 @@ package struct RestoreChoice {
             throw RestoreRefusal(
                 "the changes up to revision \(stored) are missing in \(end.line.path)", offering: [head])
         }
-        let end = head.position ?? BackupPosition()
-        for beat in head.line.orphanedHeartbeats where beat.time > head.time {
-            let last = beat.position
-            let isComparable = last.clusterID == end.clusterID && last.revision == head.revision
-            let hasOtherVersion = end.users.isKnown && last.users.isKnown && end.users != last.users
-            let hasOtherUsers = isComparable && (hasOtherVersion || end.contradictsUsers(of: last))
-            guard beat.stored > head.revision || hasOtherUsers else { continue }
-            let (name, revision) = (BackupName.history(beat.history), max(beat.stored, head.revision))
-            throw RestoreRefusal("the files up to revision \(revision) are missing in \(name)", offering: [head])
+        for beat in head.line.orphanedHeartbeats where beat.stored > head.revision && beat.time > head.time {
+            let name = BackupName.history(beat.history)
+            throw RestoreRefusal("the files up to revision \(beat.stored) are missing in \(name)", offering: [head])
         }
+        let end = head.position ?? BackupPosition()
         // A reverted or cloned backup of an idle cluster writes heartbeats, but no file that would fork the history.
         for beat in head.line.heartbeats where beat.position.revision > head.line.steps.last?.revision ?? 0 {
             if !head.line.has(beat), all.contains(where: { $0.line.has(beat) }) { continue }

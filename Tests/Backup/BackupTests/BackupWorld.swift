@@ -19,10 +19,12 @@ final class BackupWorld {
         var puts: [Int] = []
         /// The last one holds.
         var users: [Int] = [0]
-        /// Set where a cluster counts an auth revision again after a revert.
-        var reusedVersion: UsersVersion?
+        /// Without it, the auth revision follows from the number of the last change.
+        var authRevision: UInt64?
+        /// Differs between members that have hashed a password under etcd 3.4.
+        var salt: UInt8 = 0
 
-        var usersVersion: UsersVersion { reusedVersion ?? UsersVersion(revision: UInt64(users[users.count - 1] + 1)) }
+        var usersVersion: UsersVersion { UsersVersion(revision: authRevision ?? UInt64(state.users + 1)) }
         var state: State { State(users: users[users.count - 1], puts: puts) }
         var head: ClusterHead {
             var head = ClusterHead(clusterID: id, revision: Int64(puts.count + 1), raftIndex: raftIndex)
@@ -44,7 +46,7 @@ final class BackupWorld {
     /// A host, or its image.
     final class Host {
         let directory: String
-        var wasStopped = false
+        var isDisconnected = false
         var clockOffset: Int64 = 0
         var memory: Memory?
         var process: (writer: BackupWriter, copier: Copier)?
@@ -81,6 +83,8 @@ final class BackupWorld {
     var marksHaveState: Bool = true
     /// False while requests for the auth revision time out.
     var answersAboutUsers = true
+    /// Each change of users adds 1 to the auth revision, so that a reverted cluster reuses it. Otherwise it jumps.
+    var countsAuthRevisions = false
     var thins: Bool = true
     /// By revision, the number of zeros in its value.
     var valueBytes: [Int64: Int] = [:]
@@ -117,7 +121,13 @@ final class BackupWorld {
         for host in hosts { host.memory?.runTime += milliseconds }
     }
 
+    /// A revert or a restore, which ends the hosts' connections.
     func become(_ next: Cluster) {
+        for host in hosts { host.isDisconnected = true }
+        advance(to: next)
+    }
+
+    private func advance(to next: Cluster) {
         wait(1)
         cluster = next
         timeline.append((now, next))
@@ -128,14 +138,15 @@ final class BackupWorld {
         var next: Cluster = cluster
         next.puts.append(number())
         next.raftIndex += 1
-        become(next)
+        advance(to: next)
     }
 
     func changeUsers() {
         var next: Cluster = cluster
         next.users.append(number())
+        if countsAuthRevisions { next.authRevision = cluster.usersVersion.revision + 1 }
         next.raftIndex += 1
-        become(next)
+        advance(to: next)
     }
 
     /// With an empty disk, or as the image has it: a process in that goes on where it was.
@@ -179,7 +190,7 @@ final class BackupWorld {
     }
 
     /// As a kill.
-    func stop(_ host: Host) { (host.process, host.memory, host.wasStopped) = (nil, nil, true) }
+    func stop(_ host: Host) { (host.process, host.memory, host.isDisconnected) = (nil, nil, true) }
 
     func image(of host: Host, withMemory: Bool) throws -> Image {
         let directory: String = "\(root)/\(number())"
@@ -212,10 +223,10 @@ final class BackupWorld {
             found = stride(from: after + 1, through: cluster.head.revision, by: 1).map { changes(at: $0) }
         }
         guard var recording = memory.recording else { return }
-        if let last = writer.heartbeats.last, cluster.puts.count >= recording.durable.revision, host.wasStopped {
+        if let last = writer.heartbeats.last, host.isDisconnected {
             recording.rewind(for: cluster.head, confirmed: last.confirmed)
         }
-        host.wasStopped = false
+        host.isDisconnected = false
         recording.observe(raftIndex: cluster.raftIndex)
         let time: Int64 = recording.stamp(reading).time
         for revision in found ?? [] { recording.append(revision, at: time) }
@@ -229,11 +240,12 @@ final class BackupWorld {
         var content: [UInt8] = Array("\(([cluster.state.users] + cluster.puts).map { "\($0) " }.joined())#".utf8)
         content += UInt64(CRC32C.checksum(content)).bigEndianBytes
         var link: ChainLink?
-        if hasRoom, isDue || memory.snapshot?.position.users != users {
+        if hasRoom, isDue || recording.doubtsUsers || memory.snapshot?.position.users != users {
             let row: MarkedState.Row = MarkedState.Row(
                 bucket: Array("auth".utf8), key: Array("authRevision".utf8), value: users.revision.bigEndianBytes)
             let user = MarkedState.Row(
-                bucket: Array("authUsers".utf8), key: [1], value: UInt64(cluster.state.users).bigEndianBytes)
+                bucket: Array("authUsers".utf8), key: [1],
+                value: UInt64(cluster.state.users).bigEndianBytes + [cluster.salt])
             let state: MarkedState = MarkedState(
                 revision: cluster.head.revision, time: receivedAt ?? time, steps: recording.steps, rows: [row, user])
             link = recording.mark((content, time), with: marksHaveState ? state : nil, at: time)
@@ -362,7 +374,7 @@ final class BackupWorld {
                 numbers.append(Int(String(decoding: section.bytes[change.key], as: UTF8.self)) ?? -1)
             }
         }
-        let marked = (point.users ?? point.marked).map { Int(UInt64(bigEndianBytes: $0.rows[1].value)) }
+        let marked = (point.users ?? point.marked).map { Int(UInt64(bigEndianBytes: $0.rows[1].value.prefix(8))) }
         return State(users: marked ?? numbers[0], puts: Array(numbers.dropFirst()))
     }
 

@@ -31,6 +31,30 @@ import Testing
         }
     }
 
+    @Test func aRevertThatReusesAnAuthRevisionBringsNoUserBack() async throws {
+        try await withMember { server, path in
+            let data = server.options.dataDirectory
+            for name in ["alice", "bob"] { _ = try await server.ctl("user add \(name) --no-password") }
+            _ = try await put("a", into: server)
+            for (command, name, keys) in [
+                ("cp -a \(data) \(path).image", "alice", ""),
+                ("rm -r \(data) && mv \(path).image \(data)", "bob", String(repeating: "b", count: 40)),
+            ] {
+                await server.crash()
+                try await shell(command).succeeded()
+                server = try await TestServer.start(server.program, server.options)
+                _ = try await server.ctl("user delete \(name)")
+                // The writes take the raft index beyond the recorded one.
+                _ = try await put(keys, into: server)
+                let backup = try RunningBackup(path, of: [server.endpoint])
+                try await backup.claim(2 + Int64(keys.count))
+                await stop(backup)
+            }
+            #expect(try await RunningBackup.list(path).count == 1)
+            #expect(try await withRestored(path, on: server.program) { try await $0.ctl("user list") } == "alice\n")
+        }
+    }
+
     /// The two histories have one cluster ID, and no revision in common.
     @Test(arguments: [false, true]) func aTwinIsToldFromAMovedHost(isTwin: Bool) async throws {
         try await withMember(arguments: ["--unsafe-no-fsync"]) { server, path in

@@ -173,7 +173,7 @@ import Testing
         world.changeUsers()
         let other = try world.boot()
         try world.record(other)
-        try world.keepHouse(other)
+        try world.write(1, with: other)
         try world.beat(other, isFinal: true)
         world.put()
         try world.record(host, hasRoom: false)

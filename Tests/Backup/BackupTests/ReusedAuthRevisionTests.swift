@@ -1,4 +1,5 @@
 import MartletBackupFormat
+import MartletBackupRecording
 import MartletBackupRestoring
 import Synchronization
 import Testing
@@ -13,13 +14,13 @@ import Testing
         try world.write(5, with: host)
         let image = try world.image(of: host, withMemory: false)
         if writer == .revertedBeforeAWrite { try world.write(1, with: host) }
-        var before = world.cluster
+        let before = world.cluster
+        world.countsAuthRevisions = true
         world.changeUsers()
         try world.record(host)
         try world.keepHouse(host)
         world.stop(host)
         if reverts {
-            before.reusedVersion = world.cluster.usersVersion
             world.become(before)
             world.changeUsers()
         }
@@ -53,6 +54,143 @@ import Testing
                 if lost.allSatisfy({ $0.contains("/snapshot-") }) { #expect(try world.restore(.newest) == state) }
             }
         }
+    }
+
+    @Test(arguments: [false, true]) func aWriterThatContinuesReadsTheUsersAgain(reverts: Bool) throws {
+        let world = try BackupWorld()
+        let host = try world.boot()
+        try world.write(5, with: host)
+        let before = world.cluster
+        world.countsAuthRevisions = true
+        world.changeUsers()
+        try world.record(host)
+        world.stop(host)
+        if reverts {
+            world.become(before)
+            world.changeUsers()
+        }
+        world.put()
+        let state = world.cluster.state
+        try world.start(host)
+        try world.record(host, hasRoom: false)
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        try world.start(host)
+        try world.write(1, with: host)
+        #expect(try world.restore(.newest) == world.cluster.state)
+        #expect((try? world.restore(.revision(7))) == (reverts ? nil : state))
+    }
+
+    /// Both writers have the same keys, and `other` alone has recorded a change of users that a revert has undone.
+    private func revertBehindOneWriter(in world: BackupWorld) throws -> (
+        host: BackupWorld.Host, other: BackupWorld.Host
+    ) {
+        let (host, other) = (try world.boot(), try world.boot())
+        world.countsAuthRevisions = true
+        world.changeUsers()
+        try world.write(3, with: host)
+        let before = world.cluster
+        try world.record(other)
+        world.changeUsers()
+        try world.record(other)
+        try world.keepHouse(other)
+        world.wait(40_000)
+        world.become(before)
+        return (host, other)
+    }
+
+    @Test func aReplicaThatIsInDoubtLendsNoUsers() throws {
+        let world = try BackupWorld()
+        let (host, other) = try revertBehindOneWriter(in: world)
+        world.changeUsers()
+        world.put()
+        world.put()
+        try world.record(other)
+        try world.write(1, with: host)
+        #expect(throws: RestoreRefusal.self) { try world.restore(.revision(5)) }
+        #expect(try world.restore(.newest) == world.cluster.state)
+    }
+
+    @Test func aReplicaThatEndsBeforeTheRevertLendsNoUsers() throws {
+        let world = try BackupWorld()
+        let host = try revertBehindOneWriter(in: world).host
+        world.changeUsers()
+        world.put()
+        try world.record(host, hasRoom: false)
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        try world.write(1, with: host)
+        #expect(try world.restore(.newest) == world.cluster.state)
+    }
+
+    /// - Parameter goesOn: the other writer returns, and its later users hide the revert at the end of its line.
+    @Test(arguments: [false, true]) func aLaterWriteShowsThatAReplicasUsersWereUndone(goesOn: Bool) throws {
+        let world = try BackupWorld()
+        let (host, other) = try revertBehindOneWriter(in: world)
+        // After this mark the host doubts its own users when it reconnects.
+        try world.record(host, snapshot: true)
+        try world.start(host)
+        try world.write(1, with: host)
+        let (time, state) = (world.now, world.cluster.state)
+        world.wait(10_000)
+        world.changeUsers()
+        try world.write(1, with: host)
+        if goesOn {
+            try world.record(other)
+            try world.keepHouse(other)
+        }
+        #expect((try? world.restore(.time(time))) ?? state == state)
+        #expect(try world.restore(.time(time), named: host.history) == state)
+    }
+
+    /// - Parameter wasInDoubt: the writer has reconnected before, and has had no snapshot since.
+    @Test(arguments: [false, true]) func aSnapshotAfterARevertDoesNotStandInForOneThatFailed(wasInDoubt: Bool) throws {
+        let world = try BackupWorld()
+        let host = try world.boot()
+        world.countsAuthRevisions = true
+        try world.write(3, with: host)
+        let before = world.cluster
+        world.changeUsers()
+        try world.record(host, hasRoom: false)
+        if wasInDoubt {
+            try world.start(host)
+            try world.record(host, hasRoom: false)
+        }
+        world.become(before)
+        for _ in 0..<2 { world.put() }
+        world.changeUsers()
+        try world.record(host)
+        #expect(throws: RestoreRefusal.self) { try world.restore(.revision(5)) }
+        #expect(try world.restore(.newest) == world.cluster.state)
+    }
+
+    @Test func anotherMembersSaltCausesNoRefusal() throws {
+        let world = try BackupWorld()
+        let host = try world.boot()
+        try world.write(2, with: host)
+        world.changeUsers()
+        world.put()
+        let state = world.cluster.state
+        try world.record(host, hasRoom: false)
+        try world.write(4, with: host)
+        var other = world.cluster
+        other.salt = 1
+        world.become(other)
+        try world.record(host, snapshot: true)
+        #expect(try world.restore(.revision(4)) == state && world.warnings.isEmpty)
+    }
+
+    @Test(arguments: [false, true]) func theFirstOfferHasAllKeysAndNamesTheUsers(writesOn: Bool) throws {
+        let world = try BackupWorld()
+        for path in try play(in: world, .new, reverts: true, writesOn: writesOn) {
+            if !writesOn || !path.contains("/changes-") { world.store.contents.withLock { $0.objects[path] = nil } }
+        }
+        let revision = world.cluster.head.revision
+        let refusal = #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        let flags = try #require(refusal?.candidates.first?.flags)
+        #expect(flags.hasSuffix("--revision \(revision) --accept-older-users"))
+        let name = flags.firstMatch(of: /--history (\S+)/).map { String($0.1) }
+        #expect(
+            try world.restore(.revision(revision), named: name, acceptingOlderUsers: true).puts == world.cluster.puts)
+        #expect(world.warnings.count == 1)
     }
 
     @Test func theSameUsersStandInForALostMarkAndSnapshot() throws {

@@ -110,6 +110,8 @@ import Testing
         world.changeUsers()
         try world.record(hosts[1 - sick], usersOnly: kind == "mark")
         try world.keepHouse(hosts[1 - sick])
+        // Without a later write the other's users might have been reverted.
+        try world.write(1, with: hosts[1 - sick])
         for _ in 0..<2 {
             world.wait(1000)
             world.put()

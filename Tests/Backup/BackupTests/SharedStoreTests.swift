@@ -19,7 +19,8 @@ import Testing
         private let troublesStore: Bool
         /// The reader gets files without links, as in version 2.
         private let isLinkless: Bool
-        /// Seeds from 2⁴⁰ on play 20 rounds with more faults, and check nearly each.
+        /// Seeds from 2⁴⁰ on play 20 rounds with more faults, and check nearly each. From 2⁴⁸ on, a reverted
+        /// cluster reuses its auth revisions, and snapshots fail.
         private let isHarsh: Bool
         private var hosts: [BackupWorld.Host]
         private var images: [BackupWorld.Image] = []
@@ -31,6 +32,7 @@ import Testing
             (stepsClocks, harmsStore) = (seed % 4 == 2 || seed % 8 == 7, seed % 4 == 3)
             troublesStore = seed % 8 == 1 || seed % 8 == 6
             isHarsh = seed >= 1 << 40
+            world.countsAuthRevisions = seed >= 1 << 48
             hosts = [try world.boot()]
         }
 
@@ -43,13 +45,14 @@ import Testing
                     if harmsStore, random.chance(1, in: 2) { harm() }
                     if random.chance(1, in: 6) { world.changeUsers() }
                 }
+                if world.countsAuthRevisions, random.chance(1, in: 6) { try revertUsers() }
                 for _ in 0..<random.next(below: 3) { world.put() }
                 if random.chance(1, in: 12) { world.changeUsers() }
                 if troublesStore, random.chance(1, in: 6) { trouble() }
                 for host in hosts where random.chance(5, in: 6) {
                     try world.record(
                         host, snapshot: random.chance(1, in: 10), usersOnly: round % 2 == 0,
-                        sending: random.chance(5, in: 6))
+                        sending: random.chance(5, in: 6), hasRoom: hasRoom())
                     // It has just recorded, so what it claims is the cluster's state.
                     if random.chance(1, in: 2) { try keepHouse(host) }
                 }
@@ -102,6 +105,21 @@ import Testing
                 }
                 if harmsStore { harm() }
             }
+        }
+
+        private func hasRoom() -> Bool { !world.countsAuthRevisions || random.chance(4, in: 5) }
+
+        /// The revert undoes no write, so the keys do not show it.
+        private func revertUsers() throws {
+            let before = world.cluster
+            world.changeUsers()
+            for host in hosts where random.chance(2, in: 3) {
+                try world.record(host, usersOnly: random.chance(1, in: 2), hasRoom: hasRoom())
+                if random.chance(1, in: 2) { try keepHouse(host) }
+            }
+            world.wait(Int64(1000 + random.next(below: 40_000)))
+            world.become(before)
+            if random.chance(3, in: 4) { world.changeUsers() }
         }
 
         private func trouble() {
@@ -178,6 +196,13 @@ import Testing
         }
     }
 
+    /// `BACKUP_SEEDS=FIRST-LAST` repeats or extends a run.
+    private static func namedSeeds() throws -> [UInt64]? {
+        guard let text = ProcessInfo.processInfo.environment["BACKUP_SEEDS"] else { return nil }
+        let bounds = try text.split(separator: "-").map { try #require(UInt64($0)) }
+        return try Array(#require(bounds.min())...#require(bounds.max()))
+    }
+
     @Test func aRestoreGivesAStateThatExistedOrRefuses() throws {
         let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
         var total: (restored: Int, refused: Int, claims: Int) = (0, 0, 0)
@@ -189,18 +214,24 @@ import Testing
             3_632_259_659,  // The files in which a history differs from two lost forks are damaged.
             6_000_000_000_345,  // A new history lacks its first file, and begins at the last revision of a lost one.
             6_000_000_000_555,  // A replica has lost a step of its clock.
+            281_474_976_710_709,  // A replica's reverted auth revision selects the users of a later mark.
+            281_474_976_710_717,  // A history begins with a lower auth revision, and reaches the reverted one again.
+            281_474_976_710_764,  // A replica has missed the revert of its users, and their next change.
         ]
-        let harsh = (first..<first + (isSoak ? 200 : 0)).map { $0 + 1 << 40 }
-        for seed in Array(first..<first + (isSoak ? 400 : 8)) + harsh + known {
+        let harsh = (first..<first + (isSoak ? 200 : 0)).flatMap { [$0 + 1 << 40, $0 + 1 << 48] }
+        for seed in try Self.namedSeeds() ?? Array(first..<first + (isSoak ? 400 : 8)) + harsh + known {
             let run: Run = try Run(seed: seed)
             try run.play(rounds: 60)
             #expect(run.faults.isEmpty, "seed \(seed): \(run.faults.joined(separator: "\n"))")
+            // With several reverts in each run, most targets are rightly in doubt.
+            if run.world.countsAuthRevisions { continue }
             total = (
                 total.restored + run.counts.restored, total.refused + run.counts.refused,
                 total.claims + run.counts.claims
             )
         }
         print("shared store: \(total)")
+        guard try Self.namedSeeds() == nil else { return }
         // Reverts leave lasting doubts here. The next test allows no refusal.
         #expect(total.restored * 2 > total.refused && total.claims > 100)
     }

@@ -85,10 +85,14 @@ extension BackupLine {
             return (revision, time, false, damage)
         }
         // An outage in which only the users changed has no revision. The first file after it records its start.
-        if isLinked, let next = chain.first(where: { !had($0, at: moment) }),
-            let outage = try header(next)?.position.outageTime, time <= outage, outage < moment.time
+        if isLinked, case let rest = chain.drop(while: { had($0, at: moment) }),
+            let next = try rest.first.flatMap(header)?.position, time <= next.outageTime, next.outageTime < moment.time
         {
-            isCertain = false
+            // It has hidden no change if the snapshot after the reconnection has the same users.
+            let confirmed = try rest.prefix(3).compactMap(header).first { $0.position.usersCheck == .answered }
+            if next.usersCheck != .reconnected || confirmed?.position.usersChecksum != next.usersChecksum {
+                isCertain = false
+            }
         }
         return (revision, time, isCertain, nil)
     }

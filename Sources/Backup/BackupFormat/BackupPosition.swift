@@ -30,6 +30,12 @@ package enum UsersCheck: UInt64, Sendable {
     case overdue
     /// etcd 3.4 has no auth revision, and has had users or roles.
     case unsupported
+    /// Answered after a reconnection that may hide a revert. Only a snapshot can show that the users are the same.
+    case reconnected
+
+    package var hasAnswer: Bool { self == .answered || self == .reconnected }
+    /// The newest state does not restore.
+    package var isInDoubt: Bool { self == .overdue || self == .reconnected }
 }
 
 /// Tells apart the users and roles of one auth revision, which a cluster counts again after a revert.

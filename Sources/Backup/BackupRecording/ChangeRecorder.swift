@@ -332,7 +332,9 @@ actor ChangeRecorder {
     private func write() throws {
         while try recording?.writeNext(with: writer) != nil {
             if newest != nil { hasBegun = true }
-            if writer.heartbeats.last?.history != history { beat() }
+            // Without the new auth revision in the heartbeat, the loss of the last files would bring old users back.
+            let last = writer.heartbeats.last
+            if last?.history != history || last?.position.users ?? durable.users < durable.users { beat() }
             copy?.wake()
         }
         report()
@@ -343,7 +345,7 @@ actor ChangeRecorder {
         if let answer = probed, answer.revision <= durable.revision {
             (confirmed, probed) = ((answer.time, answer.witnessed), nil)
         }
-        guard snapshot != nil, durable.usersCheck != .overdue, let history, let sufficient else { return }
+        guard snapshot != nil, !durable.usersCheck.isInDoubt, let history, let sufficient else { return }
         let reached: (revision: Int64, instant: ContinuousClock.Instant)? = awaited.flatMap {
             $0.revision <= durable.revision && (users == nil || users == snapshot?.position.users) ? $0 : nil
         }

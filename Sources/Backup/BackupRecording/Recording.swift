@@ -67,7 +67,7 @@ package struct Recording: Sendable {
         seal()
         if let state {
             open.position.usersChecksum = state.usersChecksum
-            if exchange(&doubtsUsers, with: false), open.position.usersCheck == .overdue {
+            if exchange(&doubtsUsers, with: false), open.position.usersCheck == .reconnected {
                 open.position.usersCheck = .answered
             }
         }
@@ -96,14 +96,15 @@ package struct Recording: Sendable {
         let hadUsers = open.position.usersCheck == .unsupported || users.revision > 1
         if let answer, users.isKnown, users < answer { owesMark = true }
         open.position.users = max(answer ?? users, users)
-        let check: UsersCheck = doubtsUsers ? .overdue : .answered
+        let check: UsersCheck = doubtsUsers ? .reconnected : .answered
         record(answer.map { $0.isKnown || !hadUsers } == true ? check : .unsupported, at: time)
     }
 
     /// The cluster has not answered a request for its auth revision.
     package mutating func missUsers(isClusterUp: Bool, at time: Int64) {
         let check: UsersCheck = isClusterUp ? .overdue : .unanswered
-        if check.rawValue > open.position.usersCheck.rawValue { record(check, at: time) }
+        let last = open.position.usersCheck
+        if check.rawValue > last.rawValue || (isClusterUp && last == .reconnected) { record(check, at: time) }
     }
 
     private mutating func record(_ check: UsersCheck, at time: Int64) {
@@ -124,9 +125,8 @@ package struct Recording: Sendable {
         let hasNewUsers = durable.users.isKnown && durable.users < (head.users ?? durable.users)
         // Without a write after the last change of users, a revert of that change leaves no trace in the keys, and
         // another change may have taken its auth revision.
-        let isUnconfirmed = durable.endsWithMark || durable.usersCheck == .overdue
-        doubtsUsers = !hasNewUsers && durable.users.revision > 1 && isUnconfirmed
-        if doubtsUsers { owesMark = true }
+        doubtsUsers =
+            !hasNewUsers && durable.users.revision > 1 && (durable.endsWithMark || durable.usersCheck.isInDoubt)
         if hasNewUsers || doubtsUsers { open.position.usersCheck = .overdue }
         if hasFiles, head.revision > durable.revision || hasNewUsers || doubtsUsers {
             if durable.revision >= durable.outageRevision { open.position.outageTime = max(confirmed, durable.time) }

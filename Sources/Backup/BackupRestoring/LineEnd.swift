@@ -49,6 +49,9 @@ package struct LineEnd {
         file.revision <= revision && moment.map { line.had(file, at: $0) } ?? true
     }
 
+    /// The index in the chain of the last file that has a part of the target's state.
+    var lastFile: Int? { line.chain.lastIndex { includes($0) || $0.holds(revision) } }
+
     /// The lines that no other replaces. A restore needs exactly one.
     /// - Parameter now: the present time, if a backup with a fresh heartbeat is to count as running.
     package static func current(among ends: [LineEnd], now: Int64? = nil) throws -> [LineEnd] {
@@ -66,7 +69,9 @@ package struct LineEnd {
         let isNewer = origin.history > other.line.lastContact || (!other.line.isLinked && line.start > other.line.start)
         let (first, index) = isNewer ? (origin.revision, origin.raftIndex) : (position.revision, position.raftIndex)
         let isAhead = first >= other.line.lastRevision
-        if agreement == nil, isSameCluster(as: other), isAhead, index >= other.position?.raftIndex ?? 0 {
+        if agreement == nil, isSameCluster(as: other), isAhead, index >= other.position?.raftIndex ?? 0,
+            try !beginsWithOtherUsers(than: other)
+        {
             return isRunning && (now ?? 0) - other.line.lastContact < Heartbeat.timeout ? nil : .resumes
         }
         // The cluster is a new one. If the old one or its backup outlived its start, it may be a rehearsal's copy.
@@ -138,16 +143,25 @@ package struct LineEnd {
         return other.time <= max(line.start, min(time + Self.skew, next + Heartbeat.timeout))
     }
 
+    /// Where the line stood at its first mark, or else at its end. Nil if it has no auth revision.
+    private func firstPosition() throws -> BackupPosition? {
+        let first = try line.chain.first { $0.kind == .mark }.flatMap(line.header)?.position ?? position
+        return first?.users.isKnown == true ? first : nil
+    }
+
+    /// One cluster never lowers its auth revision, and has one set of users for each.
+    private func beginsWithOtherUsers(than other: LineEnd) throws -> Bool {
+        guard let first = try firstPosition(), let theirs = other.position else { return false }
+        return first.users < theirs.users || theirs.contradictsUsers(of: first)
+    }
+
     /// Whether the cluster had a lower auth revision after the other's end. A revert can undo a change of users alone.
     private func hasOlderUsers(after other: LineEnd) throws -> Bool {
         guard let ours = position, let theirs = other.position?.users, ours.users.isKnown else { return false }
-        if beganAfter(other) {
-            let first = try line.chain.first.flatMap(line.header)?.position.users ?? ours.users
-            if (first.isKnown ? first : ours.users) < theirs { return true }
-        }
+        if beganAfter(other), try min(ours.users, firstPosition()?.users ?? ours.users) < theirs { return true }
         let isLater = line.confirmedTime > other.line.confirmedTime + Heartbeat.timeout
         let hasNext = line.chain.file(holding: other.line.lastRevision + 1) != nil
-        if ours.users < theirs { return (isLater || hasNext) && ours.usersCheck == .answered }
+        if ours.users < theirs { return (isLater || hasNext) && ours.usersCheck.hasAnswer }
         return try hasUndone(theirs, of: LineEnd(other.line))
     }
 
@@ -155,26 +169,17 @@ package struct LineEnd {
     func hasUndone(_ theirs: UsersVersion, of other: LineEnd) throws -> Bool {
         guard let next = line.chain.file(holding: other.revision + 1) else { return false }
         // If the next file is damaged, an earlier one must have the other's users.
-        guard try line.header(next) != nil else {
+        guard let first = try line.header(next)?.position else {
             let before = try line.chain.prefix { $0 != next }.suffix(2).compactMap(line.header)
             return !before.contains { theirs <= $0.position.users }
         }
-        // The auth revision of a line never falls, so its first answer from there on decides.
-        for file in line.chain.drop(while: { $0 != next }) {
-            guard let first = try line.header(file)?.position else { continue }
-            guard first.users < theirs, first.usersCheck != .unsupported else { return false }
-            guard first.usersCheck == .answered else { continue }
-            guard first.users.isKnown else { return false }
-            let files = other.line.chain.filter(other.includes)
-            if first.time > files.last?.time ?? other.line.endTime { return true }
-            // A writer whose watch lags also has newer users at a lower revision, but not in a snapshot.
-            let marked = try files.reversed().first { try other.line.state(in: $0) != nil }
-            let taken = try other.line.snapshots.last(where: other.includes).flatMap(other.line.header)?.position.users
-            return try [marked.flatMap(other.line.state(in:))?.users, taken].contains {
-                first.users < $0 ?? first.users
-            }
-        }
-        return false
+        guard first.usersCheck.hasAnswer, first.users.isKnown, first.users < theirs else { return false }
+        let files = other.line.chain.filter(other.includes)
+        if first.time > files.last?.time ?? other.line.endTime { return true }
+        // A writer whose watch lags also has newer users at a lower revision, but not in a snapshot.
+        let marked = try files.reversed().first { try other.line.state(in: $0) != nil }
+        let taken = try other.line.snapshots.last(where: other.includes).flatMap(other.line.header)?.position.users
+        return try [marked.flatMap(other.line.state(in:))?.users, taken].contains { first.users < $0 ?? first.users }
     }
 
     /// Within one history: whether all files that only this line has were written after the other's end.

@@ -27,14 +27,17 @@ extension RestoreChoice {
             guard let state = try Self.mark(of: wanted, in: replica) else { continue }
             (point.users, found, lender) = (state, wanted, replica)
         }
-        let written = try head.line.chain.file(holding: head.revision).flatMap(head.line.header)?.position.users
-        if found < max(wanted, written ?? wanted) { return "they changed, and no snapshot has those of the target" }
+        let loss = "they changed, and no snapshot has those of the target"
+        if found < wanted { return loss }
         let hasLostMark = unusable != nil || later.contains(where: line.afterLostMarks.contains)
-        if hasLostMark || !lender.line.isSame(as: head.line) {
+        if hasLostMark || ![line, lender.line].allSatisfy(head.line.isSame) {
             if let doubt = try checkStandIn(&point, at: found, from: lender) { return doubt }
         }
+        // A backup that catches up asks for the auth revision long after the write, so a replica may know better.
+        let written = try head.line.chain.file(holding: head.revision).flatMap(head.line.header)?.position.users
+        if found < written ?? found, try !isConfirmed(point, by: { $0.revision == head.revision }) { return loss }
         if let lost = historyWithOtherUsers { return "\(lost) had others, and its files are missing" }
-        if let doubt = try Self.unconfirmed(found, of: point, in: head) { return doubt }
+        if let doubt = try unconfirmed(found, of: point, in: head) { return doubt }
 
         let since = point.marked?.time ?? point.snapshot.time
         if let doubt = try Self.lostMark(in: source, unusable: unusable, after: since, found) { return doubt }
@@ -57,7 +60,7 @@ extension RestoreChoice {
         let count = marks.count(where: end.includes)
         // After a reconnection in doubt, the same auth revision may stand for other users.
         let ahead = try marks.dropFirst(count).prefix(2).prefix {
-            try end.line.header($0)?.position.usersCheck ?? .overdue != .overdue
+            try end.line.header($0)?.position.usersCheck ?? .reconnected != .reconnected
         }
         return try (marks.prefix(count).suffix(2).reversed() + ahead).compactMap(end.line.state(in:))
             .first { $0.users == version }
@@ -82,8 +85,8 @@ extension RestoreChoice {
             if files.dropFirst(included).contains(where: line.afterLostMarks.contains) { return conflict }
             let marks = try files.filter { $0.kind == .mark }.suffix(4).compactMap(line.state(in:))
             guard let own = marks.last(where: { $0.usersChecksum == checksum }) else { return conflict }
-            // Members of etcd 3.4 each hash a password with their own salt, so a replica's later mark may differ too.
-            guard checksum == recorded[0], own.time > used?.time ?? 0 else { continue }
+            // A later mark may differ too: the members of etcd 3.4 each hash a password with their own salt.
+            guard checksum == recorded[0] else { continue }
             guard head.includes(own.snapshot(nil)) else { return conflict }
             point.users = own
         }
@@ -93,11 +96,12 @@ extension RestoreChoice {
             last.revision < head.revision, version.revision > 1, head.position?.origin.history != 0
         {
             let next = try lender.line.chain.file(holding: last.revision + 1).flatMap(lender.line.header)?.position
-            guard let next, next.users == version || next.outageRevision <= last.revision else {
+            let isSure = next.map { $0.users == version || $0.outageRevision <= last.revision } ?? false
+            guard isSure, try next?.usersCheck == .answered || Self.nextMarkConfirms(point, in: lender) else {
                 return "only \(lender.line.path) has them, from before revision \(last.revision + 1)"
             }
         }
-        return try Self.unconfirmed(version, of: point, in: lender)
+        return try unconfirmed(version, of: point, in: lender)
     }
 
     /// A later history of which only the heartbeat is left, and which has the target's revision with other users.
@@ -148,25 +152,41 @@ extension RestoreChoice {
     }
 
     /// If a line had no answer about the users at the target, its next answer or snapshot must show no change.
-    private static func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: LineEnd) throws -> String? {
-        let start = end.line.chain.lastIndex { end.includes($0) || $0.holds(end.revision) } ?? 0
-        func doubt(_ reason: String) throws -> String? { try nextMarkConfirms(point, in: end) ? nil : reason }
-        let silence = "the cluster did not answer whether they had changed"
-        var missed: [BackupPosition] = []
-        for file in end.line.chain[start...] {
+    private func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: LineEnd) throws -> String? {
+        var (missed, answer): ([BackupPosition], BackupPosition?) = ([], nil)
+        for file in end.line.chain[(end.lastFile ?? 0)...] {
+            // A snapshot that stands in for its mark has no checksum of the users.
+            if file.kind == .snapshot, missed.last?.usersCheck == .reconnected { continue }
             guard let position = try end.line.header(file)?.position else { continue }
-            switch position.usersCheck {
-            case .answered:
-                if missed.contains(where: position.contradictsUsers) {
-                    return try doubt("they differed after a reconnection")
-                }
-                return try missed.isEmpty || position.users <= users ? nil : doubt(silence)
-            case .unanswered, .overdue: missed.append(position)
-            case .unsupported: return try doubt("etcd 3.4 does not report their changes")
+            if position.usersCheck == .unsupported {
+                return try Self.nextMarkConfirms(point, in: end) ? nil : "etcd 3.4 does not report their changes"
             }
+            guard position.usersCheck != .answered else {
+                answer = position
+                break
+            }
+            missed.append(position)
         }
         // A cluster that is lost takes its last changes of users with it, like its last writes.
-        return try missed.contains { $0.usersCheck == .overdue } ? doubt(silence) : nil
+        let isSame =
+            answer.map { $0.users <= users && !missed.contains(where: $0.contradictsUsers) }
+            ?? !missed.contains(where: \.usersCheck.isInDoubt)
+        guard let first = missed.first, !isSame, try !Self.nextMarkConfirms(point, in: end) else { return nil }
+        guard first.usersCheck == .reconnected else { return "the cluster did not answer whether they had changed" }
+        let hasWitness = try isConfirmed(point) {
+            $0.revision > first.outageRevision || ($0.revision == end.revision && $0.line.confirmedTime > first.time)
+        }
+        return hasWitness ? nil : "no snapshot has confirmed them since the backup reconnected"
+    }
+
+    /// Whether one of some replicas has the same users at the target, and no doubt about them.
+    private func isConfirmed(_ point: RestoredPoint, by isWitness: (LineEnd) -> Bool) throws -> Bool {
+        guard let used = try Self.markOfUsers(of: point) else { return false }
+        return try replicas.filter(isWitness).contains { end in
+            let position = try end.lastFile.flatMap { try end.line.header(end.line.chain[$0]) }?.position
+            return position?.usersCheck == .answered && position?.users == used.users
+                && position?.usersChecksum == used.usersChecksum
+        }
     }
 
     /// Whether the first snapshot after the target still had the same users; of etcd 3.4, the same auth revision.

@@ -1,4 +1,6 @@
 import Foundation
+import MartletBackupFormat
+import MartletBackupStores
 import MartletClient
 import TestSupport
 import Testing
@@ -28,6 +30,24 @@ import Testing
             let secret = try await shell(
                 "martletctl --user=a:secret backup get \(path) a --revision 9 --password secret")
             #expect(secret.errorText.contains("--user a backup get") && !secret.errorText.contains("secret"))
+        }
+    }
+
+    @Test func theLossOfTheLastFilesAfterAKillBringsNoUserBack() async throws {
+        try await withMember { server, path in
+            _ = try await server.ctl("user add gone --no-password")
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await eventually { try await backup.metric("verified_age_seconds") < 60 }
+            let store = BackupLocation(directory: path).store
+            let earlier = try store.list()
+            _ = try await server.ctl("user delete gone")
+            try await eventually { try files("snapshot-", in: path).count == 2 }
+            await backup.kill()
+            for file in try store.list() where BackupName.parse(path: file) != nil && !earlier.contains(file) {
+                try store.remove(file)
+            }
+            let refusal = try await utl(["backup", "restore", "--data-dir", path + "-restored", path])
+            #expect(refusal.status == 1 && refusal.errorText.contains("--accept-older-users"))
         }
     }
 

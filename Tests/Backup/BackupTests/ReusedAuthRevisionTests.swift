@@ -162,6 +162,62 @@ import Testing
         #expect(try world.restore(.newest) == world.cluster.state)
     }
 
+    @Test(arguments: [false, true]) func aReplicaThatKeptRunningEndsTheDoubt(isIdle: Bool) throws {
+        let world = try BackupWorld()
+        let (host, other) = (try world.boot(), try world.boot())
+        world.changeUsers()
+        world.put()
+        for each in [host, other] {
+            try world.record(each)
+            try world.keepHouse(each)
+        }
+        try world.start(host)
+        try world.record(host, hasRoom: false)
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        try world.record(other)
+        if !isIdle {
+            try world.write(1, with: other)
+            world.put()
+        }
+        try world.record(host, hasRoom: false)
+        #expect(try world.restore(.newest) == world.cluster.state && world.warnings.isEmpty)
+    }
+
+    @Test(arguments: [false, true]) func aTimeWhileAnIdleClusterWasUnreachableRestores(reverts: Bool) throws {
+        let world = try BackupWorld()
+        let host = try world.boot()
+        world.countsAuthRevisions = true
+        try world.write(2, with: host)
+        let before = world.cluster
+        world.changeUsers()
+        try world.record(host)
+        let (time, state) = (world.now + 3000, world.cluster.state)
+        try world.start(host)
+        if reverts {
+            world.become(before)
+            world.changeUsers()
+        }
+        world.wait(6000)
+        try world.record(host)
+        world.changeUsers()
+        try world.record(host)
+        #expect((try? world.restore(.time(time))) == (reverts ? nil : state))
+    }
+
+    @Test func aWriterThatCatchesUpHidesNoUsersOfAReplica() throws {
+        let world = try BackupWorld()
+        let (host, other) = (try world.boot(), try world.boot())
+        world.changeUsers()
+        try world.write(2, with: host)
+        try world.start(host)
+        try world.write(2, with: other)
+        let state = world.cluster.state
+        world.changeUsers()
+        try world.write(1, with: other)
+        try world.write(1, with: host)
+        #expect(try world.restore(.revision(5)) == state && world.warnings.isEmpty)
+    }
+
     @Test func anotherMembersSaltCausesNoRefusal() throws {
         let world = try BackupWorld()
         let host = try world.boot()

@@ -217,6 +217,11 @@ import Testing
             281_474_976_710_709,  // A replica's reverted auth revision selects the users of a later mark.
             281_474_976_710_717,  // A history begins with a lower auth revision, and reaches the reverted one again.
             281_474_976_710_764,  // A replica has missed the revert of its users, and their next change.
+            281_474_976_712_355,  // A replica's snapshot gets the mark before a lost one.
+            281_474_976_713_882,  // A replica's clock is ahead, so its reverted users seem the later ones.
+            281_474_976_721_050,  // A replica doubts its users at its next write.
+            281_474_976_730_899,  // The mark that would show other users is lost, and its snapshot is there.
+            281_474_976_730_921,  // A replica confirms other users than those of a writer that catches up.
         ]
         let harsh = (first..<first + (isSoak ? 200 : 0)).flatMap { [$0 + 1 << 40, $0 + 1 << 48] }
         for seed in try Self.namedSeeds() ?? Array(first..<first + (isSoak ? 400 : 8)) + harsh + known {

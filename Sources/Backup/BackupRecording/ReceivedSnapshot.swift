@@ -67,6 +67,7 @@ package final class ReceivedSnapshot: Sendable {
         var result = position
         if let end = try previous.lastPosition(), end.clusterID == position.clusterID, end.revision <= own.revision,
             end.raftIndex <= own.raftIndex, own.restoredRevision < end.revision, end.users <= position.users,
+            !end.contradictsUsers(of: position),
             try Ancestry(of: file.path, from: previous, interrupt: interrupt).isProven
         {
             let assumed = BackupOrigin(history: previous.start, revision: own.revision, raftIndex: own.raftIndex)

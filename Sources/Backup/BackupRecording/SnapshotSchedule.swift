@@ -1,5 +1,6 @@
 internal import Base
 internal import MartletBackupFormat
+internal import MartletBackupRestoring
 internal import MartletOperations
 internal import Platform
 internal import Synchronization
@@ -159,12 +160,13 @@ struct SnapshotSchedule: Sendable {
         // A snapshot ahead of the changes could hold revisions that the cluster loses, and the history goes on without.
         try await waitUntilDurable(revision)
         (position.revision, position.checksums, position.users) = (revision, [], users)
+        let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
+        position.usersChecksum = state.usersChecksum
         if await recorder.snapshot == nil, position.origin.history == history {
             position = try await addingAncestry(of: file, to: position)
             await recorder.inherit(from: position)
         }
         (position.time, position.runTime, position.steps) = arrival
-        let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
         let link: ChainLink = try await recorder.mark((file.tail, arrival.time), with: state, asking: source)
         (position.chain, position.usersCheck) = (link.after, await recorder.durable.usersCheck)
         var header: BackupHeader = BackupHeader(

@@ -28,8 +28,11 @@ package struct Ancestry {
     private let fork: Int64?
     /// The keys that must have existed at the history's end, with their last writes in the database and the history.
     private var survivors: [DatabaseFile.Digest: (ours: Write, theirs: Write?)] = [:]
+    /// The history's last writes of its other keys.
+    private var vanished: [DatabaseFile.Digest: Write] = [:]
     private var firstConflict: Int64 = .max
     private var firstSharedPut: Int64 = .max
+    private var lastSharedPut: Int64 = 0
     private var hasKeys: Bool = false
     /// A snapshot of the history and all changes after it were readable.
     private var isComplete: Bool = false
@@ -40,8 +43,12 @@ package struct Ancestry {
     /// Both have a put with the same revision, key and value. Equal create revisions would not do: the clients of an
     /// emptied cluster create their keys in the same order again.
     package var isRelated: Bool { !isContradicted && firstSharedPut < firstConflict }
-    /// Enough for a removal: no damaged file can hide a contradiction.
-    package var isProven: Bool { isComplete && (isRelated || (isEmpty && !isContradicted)) }
+    /// Enough for a removal: no damaged file can hide a contradiction, and the database has the history's newest keys.
+    /// A cluster that was reverted to the last shared put would lack them.
+    package var isProven: Bool {
+        isComplete && (isRelated || (isEmpty && !isContradicted))
+            && !vanished.values.contains { $0.created > 0 && $0.revision.main > lastSharedPut }
+    }
 
     /// Needs disk space next to `path` for one of the history's snapshots.
     /// - Parameter fork: for a restored cluster, the revision after which its writes may differ.
@@ -88,9 +95,13 @@ package struct Ancestry {
         if !ours.isEmpty, !row.isEmpty, ours != row { firstConflict = min(firstConflict, revision.main) }
         guard let (key, write) = Self.decode(row, at: revision) else { return }
         if survivors[key]?.theirs.map({ $0.revision < revision }) ?? true { survivors[key]?.theirs = write }
+        if fork == nil, survivors[key] == nil, vanished[key].map({ $0.revision < revision }) ?? true {
+            vanished[key] = write
+        }
         guard write.created > 0 else { return }
         hasKeys = true
-        if ours == row { firstSharedPut = min(firstSharedPut, revision.main) }
+        guard ours == row else { return }
+        (firstSharedPut, lastSharedPut) = (min(firstSharedPut, revision.main), max(lastSharedPut, revision.main))
     }
 
     private static func decode(_ row: [UInt8], at revision: Revision) -> (key: DatabaseFile.Digest, write: Write)? {

@@ -63,7 +63,7 @@ package struct FormerHistories {
                 throw OperationError("a backup is still writing to \(line.name); nothing was removed")
             }
             let isSelected = isNamed || line.lastContact < horizon
-            let doubt = try doubt(that: successors, replace: end, comparingKeys: isSelected && !force)
+            let doubt = try Self.doubt(that: successors, replace: end)
             // Restores need this history up to a successor's snapshot, if the cluster was idle until then. A
             // successor with a shorter `--keep` has expired that snapshot.
             let hasExpired = successors.map(\.line).contains { other in
@@ -101,25 +101,16 @@ package struct FormerHistories {
         }
     }
 
-    /// Whether the newest state is of the same cluster as `old`, although the revisions that both had have expired.
-    private func keysProve(that head: LineEnd, continues old: LineEnd) throws -> Bool {
-        guard let succession = try head.succession(of: old), succession != .branches else { return false }
-        return try BackupRestore.withTemporaryDatabase { path in
-            do { try BackupRestore.extract(newest.line.open(newest.snapshot), to: path, {}) } catch is BackupDamage {
-                return false
-            }
-            return try Ancestry(of: path, from: old.line, interrupt: {}).isProven
-        }
-    }
-
     /// - Parameter successors: the newest state first.
-    private func doubt(that successors: [LineEnd], replace old: LineEnd, comparingKeys: Bool) throws -> String? {
-        let replica = try successors.first {
-            try $0.revision >= old.revision && $0.isReplica(of: old)
-                && (old.revision == 1 || $0.agrees(with: old, at: old.revision) == true)
+    private static func doubt(that successors: [LineEnd], replace old: LineEnd) throws -> String? {
+        let next = try successors.first {
+            let isReplica = try $0.revision >= old.revision && $0.isReplica(of: old)
+            if isReplica, try old.revision == 1 || $0.agrees(with: old, at: old.revision) == true { return true }
+            // The revisions that both had may have expired. Common keys would not do: a twin can have those too.
+            return try (isReplica || $0.succession(of: old) == .resumes)
+                && ($0.hasPredecessor(old) || $0.isTied(to: old))
         }
-        let next = replica ?? successors[0]
-        guard try replica != nil || (comparingKeys && keysProve(that: next, continues: old)) else {
+        guard let next else {
             return "has revision \(old.revision), and no history that stays is known to have the same writes"
         }
         if try RestoreChoice.users(at: next) < RestoreChoice.users(at: old) { return "has the newest users and roles" }

@@ -1,5 +1,7 @@
 import Foundation
+import MartletBackupFormat
 import MartletBackupRecording
+import MartletBackupStores
 import MartletClient
 import TestSupport
 import Testing
@@ -38,6 +40,9 @@ import Testing
     @Test(arguments: [
         ("abc", false, "", true),
         ("abcx", false, "b", true),
+        ("azbc", false, "", true),
+        // The newest key is gone, as after a revert.
+        ("abcz", false, "", false),
         // Twins: with other keys, and with the same first key.
         ("abc", true, "wxy", false),
         ("abc", true, "a", false),
@@ -81,6 +86,28 @@ import Testing
             backup.child.signal(.terminate)
             _ = await backup.child.waitForEnd()
             try await expectNewest(isTwin ? nil : "x", in: path)
+            for (keep, left) in [("1h", 2), ("0s", isTwin ? 2 : 1)] {
+                try await shell("martletctl backup prune \(path) --yes --keep \(keep)").succeeded()
+                let listed = try BackupLocation(directory: path).lines()
+                #expect(listed.count == left)
+            }
+        }
+    }
+
+    /// Both clusters have the put of `a`, and no write that contradicts the other.
+    @Test(arguments: ["", "user add mallory --no-password"]) func aTwinIsToldByItsUsers(command: String) async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            _ = try await server.ctl("user add alice --no-password")
+            try await backUp("abc", of: server, in: path)
+            try await empty(&server)
+            if !command.isEmpty { _ = try await server.ctl(command) }
+            try await put("add", into: server)
+            _ = try await server.ctl("del d")
+            try await backUp(Self.many, of: server, in: path)
+            try await expectNewest(nil, in: path)
+            var retention = Retention()
+            _ = try retention.removeExpired(in: BackupWriter(path), time: .max, runTime: .max)
+            #expect(try files("snapshot-", in: path).count == 2)
         }
     }
 
@@ -159,15 +186,18 @@ import Testing
         }
     }
 
-    @Test(arguments: [false, true]) func pruneByAgeRemovesAFormerHostButNoLostCluster(isEmptied: Bool) async throws {
+    /// A twin can have a put in common with its original, so that proves too little for a removal.
+    @Test(arguments: [false, true]) func pruneKeepsAHistoryThatOnlyItsKeysRelate(isTwin: Bool) async throws {
         try await withMember(arguments: Self.quick) { server, path in
             try await backUp("abc", of: server, in: path + "-old", to: path)
-            if isEmptied { try await empty(&server) }
-            try await backUp(Self.many, of: server, in: path + "-new", to: path)
-            for (keep, left) in [("1h", 2), ("0s", isEmptied ? 2 : 1)] {
-                try await shell("martletctl backup prune \(path) --yes --keep \(keep)").succeeded()
-                #expect(try files("snapshot-", in: path).count == left)
+            if isTwin {
+                try await empty(&server)
+                try await put("add", into: server)
+                _ = try await server.ctl("del d")
             }
+            try await backUp(Self.many, of: server, in: path + "-new", to: path)
+            try await shell("martletctl backup prune \(path) --yes --keep 0s").succeeded()
+            #expect(try files("snapshot-", in: path).count == 2)
         }
     }
 }

@@ -15,9 +15,9 @@ extension BackupFile {
         try file.finish(with: header)
     }
 
-    /// A file whose header is written last.
+    /// A backup file that is being written. Its header comes last, when the size of the content is known.
     package final class Unfinished {
-        /// A large file is synced in steps: one large sync would delay those of the changes.
+        /// A snapshot is synced after this many bytes: one large sync at its end would delay those of the change files.
         private static let syncBytes: Int64 = 8 << 20
 
         private let file: any DiskFile
@@ -59,10 +59,10 @@ extension BackupFile {
     }
 }
 
-/// One sync at a time, while the writer goes on.
+/// Syncs a file on another thread while it is being written. At most one sync is in flight.
 private final class BackgroundSync: Sendable {
     private let queue: DispatchQueue = DispatchQueue(label: "sync")
-    /// The kernel reports a failure once.
+    /// The error of a sync is kept here, because the kernel reports it only once.
     private let failure: Mutex<DiskError?> = Mutex(nil)
 
     func begin(_ file: any DiskFile) throws(DiskError) {

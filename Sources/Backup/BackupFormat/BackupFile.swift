@@ -28,8 +28,8 @@ package struct BackupFile {
         }
     }
 
-    /// Passes the content to `take` in pieces. It can be read once.
-    /// - Throws: `BackupDamage`, at the latest behind the last piece; and what `take` throws.
+    /// Passes the uncompressed content to `take` in pieces. Call it only once.
+    /// - Throws: `BackupDamage`, possibly only after the last piece; and what `take` throws.
     package func read(_ take: ([UInt8]) throws -> Void) throws {
         var left: Int64 = header.contentBytes
         var refusal: (any Error)?
@@ -47,7 +47,7 @@ package struct BackupFile {
                 }
             }
         } catch {
-            // A full disk at the taker is no fault of this file.
+            // An error of `take`, such as a full disk, must not be reported as damage of this file.
             throw refusal ?? error
         }
         guard left == 0 else { throw damage("it is cut short") }

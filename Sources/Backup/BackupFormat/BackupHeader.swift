@@ -7,7 +7,7 @@ package struct BackupDamage: Error, CustomStringConvertible {
     package let path: String
     package let reason: String
     package let isMissing: Bool
-    /// The store does not let this reader have it, so it may be sound.
+    /// The store has denied access to the file, so the file itself may be intact.
     package let isDenied: Bool
 
     package init(path: String, reason: String, isMissing: Bool = false, isDenied: Bool = false) {
@@ -17,7 +17,7 @@ package struct BackupDamage: Error, CustomStringConvertible {
     package var description: String { "\(path) cannot be used: \(reason)" }
 }
 
-/// What `AuthStatus` answers: it differs after each change of users or roles.
+/// The response to `AuthStatus`. Each change of users, roles or passwords raises it.
 package struct UsersVersion: Comparable, Sendable {
     package var revision: UInt64
     package var isEnabled: Bool
@@ -27,7 +27,7 @@ package struct UsersVersion: Comparable, Sendable {
         self.isEnabled = isEnabled
     }
 
-    /// False for etcd 3.4, and in the changes and marks of 0.3.0.
+    /// False without an auth revision: etcd 3.4 has none, and 0.3.0 recorded it only in snapshots.
     package var isKnown: Bool { revision > 0 }
     /// `auth enable` is the only change that does not raise the auth revision.
     var ordinal: UInt64 { revision << 1 | (isEnabled ? 1 : 0) }
@@ -39,28 +39,28 @@ package struct UsersVersion: Comparable, Sendable {
 package struct BackupHeader: Equatable, Sendable {
     /// A snapshot's header is padded to this length, so that it can be filled in after the content is written.
     package static let snapshotBytes: Int = 256
-    /// This many bytes of a file show the header's length.
+    /// A reader needs this many bytes of a file to learn the length of its header.
     static let leastBytes: Int = 16
     private static let version: UInt8 = 3
     private static let skippable: [UInt8] = [0x5B, 0x2A, 0x4D, 0x18]
-    /// Deflate, an extra field, no time, Unix.
+    /// The start of a gzip header: deflate, an extra field, no modification time, Unix.
     private static let gzip: [UInt8] = [0x1F, 0x8B, 8, 4, 0, 0, 0, 0, 0, 3]
     private static let mark: [UInt8] = Array("MB".utf8)
-    /// The end of the year 9999, beyond which a time has no name.
+    /// The end of the year 9999, in milliseconds since 1970. File names cannot hold a later time.
     static let timeLimit: Int64 = 253_402_300_800_000
 
     package var kind: BackupName.Kind
-    /// The time in the name of its history.
+    /// The start time of the file's history, which is also the name of its directory.
     package var history: Int64
     package var firstRevision: Int64
-    /// At its end.
+    /// The state of the history after this file.
     package var position: BackupPosition
     package var contentBytes: Int64
-    /// Links the file to the last file of changes, if marks or steps lie between them; otherwise 0.
+    /// The chain checksum after the last change file, if mark or clock-step files have followed that; otherwise 0.
     package var changesBefore: UInt64 = 0
-    /// The chain checksum before it; nil before version 3.
+    /// The chain checksum before this file; nil in formats 1 and 2.
     package var chainBefore: UInt64?
-    /// Of a step: the time that the clock would have shown.
+    /// In a clock-step file: the time that the clock would have shown without the step.
     package var steppedFrom: Int64 = 0
 
     package init(
@@ -86,7 +86,7 @@ package struct BackupHeader: Equatable, Sendable {
             Wire.appendVarintField(field, number, to: &fields)
         }
         if kind == .snapshot {
-            // Bytes of one field cannot fill every gap, because their length takes one byte or two.
+            // One padding field cannot fill every gap, because its length prefix takes one byte or two.
             while case let room = Self.snapshotBytes - 12 - fields.count, room > 0 {
                 Wire.appendBytesField(15, [UInt8](repeating: 0, count: (room > 120 ? 100 : room) - 2), to: &fields)
             }
@@ -100,7 +100,7 @@ package struct BackupHeader: Equatable, Sendable {
         return bytes
     }
 
-    /// - Parameter start: `leastBytes` of a file.
+    /// - Parameter start: the first `leastBytes` bytes of a file.
     /// - Throws: `MalformedBytes`.
     static func length(of start: [UInt8]) throws -> Int {
         guard start.count >= leastBytes else { throw MalformedBytes.cutShort }
@@ -111,7 +111,7 @@ package struct BackupHeader: Equatable, Sendable {
         return 8 + (Int(start[4]) | Int(start[5]) << 8)
     }
 
-    /// - Parameter bytes: the beginning of the file, which may go on behind the header.
+    /// - Parameter bytes: the start of the file, with at least the whole header.
     package init(decoding bytes: [UInt8], path: String) throws(BackupDamage) {
         func damage(_ reason: String) -> BackupDamage { BackupDamage(path: path, reason: reason) }
         let end: Int

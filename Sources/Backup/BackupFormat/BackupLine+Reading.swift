@@ -1,6 +1,6 @@
-// What needs the files of a line, and not only their names.
+// The queries of a timeline that open its files. All others need only the file names.
 extension BackupLine {
-    /// From the header of the last file, or else from the heartbeat or the file before. Nil if none can be read.
+    /// The timeline's end, from its last file, else its heartbeat, else the file before. Nil if none is readable.
     package func lastPosition() throws -> BackupPosition? {
         try (chain.last ?? snapshots.last).flatMap(header)?.position ?? heartbeats.last?.position
             ?? chain.dropLast().last.flatMap(header)?.position
@@ -11,14 +11,14 @@ extension BackupLine {
         do { return try open(name).header } catch is BackupDamage { return nil }
     }
 
-    /// Nil if the mark is missing, damaged or empty.
+    /// The users and leases in a mark file. Nil if the file is missing, damaged or empty.
     package func state(in mark: BackupName) throws -> MarkedState? {
         do { return mark.kind == .mark ? try MarkedState(reading: open(mark)) : nil } catch is BackupDamage {
             return nil
         }
     }
 
-    /// Opens a file, and checks that it is what its name and its place say.
+    /// Opens a file, and checks that its header matches its name and its directory.
     package func open(_ name: BackupName) throws -> BackupFile {
         if location.skipsEncrypted, storedPath(of: name).hasSuffix(BackupName.encrypted) {
             throw BackupDamage(path: path(of: name), reason: "it is encrypted", isDenied: true)
@@ -30,8 +30,8 @@ extension BackupLine {
         return file
     }
 
-    /// Passes the files of changes behind `revision` to `take`, until that returns false or the line ends.
-    /// - Throws: `BackupDamage`, also at a gap.
+    /// Passes the change files after `revision` to `take`, until that returns false or the timeline ends.
+    /// - Throws: `BackupDamage`, also if a change file is missing.
     package mutating func forEachFile(after revision: Int64, take: (BackupFile) throws -> Bool) throws {
         let end: Int64 = lastRevision
         var (reached, rest): (Int64, ArraySlice<BackupName>) = (revision, changes(after: revision)[...])
@@ -45,7 +45,7 @@ extension BackupLine {
                 guard let other = rest.first, other != name else { throw damage }
                 continue
             }
-            // Formats 1 and 2 have no links, so only their checksums can show a fork.
+            // Formats 1 and 2 have no chain checksum, so only the checksums of their revisions can show a fork.
             guard previous?.agrees(with: file.header.position) != false else {
                 throw file.damage("it does not continue the file before it")
             }
@@ -54,7 +54,7 @@ extension BackupLine {
         }
     }
 
-    /// The same line from a new listing, since a running backup may have merged its files.
+    /// The same timeline from a new listing, since a running backup may have merged its change files.
     private func listedAgain() throws -> BackupLine {
         let last = chain.last { $0.kind == .changes }
         return try location.lines().last { line in
@@ -63,7 +63,7 @@ extension BackupLine {
         } ?? self
     }
 
-    /// Where it stood when a revision had arrived. Nil if it lacks that, or the file cannot be read.
+    /// The history's state just after a revision. Nil if the timeline lacks that revision, or its file is unreadable.
     package func position(at revision: Int64) throws -> BackupPosition? {
         guard let index = chain.index(reaching: revision), chain[index].firstRevision <= revision else { return nil }
         do {
@@ -85,8 +85,8 @@ extension BackupLine {
         }
     }
 
-    /// The checksums of the last writes up to a revision; none if they are unknown. Later headers repeat those of a
-    /// damaged file.
+    /// The checksums of the last writes up to a revision; empty if unknown. If their change file is damaged, they come
+    /// from a later header, which repeats them.
     package func checksums(upTo revision: Int64) throws -> [UInt32] {
         if let position = try position(at: revision) { return position.checksums }
         let rest = chain.drop { $0.revision < revision }.prefix { $0.revision - revision < ChangeBatch.overlap }

@@ -1,6 +1,6 @@
-// Between two steps of the clock the times of a line ascend. Such a period has the number of steps before it.
+// Time lookups for point-in-time recovery. Clock steps divide a timeline into periods, in which times only ascend.
 extension BackupLine {
-    /// A time, as the clock read it in one period.
+    /// A clock reading, and the number of clock steps before it.
     package struct Moment {
         package let time: Int64
         package let period: Int
@@ -16,14 +16,14 @@ extension BackupLine {
         return chain.prefix { $0 != file }.count { $0.kind == .step }
     }
 
-    /// The clock's first reading that the names show.
+    /// The earliest time in the names of the timeline's files.
     package var firstTime: Int64 {
         let first: Int64? = isLinked ? chain.first.map { $0.kind == .step ? $0.steppedFrom : $0.time } : nil
         let times: [Int64?] = [first, snapshots.first { period(of: $0) == 0 }?.time, steps.first?.from]
         return times.compactMap(\.self).min() ?? start
     }
 
-    /// The clock's reading when the backup received the last of it; without links, as far as its files can be read.
+    /// When the backup received the timeline's last file. In formats 1 and 2, only readable files count.
     package var endTime: Int64 {
         if isLinked, let last = chain.last, last.kind != .snapshot { return last.time }
         let newest: BackupName? = chain.last { $0.kind == .changes && $0.revision > steps.last?.revision ?? 0 }
@@ -34,7 +34,7 @@ extension BackupLine {
         return times.compactMap(\.self).max() ?? 0
     }
 
-    /// The last time at which the cluster is known to have had the line's last state.
+    /// The last time at which the cluster is known to have had the timeline's newest state.
     package var confirmedTime: Int64 {
         heartbeats.filter { $0.position.chain == chain.last?.link?.after }.map(\.confirmed).reduce(endTime, max)
     }
@@ -42,7 +42,7 @@ extension BackupLine {
     /// The last time at which the backup is known to have reached its cluster.
     package var lastContact: Int64 { max(start, endTime, heartbeats.last?.confirmed ?? 0) }
 
-    /// Those at which the clock has shown `time`: more than one if it was set back. The last period has no end.
+    /// The periods in which the clock has shown `time`: several if it was set back. The last period has no end.
     package func moments(at time: Int64) -> [Moment] {
         (0...steps.count).filter { period in
             (period == 0 ? firstTime : steps[period - 1].to) <= time
@@ -54,8 +54,8 @@ extension BackupLine {
         (period(of: file), file.time) <= (moment.period, moment.time)
     }
 
-    /// The last revision that had arrived at a moment, and the time of the last arrival.
-    /// - Returns: `isCertain` if the backup was following the cluster then; `damage` if the next file is unusable.
+    /// The last revision that the backup had received at a moment, and when it received its last file or write.
+    /// - Returns: `isCertain` if the backup was connected then; `damage` if the next change file is unusable.
     package func state(at moment: Moment) throws -> (
         revision: Int64, time: Int64, isCertain: Bool, damage: BackupDamage?
     ) {
@@ -84,11 +84,11 @@ extension BackupLine {
         } catch let damage as BackupDamage {
             return (revision, time, false, damage)
         }
-        // An outage in which only the users changed has no revision. The first file after it records its start.
+        // If only users changed during an outage, no change file shows it. The next file's header has its start.
         if isLinked, case let rest = chain.drop(while: { had($0, at: moment) }),
             let next = try rest.first.flatMap(header)?.position, time <= next.outageTime, next.outageTime < moment.time
         {
-            // It has hidden no change if the snapshot after the reconnection has the same users.
+            // The outage hides no change of users if the first snapshot after it has the same users.
             let confirmed = try rest.prefix(3).compactMap(header).first { $0.position.usersCheck == .answered }
             if next.usersCheck != .reconnected || confirmed?.position.usersChecksum != next.usersChecksum {
                 isCertain = false

@@ -1,31 +1,31 @@
 internal import Base
 
-/// An unbroken sequence of files of one history, like a timeline of PostgreSQL. A history has several lines where
-/// changes are missing, and where a clone of its directory has forked it. The files of formats 1 and 2 have no links,
-/// and are one line that may have gaps.
+/// A timeline, as in PostgreSQL: the files of one history that follow each other without a gap. A history has several
+/// timelines if change files are missing, or if a cloned or reverted host has forked it. Formats 1 and 2 have no chain
+/// checksum, so their files count as one timeline, which may have gaps.
 package struct BackupLine: Sendable {
-    /// The start of its history.
+    /// The start time of its history, which identifies that history.
     package let start: Int64
     package let location: BackupLocation
-    /// Changes, marks and steps, oldest first. A snapshot stands in for its missing mark.
+    /// The change, mark and clock-step files, oldest first. A snapshot takes the place of its lost mark file.
     package let chain: [BackupName]
-    /// Oldest first.
+    /// The base backups that a restore can start from, oldest first.
     package let snapshots: [BackupName]
     package let steps: [ClockStep]
-    /// Files of changes that a merged one repeats.
+    /// Small change files whose revisions are also in a merged file.
     package let superseded: [BackupName]
-    /// The heartbeats of its history, oldest first. Each clone of the directory leaves one.
+    /// The heartbeats of its history, oldest first. Each clone of the backup's directory writes its own.
     package private(set) var heartbeats: [Heartbeat] = []
-    /// The heartbeats of the location's histories that have no other file.
+    /// The heartbeats of other histories in the store, of which all other files are lost.
     package private(set) var orphanedHeartbeats: [Heartbeat] = []
-    /// The files of the chain before which a mark or a step is missing.
+    /// The files in `chain` that directly follow a lost mark or clock-step file.
     package private(set) var afterLostMarks: [BackupName] = []
     package private(set) var lacksClockStep: Bool = false
-    /// What `--history` takes: the name of the history, and of the line if the history has several to restore.
+    /// The value for `--history`: the history's name, with `@ID` if that has several timelines to restore.
     package private(set) var name: String
-    /// The history's paths in the store; more than one for a file that is there in several forms.
+    /// The paths of the history's files. A file has several if it is stored both encrypted and unencrypted.
     private let paths: [BackupName: [String]]
-    /// Those before version 3, which are not in the chain.
+    /// The clock-step files of format 2, which are not part of `chain`.
     private let stepFiles: [BackupName]
 
     package var history: String { BackupName.history(start) }
@@ -33,19 +33,19 @@ package struct BackupLine: Sendable {
     package var isLinked: Bool { chain.first?.link != nil }
     /// False if the backup ended before its first snapshot reached this store.
     package var hadSnapshot: Bool { !snapshots.isEmpty || heartbeats.contains { $0.base != 0 && $0.stored > 0 } }
-    /// Whether it can be restored or not.
+    /// The highest revision in the timeline's files, even if no snapshot leads to it.
     package var lastRevision: Int64 { max(chain.last?.revision ?? 0, snapshots.last?.revision ?? 0) }
-    /// In an order in which they may be removed: an interruption leaves no snapshot whose changes are missing.
+    /// All files, snapshots first: an interrupted removal then leaves no snapshot without its change files.
     package var files: [BackupName] { snapshots + superseded + chain.filter { $0.kind != .snapshot } + stepFiles }
     package var allPaths: [String] { files.flatMap(storedPaths) }
 
-    /// From the names alone: all offshoots count as parts of their merged files.
+    /// Finds the timelines without opening a file, so leftovers of a merge are never taken for forks.
     package static func all(_ paths: some Sequence<String>, at location: BackupLocation) -> [BackupLine] {
         all(paths, at: location) { _, _ in true }
     }
 
-    /// By history, and then by their last revisions. Other paths are ignored.
-    /// - Parameter isPart: gets a line with only an offshoot's merged file, and the offshoot's last file.
+    /// Finds the timelines, sorted by history and last revision. Paths that are not backup files are ignored.
+    /// - Parameter isPart: see `LinkedFiles.lines`; the merged file is passed as a timeline of that one file.
     package static func all(
         _ paths: some Sequence<String>, at location: BackupLocation,
         presuming isPart: (BackupLine, BackupName) throws -> Bool
@@ -103,7 +103,7 @@ package struct BackupLine: Sendable {
         return parts
     }
 
-    /// A line is named by its first file that no other has.
+    /// Names each timeline of a forked history after its first file that no other timeline has.
     private static func named(_ lines: [BackupLine]) -> [BackupLine] {
         var result: [BackupLine] = lines
         for (start, indices) in Dictionary(grouping: lines.indices, by: { lines[$0].start }) {
@@ -112,7 +112,7 @@ package struct BackupLine: Sendable {
             guard indices.count > 1, !bearing.isEmpty else { continue }
             var uses: [BackupName: Int] = [:]
             for index in indices { for file in lines[index].chain { uses[file, default: 0] += 1 } }
-            // A part may be another line's, too, inside a merged file. The last file never is.
+            // Another timeline may have the same change file inside a merged one, so such a file cannot give the name.
             let parts: Set<BackupName> = Set(indices.flatMap { lines[$0].superseded })
             for index in indices where bearing != [index] {
                 let chain: [BackupName] = lines[index].chain
@@ -126,12 +126,12 @@ package struct BackupLine: Sendable {
         return result
     }
 
-    /// Whether a heartbeat was written at the end of one of its files.
+    /// Whether the heartbeat's chain checksum is that after one of this timeline's files.
     package func has(_ beat: Heartbeat) -> Bool { chain.contains { $0.link?.after == beat.position.chain } }
 
     package func isSame(as other: BackupLine) -> Bool { start == other.start && chain == other.chain }
 
-    /// Whether `--history` with this text means it.
+    /// Whether `--history` with this value selects the timeline.
     package func answers(to text: String) -> Bool {
         let parts: [Substring] = text.split(separator: "@", maxSplits: 1)
         guard parts.count == 2 else { return text == history }
@@ -139,7 +139,7 @@ package struct BackupLine: Sendable {
         return parts[0] == history && after != nil && chain.contains { $0.link?.after == after }
     }
 
-    /// Joins lines between which only marks or steps are missing, so that the loss of these costs no keys.
+    /// Joins timelines between which only mark or clock-step files are lost, so that their keys still restore.
     static func joining(_ lines: [BackupLine]) throws -> [BackupLine] {
         var joined: [BackupLine] = []
         for var line in lines {
@@ -148,7 +148,7 @@ package struct BackupLine: Sendable {
                     !old.chain.contains(first), let next = try line.header(first),
                     let end = try old.chain.last.flatMap(old.header)?.position
                 else { continue }
-                // Files of 0.3.0 lack the link, but a short one repeats the checksums of the revisions before it.
+                // 0.3.0 wrote no `changesBefore`, but a short change file repeats the checksums of earlier revisions.
                 let overlaps = end.origin.history == 0 && next.position.checksums.count > first.revision - end.revision
                 guard next.changesBefore == end.changesChain || (overlaps && end.agrees(with: next.position)),
                     end.users <= next.position.users || !next.position.users.isKnown
@@ -167,7 +167,7 @@ package struct BackupLine: Sendable {
         return joined.count == lines.count ? lines : named(joined)
     }
 
-    /// The files of changes that continue `revision` without a gap.
+    /// The change files after `revision`, up to the first gap.
     package func changes(after revision: Int64) -> [BackupName] {
         var (found, reached): ([BackupName], Int64) = ([], revision)
         for file in chain where file.holds(reached + 1) {
@@ -177,10 +177,10 @@ package struct BackupLine: Sendable {
         return found
     }
 
-    /// The last revision to which the files of changes lead from `revision`.
+    /// The highest revision that replaying the change files after `revision` restores.
     package func reach(from revision: Int64) -> Int64 { changes(after: revision).last?.revision ?? revision }
 
-    /// Names what is missing before its first file behind a revision.
+    /// The error that names the files missing after a revision.
     package func gap(after revision: Int64) -> BackupDamage {
         let next: Int64 = chain.first { $0.firstRevision > revision }?.revisionBefore ?? lastRevision
         guard next > revision else {
@@ -192,7 +192,7 @@ package struct BackupLine: Sendable {
             reason: "it is missing, or several files with these revisions are")
     }
 
-    /// The files, other than snapshots, that restores from `base` on need; oldest first.
+    /// The change, mark and clock-step files that restores from the snapshot `base` need; oldest first.
     package func needed(from base: BackupName) -> [BackupName] {
         let rest: ArraySlice<BackupName> = chain.drop { file in
             let isOwnMark: Bool = file.link != nil && file.link == base.link
@@ -201,13 +201,13 @@ package struct BackupLine: Sendable {
         return rest.filter { $0.kind != .snapshot } + stepFiles.filter { $0.steps > base.steps }
     }
 
-    /// The marks behind `base` whose snapshots are missing, or not finished.
+    /// The mark files after the snapshot `base` whose own snapshots are missing, or still being written.
     package func marksWithoutSnapshot(after base: BackupName) -> [BackupName] {
         let present: Set<ChainLink?> = Set(snapshots.map(\.link))
         return needed(from: base).filter { $0.kind == .mark && !present.contains($0.link) }
     }
 
-    /// In the store; none for a missing file.
+    /// The paths of a file in the store; empty if it is missing.
     package func storedPaths(of file: BackupName) -> [String] { paths[file]?.sorted() ?? [] }
 
     func storedPath(of file: BackupName) -> String { paths[file]?.min() ?? "\(history)/\(file)" }

@@ -1,16 +1,16 @@
 internal import Base
 internal import MartletBackend
 
-// A month's backup has tens of thousands of names, so they are read as bytes, in one pass.
+// A month's backup has tens of thousands of file names, so each is parsed as bytes, in one pass.
 extension BackupName {
-    /// Nil for any name but that of `description`, its form in version 1, and their encrypted forms.
+    /// Parses a file name of any format, encrypted or not. Nil if it is not the name of a backup file.
     package init?(_ name: some StringProtocol) {
         var scanner: NameScanner = NameScanner(Array(name.utf8))
         guard let parsed = scanner.file() else { return nil }
         self = parsed
     }
 
-    /// The start of the history that a path begins with.
+    /// The start time of the history whose directory a path begins with.
     package static func history(of path: String) -> Int64? {
         var scanner: NameScanner = NameScanner(Array(path.utf8))
         return scanner.history()
@@ -27,7 +27,7 @@ extension BackupName {
     }
 }
 
-/// Takes each part of a name only in the one spelling that a writer gives it.
+/// Parses file names. It accepts each field only in the one spelling that a backup writes.
 private struct NameScanner {
     private static let (history, changes): ([UInt8], [UInt8]) = (Array("history-".utf8), Array("changes".utf8))
     private static let (snapshot, mark): ([UInt8], [UInt8]) = (Array("snapshot".utf8), Array("mark".utf8))
@@ -40,13 +40,13 @@ private struct NameScanner {
 
     init(_ bytes: [UInt8]) { self.bytes = bytes }
 
-    /// The name of a history's directory, and the slash behind it if the text goes on.
+    /// Reads the name of a history's directory, and the slash after it if the path goes on.
     mutating func history() -> Int64? {
         guard skip(Self.history), let start = time(), offset == bytes.count || skip("/") else { return nil }
         return start
     }
 
-    /// All the rest.
+    /// Reads a file name, which must end the text.
     mutating func file() -> BackupName? {
         guard let name = stem(), skip(Self.zstd) || skip(Self.gzip) else { return nil }
         _ = skip(Self.encrypted)
@@ -106,7 +106,7 @@ private struct NameScanner {
 
     private mutating func digits(_ count: Int) -> Int64? { decimal(width: count, atMost: count) }
 
-    /// With the dash before it.
+    /// Reads a dash and a revision.
     private mutating func revision() -> Int64? {
         guard skip("-"), let value = decimal(width: 12, atMost: 19), (1..<RowKey.mainLimit) ~= value else { return nil }
         return value
@@ -126,7 +126,7 @@ private struct NameScanner {
         return ((date.daysSince1970 * 24 + hour) * 60 + minute) * 60_000 + milliseconds
     }
 
-    /// With the dash before it. Takes nothing if there is none.
+    /// Reads the two chain checksums, each after a dash. Consumes nothing if they are absent.
     private mutating func link() -> ChainLink? {
         let start: Int = offset
         if let before = checksum(), let after = checksum() { return ChainLink(before: before, after: after) }

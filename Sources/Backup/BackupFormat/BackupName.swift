@@ -2,9 +2,9 @@ internal import Base
 
 /// The clock of the backup's host was set. Times are milliseconds since 1970.
 package struct ClockStep: Hashable, Sendable, CustomStringConvertible {
-    /// Counts those of a history from 1.
+    /// The step's number within its history, from 1.
     package let number: Int
-    /// The last one that arrived before it.
+    /// The last revision that the backup received before the step.
     package let revision: Int64
     package let from: Int64
     package let to: Int64
@@ -15,14 +15,14 @@ package struct ClockStep: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// The chain checksum of a history before a file and after it. A file continues the one whose `after` is its `before`.
+/// A history's running checksum before and after a file. A file follows the one whose `after` is its `before`.
 package struct ChainLink: Hashable, Sendable {
     package let before: UInt64
     package let after: UInt64
 
     package init(before: UInt64, after: UInt64) { (self.before, self.after) = (before, after) }
 
-    /// The chain checksum behind `numbers`. Each round is SplitMix64's, a bijection: chains that differ stay different.
+    /// Adds numbers to a chain checksum. Each round is SplitMix64's, a bijection, so different chains stay different.
     package static func extend(_ chain: UInt64, by numbers: UInt64...) -> UInt64 {
         var value: UInt64 = chain
         for number in numbers {
@@ -34,8 +34,8 @@ package struct ChainLink: Hashable, Sendable {
         return value
     }
 
-    /// The chain checksum behind the mark of a snapshot.
-    /// - Parameter tail: the last bytes of its content, which are of its SHA-256.
+    /// Adds a snapshot to a chain checksum, which gives the checksum after its mark file.
+    /// - Parameter tail: the snapshot's last bytes, which are part of its SHA-256.
     package static func extend(_ chain: UInt64, bySnapshotEnding tail: [UInt8], of time: Int64) -> UInt64 {
         extend(chain, by: UInt64(bigEndianBytes: tail.suffix(8)), UInt64(time))
     }
@@ -48,19 +48,19 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
     package static let encrypted: String = ".age"
 
     package let kind: Kind
-    /// Differs from `revision` only for changes.
+    /// The first revision of a change file. For other files it equals `revision`.
     package let firstRevision: Int64
     package var revision: Int64
-    /// When its last revision, or the snapshot's first bytes, arrived; 0 for changes without a link.
+    /// When the backup received the last revision, or a snapshot's first bytes; 0 for changes of formats 1 and 2.
     package var time: Int64
-    /// Of a step: its number. Of a snapshot: that of the last step before it.
+    /// A clock-step file's number; for a snapshot, the number of clock steps before it.
     package let steps: Int
-    /// Of a step: the time that the clock would have shown.
+    /// For a clock-step file: the time that the clock would have shown without the step.
     package let steppedFrom: Int64
-    /// Nil before version 3.
+    /// Nil in formats 1 and 2.
     package let link: ChainLink?
 
-    /// Drops what the names of its kind do not have.
+    /// Ignores the arguments that the names of this kind of file do not contain.
     package init(
         _ kind: Kind, _ revisions: ClosedRange<Int64>, time: Int64, steps: Int = 0, steppedFrom: Int64 = 0,
         link: ChainLink?
@@ -85,7 +85,7 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
 
     package func holds(_ wanted: Int64) -> Bool { kind == .changes && firstRevision <= wanted && wanted <= revision }
 
-    /// The order of the snapshots of a line.
+    /// Whether this snapshot is older than another of the same timeline.
     package func precedes(_ other: BackupName) -> Bool {
         (revision, steps, time) < (other.revision, other.steps, other.time)
     }
@@ -106,7 +106,7 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
         return String(repeating: "0", count: max(0, 12 - digits.utf8.count)) + digits
     }
 
-    /// Without the colons, which some file systems and object stores refuse.
+    /// A time for a file name. It has no colons, which some file systems and object stores refuse.
     private static func text(time: Int64) -> String {
         let marks: [UInt8] = Array("-:.".utf8)
         return String(decoding: RFC3339.text(milliseconds: time).utf8.filter { !marks.contains($0) }, as: UTF8.self)
@@ -114,7 +114,7 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension BackupHeader {
-    /// Nil if its revisions are not in order.
+    /// The file name that belongs to this header. Nil if its first revision is above its last.
     package var name: BackupName? {
         guard firstRevision <= position.revision else { return nil }
         return BackupName(

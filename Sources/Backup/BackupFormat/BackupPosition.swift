@@ -1,7 +1,7 @@
-/// Where a cluster stood when a directory first recorded it. A later history inherits it once its first
-/// snapshot has proven to be of the same cluster.
+/// The cluster's revision and raft index when this directory began to back it up. A later history inherits the origin
+/// if its first snapshot is proven to be of the same cluster.
 package struct BackupOrigin: Equatable, Sendable {
-    /// The first of these histories; 0 in files of 0.3.0 and earlier.
+    /// The start time of the cluster's first history; 0 in files of 0.3.0 and earlier.
     package let history: Int64
     package let revision: Int64
     package let raftIndex: UInt64
@@ -12,10 +12,10 @@ package struct BackupOrigin: Equatable, Sendable {
 
     var fields: [UInt64] { [UInt64(history), UInt64(revision), raftIndex] }
 
-    /// A bootstrap takes at least three raft entries and each revision one more, so only a restore leaves fewer.
+    /// Whether the cluster was restored: otherwise it has three raft entries from its bootstrap, and one per write.
     package var isRestored: Bool { UInt64(revision) + 2 > raftIndex }
 
-    /// Each write takes a raft entry, so at least the revisions up to this one came from a restore.
+    /// Each write takes a raft entry, so the revisions up to this one must have come from a restore.
     package var restoredRevision: Int64 { revision - Int64(clamping: raftIndex) }
 
     package func isRestored(since old: Self) -> Bool { isRestored && !old.isRestored && revision > old.revision }
@@ -24,21 +24,21 @@ package struct BackupOrigin: Equatable, Sendable {
 /// The outcome of the last request for the cluster's auth revision.
 package enum UsersCheck: UInt64, Sendable {
     case answered
-    /// No answer, and the cluster may be lost.
+    /// The request failed, perhaps because the cluster is down.
     case unanswered
-    /// No answer, although the cluster has served a later read.
+    /// The request failed, although the cluster has served a later read.
     case overdue
-    /// etcd 3.4 has no auth revision, and has had users or roles.
+    /// The cluster runs etcd 3.4, which reports no auth revision, and has had users or roles.
     case unsupported
-    /// Answered after a reconnection that may hide a revert. Only a snapshot can show that the users are the same.
+    /// The cluster answered, but may have been reverted while disconnected. The next snapshot shows its users.
     case reconnected
 
     package var hasAnswer: Bool { self == .answered || self == .reconnected }
-    /// The newest state does not restore.
+    /// Whether a restore of the newest state refuses, because the users may be outdated.
     package var isInDoubt: Bool { self == .overdue || self == .reconnected }
 }
 
-/// Tells apart the users and roles of one auth revision, which a cluster counts again after a revert.
+/// A checksum of the users and roles. A reverted cluster reuses auth revisions, so those alone do not identify them.
 package struct UsersChecksum: Equatable, Sendable {
     /// 0 in files of 0.3.0 and earlier, and before a history's first snapshot.
     let rawValue: UInt64
@@ -50,41 +50,41 @@ package struct UsersChecksum: Equatable, Sendable {
     package func belongs(to version: UsersVersion) -> Bool { version.isKnown && rawValue >> 32 == version.ordinal }
 }
 
-/// The state of a history at the end of one of its files.
+/// The state of a history after one of its files, like a WAL position in PostgreSQL. Each file's header has one.
 package struct BackupPosition: Equatable, Sendable {
     package var clusterID: UInt64 = 0
     package var revision: Int64 = 1
     /// Milliseconds since 1970.
     package var time: Int64 = 0
-    /// Milliseconds for which backups have run in the directory, by a clock that does not step; 0 in version 1.
+    /// Milliseconds for which backups have run in this directory, by a monotonic clock; 0 in format 1.
     package var runTime: Int64 = 0
     /// The last revision that was stored without the TTL of one of its leases, because the cluster did not answer.
     package var lacksLeasesAt: Int64 = 0
-    /// An index that the cluster has committed.
+    /// A raft index that the cluster had committed. A restore resets the index, so a lower one reveals it.
     package var raftIndex: UInt64 = 0
     /// The checksums of the last revisions, the newest at the end.
     package var checksums: [UInt32] = []
-    /// The checksum of all that the history has recorded; see `ChainLink`.
+    /// The running checksum of all that the history has recorded; see `ChainLink`.
     package var chain: UInt64 = 0
-    /// The number of the clock's last step.
+    /// The number of clock steps so far.
     package var steps: Int = 0
-    /// A checksum of the recipients that the history's copy is encrypted for; 0 for none.
+    /// A checksum of the `--encrypt-to` keys of the history; 0 if it is not encrypted.
     package var recipients: UInt32 = 0
-    /// The cluster's auth revision, when it was last asked.
+    /// The cluster's auth revision at the last request.
     package var users: UsersVersion = UsersVersion()
     package var usersCheck: UsersCheck = .answered
-    /// That of the last mark with users. Snapshots do not store it.
+    /// The checksum of the users in the last mark file that has any. The headers of snapshots omit it.
     package var usersChecksum: UsersChecksum = UsersChecksum()
     package var origin: BackupOrigin = BackupOrigin()
-    /// The fingerprint of the line that this one was seen to continue, or 0.
+    /// The fingerprint of the timeline that this one is proven to continue, or 0; see `Predecessor`.
     package var predecessor: UInt64 = 0
-    /// The last outage of the backup: the writes up to `outageRevision` were made at unknown times after `outageTime`.
+    /// The last disconnection: the writes up to `outageRevision` were made at unknown times after `outageTime`.
     package var outageTime: Int64 = 0
     package var outageRevision: Int64 = 0
-    /// After marks and steps, the chain checksum before the first of them; otherwise 0.
+    /// If mark or clock-step files follow the last revision, the chain checksum before them; otherwise 0.
     var beforeMarks: UInt64 = 0
 
-    /// Whether a mark or a step follows the last revision.
+    /// Whether a mark or clock-step file follows the last revision.
     package var endsWithMark: Bool { beforeMarks != 0 }
 
     /// The chain checksum after the last revision.
@@ -92,7 +92,7 @@ package struct BackupPosition: Equatable, Sendable {
 
     package init() {}
 
-    /// - Parameter time: when the revision arrived.
+    /// - Parameter time: when the backup received the revision.
     package mutating func advance(to revision: Int64, checksum: UInt32, at time: Int64) {
         (self.revision, self.time, beforeMarks) = (revision, time, 0)
         if checksums.count >= ChangeBatch.overlap { checksums.removeFirst() }
@@ -100,7 +100,7 @@ package struct BackupPosition: Equatable, Sendable {
         chain = ChainLink.extend(chain, by: UInt64(revision), UInt64(time), UInt64(checksum))
     }
 
-    /// Whether both have marked the users of one auth revision, and these differ.
+    /// Whether both positions have a checksum of the users for the same auth revision, and the checksums differ.
     package func contradictsUsers(of other: BackupPosition) -> Bool {
         usersChecksum != other.usersChecksum && [self, other].allSatisfy { $0.usersChecksum.belongs(to: users) }
     }

@@ -2,7 +2,7 @@ internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// The changes of one revision, in their order, as rows of bucket `key`.
+/// The puts and deletions of one revision, in their order, encoded as rows of the database's bucket `key`.
 package struct RevisionChanges: Sendable {
     enum Field {
         static let revision: Int = 1
@@ -35,14 +35,14 @@ package struct RevisionChanges: Sendable {
     package var checksum: UInt32 { CRC32C.checksum(rows) }
 }
 
-/// What becomes one file of the chain: consecutive revisions, a mark or a step. Format: docs/formats/backup.md.
+/// A change, mark or clock-step file while it is still in memory. Format: docs/formats/backup.md.
 package struct ChangeBatch: Sendable {
     enum Field {
         static let lease: Int = 1
         static let revision: Int = 2
     }
 
-    /// How many revisions a cluster has to repeat to show that it continues a history.
+    /// After a reconnection, the watch must repeat this many recorded revisions to prove that the cluster is the same.
     package static let overlap: Int = 32
 
     package private(set) var kind: BackupName.Kind = .changes
@@ -53,7 +53,7 @@ package struct ChangeBatch: Sendable {
     package var position: BackupPosition
     package private(set) var leases: Set<Int64> = []
     private var revisions: [UInt8] = []
-    /// The content of a mark.
+    /// The encoded users and leases, if this is a mark file.
     private var marked: [UInt8] = []
 
     package init(after position: BackupPosition) {
@@ -61,8 +61,8 @@ package struct ChangeBatch: Sendable {
         self.position = position
     }
 
-    /// The place of a snapshot in the chain.
-    /// - Parameter snapshot: the last bytes of its content, and when the first arrived.
+    /// A mark file, which records where a snapshot lies among the change files.
+    /// - Parameter snapshot: the snapshot's last bytes, and when its first bytes arrived.
     package init(
         marking snapshot: (tail: [UInt8], time: Int64), with state: MarkedState?, after position: BackupPosition,
         at time: Int64
@@ -93,7 +93,7 @@ package struct ChangeBatch: Sendable {
     package var isEmpty: Bool { revisions.isEmpty }
     package var byteCount: Int { revisions.count }
 
-    /// - Parameter time: when it was received.
+    /// - Parameter time: when the backup received the revision.
     package mutating func append(_ changes: RevisionChanges, at time: Int64) {
         precondition(changes.revision == position.revision + 1, "a gap before revision \(changes.revision)")
         position.advance(to: changes.revision, checksum: changes.checksum, at: time)
@@ -108,7 +108,7 @@ package struct ChangeBatch: Sendable {
         revisions += changes.rows
     }
 
-    /// - Parameter timesToLive: the granted seconds of leases, as far as they are known.
+    /// - Parameter timesToLive: the granted TTL in seconds by lease ID, where it is known.
     package func content(timesToLive: [Int64: Int64]) -> [UInt8] {
         var bytes: [UInt8] = marked
         for lease in leases.sorted() {
@@ -118,7 +118,7 @@ package struct ChangeBatch: Sendable {
         return bytes + revisions
     }
 
-    /// The value of a row of bucket `lease`.
+    /// Encodes a lease as the database stores it in the bucket `lease`.
     package static func leaseRow(_ id: Int64, seconds: Int64) -> [UInt8] {
         var row: [UInt8] = []
         Wire.appendVarintField(1, UInt64(bitPattern: id), to: &row)

@@ -1,39 +1,39 @@
 package import MartletStreams
 
-/// Where the files of a backup lie. Paths are `HISTORY/FILE`. Calls block, and several threads may make them.
+/// A directory or bucket with backup files, at paths `HISTORY/FILE`. Calls block, and are thread-safe.
 package protocol FileStore: Sendable {
     /// The directory or the URL.
     var name: String { get }
-    /// The paths in all histories.
+    /// The paths of the files of all histories.
     func list() throws -> [String]
-    /// The same with their bytes.
+    /// The size of each file in bytes, by path.
     func sizes() throws -> [String: Int64]
-    /// - Throws: `BackupDamage` if the file is missing or cannot be read, also from the source; another error if the
-    ///   store cannot be asked.
+    /// - Throws: `BackupDamage` if the file is missing or unreadable, here or while reading; another error if the store
+    ///   is unreachable.
     func open(_ path: String) throws -> any ByteSource
-    /// The file appears when it is whole and durable.
-    /// - Parameter size: about as many bytes as there will be.
+    /// Writes a file. Readers see it only when it is complete and durable.
+    /// - Parameter size: an estimate of its size in bytes.
     func write(_ source: any ByteSource, size: Int64, to path: String) throws
     /// A missing file is no error.
     func remove(_ path: String) throws
 }
 
-/// A backup to read from.
+/// A store to restore from, with the keys that decrypt its files.
 package struct BackupLocation: Sendable {
-    /// This many offshoots of a history are always read; see `LinkedFiles`.
+    /// The newest leftovers of merges in a history, up to this number, are checked for forks; see `LinkedFiles`.
     private static let newestOffshoots: Int = 32
 
     package let store: any FileStore
     package let identities: [AgeIdentity]
-    /// A running backup has no decryption key. For it an encrypted file is unreadable, and no error.
+    /// Treats encrypted files as unreadable instead of failing. A running backup has no decryption key.
     package var skipsEncrypted: Bool = false
 
     package init(_ store: any FileStore, identities: [AgeIdentity] = []) {
         (self.store, self.identities) = (store, identities)
     }
 
-    /// By history, and then by their last revisions.
-    /// - Parameter matters: whether the offshoots in a merged file have to be read, even if they are old.
+    /// Lists the store, and returns its timelines, sorted by history and last revision.
+    /// - Parameter matters: whether the leftovers of a merged file must be checked for a fork, even if they are old.
     package func lines(reading matters: (BackupName) -> Bool = { _ in false }) throws -> [BackupLine] {
         func link(_ paths: [String]) throws -> [BackupLine] {
             var counts: [Int64: Int] = [:]
@@ -51,7 +51,7 @@ package struct BackupLocation: Sendable {
         return mayHaveGap ? try BackupLine.joining(link(secondListing(after: paths, lines))) : lines
     }
 
-    /// Listings are not atomic, so a gap may be a file that was being added. Lists again, up to the same revisions.
+    /// Lists again, up to the same revisions. Listings are not atomic, so a gap may be a file that was being added.
     private func secondListing(after listed: [String], _ lines: [BackupLine]) throws -> [String] {
         let known: Set<String> = Set(listed)
         let ends: [Int64: Int64] = Dictionary(lines.map { ($0.start, $0.lastRevision) }, uniquingKeysWith: max)

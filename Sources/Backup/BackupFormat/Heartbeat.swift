@@ -3,7 +3,7 @@ package import MartletStreams
 /// The record that a running backup renews, also while its cluster is idle or unreachable. All facts are in the file's
 /// name, so a listing shows them without a decryption key. Format: docs/formats/backup.md.
 package struct Heartbeat: Sendable {
-    /// Milliseconds between two heartbeats, and after which a backup counts as silent.
+    /// Milliseconds between two heartbeats, and without one until a backup no longer counts as running.
     package static let (interval, timeout): (Int64, Int64) = (10_000, 30_000)
 
     package let history: Int64
@@ -12,13 +12,13 @@ package struct Heartbeat: Sendable {
     package var isFinal: Bool = false
     /// The end of the history in the backup's local directory.
     package var position: BackupPosition
-    /// The last time at which the cluster answered, and had no write that the history lacks.
+    /// The last time at which the cluster answered, and the history had all its writes.
     package var confirmed: Int64 = 0
-    /// The newest history of another backup that was in the store before that answer.
+    /// The newest history of another backup that was in the store before `confirmed`, or 0. Both ran at the same time.
     package var witnessed: Int64 = 0
     /// The revision up to which the store had received the history.
     package var stored: Int64
-    /// The end of the link of the oldest snapshot that has not expired, or 0. Its loss would leave no gap.
+    /// The chain checksum of the oldest retained snapshot, or 0. Without it, that file's loss would look like expiry.
     package var base: UInt64 = 0
 
     package init(history: Int64, at position: BackupPosition, time: Int64) {
@@ -42,7 +42,7 @@ package struct Heartbeat: Sendable {
         guard self.path == path else { return nil }
     }
 
-    /// `alive` sorts first, so a paged listing never has a heartbeat that is newer than its files of changes.
+    /// `alive` sorts first, so a paged listing never returns a heartbeat that is newer than its change files.
     package var path: String {
         var fields = [time, isFinal ? 1 : 0, confirmed, witnessed, stored].map { (field: Int64) in UInt64(field) }
         fields += [position.clusterID, UInt64(position.revision), position.raftIndex, position.chain]

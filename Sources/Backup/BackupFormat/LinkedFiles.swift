@@ -1,17 +1,17 @@
-/// Follows the links among the files of one history. Its cost is that of the files and of the lines that it finds.
+/// Sorts one history's files into timelines by their chain checksums. Its cost is that of the files and timelines.
 struct LinkedFiles {
-    /// The files of a line.
+    /// The files of one timeline.
     struct Parts {
         var chain: [BackupName] = []
-        /// Snapshots, and files of changes that a merged one repeats.
+        /// Snapshots, and small change files whose revisions are also in a merged file.
         var others: [BackupName] = []
     }
 
-    /// By the end of its link, the file that a chain takes.
+    /// For each chain checksum, the file that a timeline uses to reach it.
     private var leading: [UInt64: BackupName] = [:]
-    /// The other files that end there.
+    /// The other files that end with the same chain checksum.
     private var rivals: [UInt64: [BackupName]] = [:]
-    /// The files that nothing continues, the furthest first.
+    /// The last file of each timeline, the highest revision first.
     private var ends: [BackupName] = []
 
     init(_ files: [BackupName]) {
@@ -21,7 +21,7 @@ struct LinkedFiles {
             guard let link = file.link else { continue }
             continued.insert(link.before)
             guard let other = leading.updateValue(file, forKey: link.after) else { continue }
-            // A mark before its snapshot, and a merged file before its last part.
+            // A mark file is preferred to its snapshot, and a merged file to the last of its parts.
             let keepsOther: Bool = Self.rank(other) <= Self.rank(file)
             if keepsOther { leading[link.after] = other }
             rivals[link.after, default: []].append(keepsOther ? file : other)
@@ -35,9 +35,9 @@ struct LinkedFiles {
         (file.kind == .snapshot ? 1 : 0, file.firstRevision, file.time, file.link?.before ?? 0)
     }
 
-    /// An offshoot is a run of files that ends inside a merged file. A copy that removes nothing leaves many; only the
-    /// merged file's content tells them from forks.
-    /// - Parameter isPart: gets an offshoot's last file and the merged file. False makes a line of the offshoot.
+    /// An offshoot is a run of change files that ends inside a merged file. Most are leftovers of the merge, in a copy
+    /// that deletes nothing; only the merged file's content tells them from forks.
+    /// - Parameter isPart: gets an offshoot's last file and the merged file. False makes the offshoot a timeline.
     func lines(presuming isPart: (BackupName, BackupName) throws -> Bool) rethrows -> [Parts] {
         var lines: [Parts] = []
         var taken: Set<UInt64> = []
@@ -53,7 +53,7 @@ struct LinkedFiles {
         return lines
     }
 
-    /// - Returns: also the ends of the links of its chain.
+    /// - Returns: the timeline that ends with this file, and the chain checksum after each of its files.
     private func line(ending end: BackupName) -> (Parts, Set<UInt64>) {
         var (parts, passed, next): (Parts, Set<UInt64>, BackupName?) = (Parts(), [], end)
         var waiting: [BackupName] = []
@@ -64,7 +64,7 @@ struct LinkedFiles {
             next = leading[link.before]
         }
         parts.chain.reverse()
-        // The parts of a merged file lead to the end of that.
+        // Finds the parts of each merged file, walking back from the chain checksum after it.
         var inside: Set<UInt64> = []
         while let file = waiting.popLast(), let link = file.link {
             if file.kind == .snapshot, passed.contains(link.after) { parts.others.append(file) }
@@ -78,7 +78,7 @@ struct LinkedFiles {
         return (parts, passed)
     }
 
-    /// The files of changes that lead to `end` and are in no line, if a merged file spans their revisions and times.
+    /// The change files up to `end` that are in no timeline, if a merged file spans their revisions and times.
     private func offshoot(ending end: BackupName, of lines: [Parts], _ taken: Set<UInt64>) -> (
         Int, BackupName, [BackupName]
     )? {
@@ -95,7 +95,7 @@ struct LinkedFiles {
                 files.append(before)
                 first = before
             }
-            // It begins where the merged file does, or the parts before it are missing.
+            // The offshoot must begin where the merged file begins, unless its first parts are missing.
             let fits: Bool =
                 first.firstRevision == whole.firstRevision
                 ? first.link?.before == whole.link?.before : first.link.map { leading[$0.before] == nil } == true
@@ -105,14 +105,14 @@ struct LinkedFiles {
     }
 }
 
-// For the chain of a line, whose revisions ascend.
+// Binary search in a timeline's `chain`, whose revisions ascend.
 extension [BackupName] {
-    /// The place of the first file, other than a snapshot, that ends at the revision or later. O(log n).
+    /// The index of the first file, other than a snapshot, that ends at the revision or later. O(log n).
     package func index(reaching revision: Int64) -> Int? {
         var (low, high): (Int, Int) = (0, count)
         while low < high {
             let middle: Int = (low + high) / 2
-            // A snapshot that stands in for its mark can have an earlier revision than the file before it.
+            // A snapshot that replaces its lost mark file can have a lower revision than the file before it.
             if self[...middle].last(where: { $0.kind != .snapshot })?.revision ?? 0 >= revision {
                 high = middle
             } else {
@@ -122,7 +122,7 @@ extension [BackupName] {
         return low < count ? low : nil
     }
 
-    /// The file of changes that has the revision. O(log n).
+    /// The change file that contains the revision. O(log n).
     package func file(holding revision: Int64) -> BackupName? {
         index(reaching: revision).flatMap { self[$0].holds(revision) ? self[$0] : nil }
     }

@@ -1,7 +1,7 @@
 internal import MartletEtcdProto
 
-/// What a mark holds of its snapshot: all that the changes do not record. With it an older snapshot can stand in for
-/// that one. Format: docs/formats/backup.md.
+/// The content of a mark file: a snapshot's users, roles, leases and alarms, which a watch does not report. With these,
+/// an older snapshot and the change files can replace that snapshot. Format: docs/formats/backup.md.
 package struct MarkedState: Equatable, Sendable {
     package struct Row: Equatable, Sendable {
         package let bucket: [UInt8]
@@ -13,7 +13,7 @@ package struct MarkedState: Equatable, Sendable {
         }
     }
 
-    /// As in the name of the snapshot.
+    /// The revision, time and clock steps are those in the snapshot's file name.
     package let revision: Int64
     package let time: Int64
     package let steps: Int
@@ -23,7 +23,7 @@ package struct MarkedState: Equatable, Sendable {
         (self.revision, self.time, self.steps, self.rows) = (revision, time, steps, rows)
     }
 
-    /// Nil for a mark without content.
+    /// Nil for an empty mark file, which records only an auth revision.
     package init?(reading file: BackupFile) throws {
         var bytes: [UInt8] = []
         try file.read { bytes += $0 }
@@ -47,7 +47,7 @@ package struct MarkedState: Equatable, Sendable {
         self.init(revision: numbers[0], time: numbers[1], steps: Int(numbers[2]), rows: rows)
     }
 
-    /// The name that the snapshot has, or would have, at a mark with this link.
+    /// The file name of the snapshot that this state was taken from, given the link of its mark file.
     package func snapshot(_ link: ChainLink?) -> BackupName {
         BackupName(.snapshot, revision...revision, time: time, steps: steps, link: link)
     }

@@ -2,16 +2,16 @@ package import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// Whole revisions from a file of changes. Format: docs/formats/backup.md.
+/// Decoded revisions of a change file, the counterpart of a WAL segment. Format: docs/formats/backup.md.
 package struct StoredChanges {
     package struct Change {
         package let revision: Revision
         package let time: Int64
         package let isDeletion: Bool
         package let lease: Int64
-        /// Granted; 0 if unknown.
+        /// The lease's granted TTL; 0 if unknown.
         package let leaseSeconds: Int64
-        /// Positions in `bytes`.
+        /// Where the encoded row and its key lie in `bytes`.
         package let row: Range<Int>
         package let key: Range<Int>
     }
@@ -24,16 +24,16 @@ package struct StoredChanges {
 
     /// The longest lease that a server grants, in seconds.
     package static let longestLease: Int64 = 9_000_000_000
-    /// A merged file can be far larger than memory should be.
+    /// Files are decoded in sections of this size, since a merged file may not fit into memory.
     private static let sectionBytes: Int = 4 << 20
 
     package let bytes: [UInt8]
     package private(set) var changes: [Change] = []
     package private(set) var revisions: [Summary] = []
-    /// Granted seconds by lease.
+    /// The granted TTL in seconds, by lease ID.
     package private(set) var timesToLive: [Int64: Int64] = [:]
 
-    /// Passes a file to `take` in sections. Its checksum is known only behind the last one.
+    /// Passes a change file to `take` in sections. Its checksum is verified only after the last section.
     package static func read(_ file: BackupFile, take: (StoredChanges) throws -> Void) throws {
         var (held, next, timesToLive): ([UInt8], Int64, [Int64: Int64]) = ([], file.header.firstRevision, [:])
         var chain: UInt64 = file.header.chainBefore ?? 0
@@ -62,8 +62,8 @@ package struct StoredChanges {
     }
 
     /// - Parameters:
-    ///   - next: the first revision; afterwards the one behind the last.
-    ///   - known: the leases that earlier sections have named.
+    ///   - next: the first revision to expect; on return, the one after the last.
+    ///   - known: the TTLs of the leases in earlier sections.
     package init(_ bytes: [UInt8], from next: inout Int64, _ known: [Int64: Int64], path: String) throws(BackupDamage) {
         (self.bytes, timesToLive) = (bytes, known)
         do throws(WireError) {
@@ -102,7 +102,7 @@ package struct StoredChanges {
             case Field.put, Field.delete:
                 let row: Range<Int> = try value.bytes(field)
                 let stored: StoredKeyValue = try StoredKeyValue(decoding: bytes.extracting(row))
-                // What a server demands of a row at its start.
+                // A server refuses to start on a row that breaks these conditions.
                 let isPut: Bool =
                     stored.modRevision == revision && (1...revision).contains(stored.createRevision)
                     && (1..<RowKey.mainLimit).contains(stored.version)

@@ -1,8 +1,8 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// The time of day, which may step, and the time that backups have run in a directory, which does not. Both are in
-/// milliseconds.
+/// Reads the wall clock, which can be set, and the run time: a monotonic total of all runs of the backup in one
+/// directory. Both are in milliseconds.
 package struct BackupClock: Sendable {
     package struct Reading: Sendable {
         let time: Int64
@@ -11,7 +11,7 @@ package struct BackupClock: Sendable {
         package init(time: Int64, runTime: Int64) { (self.time, self.runTime) = (time, runTime) }
     }
 
-    /// A reading that took longer would look like a step.
+    /// If reading both clocks takes longer than this, it is repeated: the delay would look like a clock step.
     private static let precision: Duration = .milliseconds(100)
 
     private let start: ContinuousClock.Instant = .now
@@ -19,7 +19,7 @@ package struct BackupClock: Sendable {
 
     init(after earlierRuns: Int64) { self.earlierRuns = earlierRuns }
 
-    /// Above 0, which stands for files of version 1.
+    /// The run time is at least 1, because 0 stands for files of format 1.
     func runTime(at instant: ContinuousClock.Instant = .now) -> Int64 {
         earlierRuns + 1 + Int64((instant - start) / .milliseconds(1))
     }
@@ -33,13 +33,13 @@ package struct BackupClock: Sendable {
     }
 }
 
-/// Gives the times of one history, which ascend but for the steps that it reports.
+/// Detects steps of the wall clock, and keeps the recorded times ascending between two steps.
 struct StepDetector: Sendable {
-    /// A clock that is slewed takes the run time with it, so even this is a step. Smaller ones add up.
+    /// A jump above this many milliseconds is a step. Smaller jumps add up; slewing moves both clocks alike.
     private static let leastStep: Int64 = 500
 
     private var last: Int64
-    /// The time of day less the run time; nil before the first reading.
+    /// The wall clock minus the run time; nil before the first reading.
     private var offset: Int64?
 
     /// - Parameter last: the history's last time.
@@ -47,7 +47,7 @@ struct StepDetector: Sendable {
 
     /// - Returns: the time to record; and after a step, what the clock would have shown without it.
     mutating func observe(_ reading: BackupClock.Reading) -> (time: Int64, steppedFrom: Int64?) {
-        // How long the backup was stopped is unknown, so at its start only a step back shows.
+        // The backup cannot know how long it was stopped, so at its start it detects only a step back.
         let expected: Int64 = offset.map { max(last, $0 + reading.runTime) } ?? max(last, reading.time)
         let hasStepped: Bool = abs(reading.time - expected) > Self.leastStep
         if hasStepped || offset == nil { offset = reading.time - reading.runTime }

@@ -4,11 +4,11 @@ internal import MartletClient
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// Where a cluster stands.
+/// A cluster's ID, revision and raft index at one moment.
 package struct ClusterHead: Sendable {
     let clusterID: UInt64
     package let revision: Int64
-    /// At least every index that was committed before the question.
+    /// At least the highest index that was committed before the request.
     let raftIndex: UInt64
     /// Nil if the cluster was not asked, or did not answer.
     package var users: UsersVersion?
@@ -21,7 +21,7 @@ package struct ClusterHead: Sendable {
 /// The one member that a backup reads from until something fails. All calls are those of etcd's public API.
 struct BackupSource: Sendable {
     private static let concurrentLookups: Int = 64
-    /// A member that has just deleted many keys is slow.
+    /// The timeout for counting keys, which is slow at a member that has just deleted many.
     private static let countPatience: Duration = .seconds(60)
 
     let endpoint: String
@@ -33,7 +33,7 @@ struct BackupSource: Sendable {
         BackupSource(endpoint: endpoint, client: unlimitedClient, unlimitedClient: unlimitedClient)
     }
 
-    /// The member that first answers as part of a quorum.
+    /// Asks all members, and returns the first that serves a linearizable read.
     /// - Parameter avoided: endpoints that are not asked.
     static func first(of client: EtcdClient, unlimited: EtcdClient, avoiding avoided: Set<String>) async throws
         -> BackupSource
@@ -51,7 +51,7 @@ struct BackupSource: Sendable {
             defer { group.cancelAll() }
             var failure: (any Error)?
             while let result = await group.nextResult() {
-                // The first error says most: the others are timeouts.
+                // Reports the first error, since later ones are usually timeouts.
                 do { return try result.get() } catch { failure = failure ?? error }
             }
             throw failure ?? CancellationError()
@@ -72,7 +72,7 @@ struct BackupSource: Sendable {
         try await client.withTimeout(Self.countPatience).page(.all, limit: 0, at: revision).count
     }
 
-    /// etcd 3.4 lacks the call. From it the version is 0 while it has no users and roles, and nil otherwise.
+    /// The auth revision. etcd 3.4 lacks `AuthStatus`: the result is 0 without users and roles, and nil with them.
     func users(within limit: Duration? = nil) async throws -> UsersVersion? {
         let client = limit.map(client.withTimeout) ?? client
         do {
@@ -84,8 +84,8 @@ struct BackupSource: Sendable {
         }
     }
 
-    /// Watches all keys on one stream. The client's own watch would go on at another member, and so perhaps in another
-    /// history.
+    /// Watches all keys at this member alone. The client's own watch would fail over to another endpoint, which might
+    /// belong to a different cluster.
     func watch(
         from revision: Int64, inFragments: Bool,
         receive: @escaping @Sendable (EncodedWatchResponse) async throws -> Void
@@ -97,7 +97,7 @@ struct BackupSource: Sendable {
         try await client.call("Watch/Watch", request, as: .repeatable, receive: receive)
     }
 
-    /// Whether a watch repeats the last revision of another history. False also if that is compacted, or a call fails.
+    /// Whether the cluster has another history's last write. False also if that is compacted, or a call fails.
     func hasLastWrite(of end: BackupPosition) async -> Bool {
         struct Repeated: Error {}
         do {
@@ -120,7 +120,7 @@ struct BackupSource: Sendable {
         }
     }
 
-    /// The granted seconds of leases, 0 for one that has ended, up to the first failure.
+    /// The granted TTL in seconds by lease ID, 0 for an expired lease. It stops at the first failed request.
     func timesToLive(of leases: [Int64], until deadline: ContinuousClock.Instant? = nil) async -> (
         found: [Int64: Int64], failure: (any Error)?
     ) {

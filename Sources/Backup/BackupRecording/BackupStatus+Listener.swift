@@ -16,7 +16,7 @@ extension BackupStatus {
                     try channel.pipeline.syncOperations.addHandler(MetricsHandler(self))
                 }
             }
-        // glibc resolves no address of a family that only the loopback has.
+        // glibc's resolver rejects an address whose family is configured only on the loopback interface.
         let address: SocketAddress =
             try (try? SocketAddress(ipAddress: host, port: port)) ?? .makeAddressResolvingHost(host, port: port)
         _ = try await bootstrap.bind(to: address).get()

@@ -1,8 +1,8 @@
 internal import Synchronization
 
-/// What a running backup tells about itself: its log and its metrics. Ages are measured by a clock that does not step.
+/// The log and the metrics of a running backup. Ages are measured by a monotonic clock.
 package final class BackupStatus: Sendable {
-    /// Instants are nil for never.
+    /// The values behind the metrics. An instant is nil if the event has not happened.
     struct Figures {
         /// All that the cluster had committed at this instant can be restored.
         var completeAt: ContinuousClock.Instant?
@@ -10,12 +10,12 @@ package final class BackupStatus: Sendable {
         var verifiedAt: ContinuousClock.Instant?
         /// When a snapshot was last stored only because the users had changed.
         var usersSnapshotAt: ContinuousClock.Instant?
-        /// The last scrub has found no state that cannot be restored. False before the first one.
+        /// Whether the last scrub found no damaged or missing file. False before the first scrub.
         var isIntact: Bool = false
         var revision: Int64 = 0
         var failures: Int = 0
         var isTakingSnapshot: Bool = false
-        /// Nil if the files stay where they are written.
+        /// Nil if the backup has no remote store.
         var remote: RemoteAge?
     }
 
@@ -49,7 +49,7 @@ package final class BackupStatus: Sendable {
         func age(_ instant: ContinuousClock.Instant?) -> String {
             instant.map { "\(((.now - $0) / .milliseconds(1)).rounded() / 1000)" } ?? "+Inf"
         }
-        // Both the trial restore and the reading back of the copy.
+        // A backup counts as verified only after both the trial restore and the check of the uploaded objects.
         let verifiedAt: ContinuousClock.Instant? = figures.verifiedAt.flatMap { local in
             guard figures.isIntact else { return nil }
             guard let remote = figures.remote else { return local }

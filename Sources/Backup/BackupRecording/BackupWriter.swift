@@ -7,18 +7,18 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// The one process that adds files to a backup's directory. A file gets its name when it is whole and durable, and
-/// never changes afterwards. Each kind of `Part` may be written by a thread of its own.
+/// Writes the files in a backup's local directory, which it locks. A file is renamed into place when it is complete and
+/// durable, and never changes afterwards. Different kinds of `Part` may be written concurrently.
 package final class BackupWriter: Sendable {
-    /// Where the newest history ends.
+    /// The end of the newest history, from which a restarted backup continues.
     package struct End: Sendable {
         package let history: Int64
         package let position: BackupPosition
-        /// Its newest snapshot, if the changes lead from there to the end, and no later one has been marked.
+        /// The newest snapshot; nil if a later change file is missing, or a later mark file has no snapshot.
         package let snapshot: BackupHeader?
     }
 
-    /// The files that are being written.
+    /// The temporary names of files that are being written.
     package enum Part: String, CaseIterable {
         case changes = "changes.part"
         case merged = "merged.part"
@@ -33,14 +33,14 @@ package final class BackupWriter: Sendable {
     private let recent: Mutex<RecentFiles?> = Mutex(nil)
     private let disk: LinuxDisk = LinuxDisk()
     private let beats: Mutex<[Heartbeat]>
-    /// By history; see `Heartbeat.base`.
+    /// The chain checksum of each history's oldest retained snapshot; see `Heartbeat.base`.
     let bases: Mutex<[Int64: UInt64]> = Mutex([:])
 
-    /// The last one of each history, also if the disk did not take it.
+    /// The last heartbeat of each history, even if writing it to disk has failed.
     package var heartbeats: [Heartbeat] { beats.withLock { $0 } }
     package var location: BackupLocation { BackupLocation(directory: directory) }
 
-    /// Creates a missing directory.
+    /// Creates the directory if it is missing, locks it, and removes unfinished files.
     package init(_ directory: String) throws {
         self.directory = directory
         lock = Mutex(try Self.lock(directory))
@@ -65,14 +65,14 @@ package final class BackupWriter: Sendable {
         var next = try before.filter {
             try $0.history != beat.history && disk.exists("\(directory)/\(BackupName.history($0.history))")
         }
-        // Not the present time: if this directory is a clone, the original's later heartbeats must prevail.
+        // The final heartbeat keeps its time: if this directory is a clone, the original's later ones must win.
         for (index, old) in next.enumerated() where !old.isFinal {
             (next[index].isFinal, next[index].time) = (true, old.time + 1)
         }
         next.append(beat)
         next[next.count - 1].base = bases.withLock { $0[beat.history] } ?? 0
         beats.withLock { $0 = next }
-        // A rename also works on a full disk.
+        // Renaming the old heartbeat needs no space, so it also works on a full disk.
         for new in next where try !disk.exists("\(directory)/\(new.path)") {
             let old = before.last { $0.history == new.history } ?? new
             if (try? disk.rename("\(directory)/\(old.path)", to: "\(directory)/\(new.path)")) != nil { continue }
@@ -80,7 +80,7 @@ package final class BackupWriter: Sendable {
         }
     }
 
-    /// See `RecentFiles`.
+    /// The end of the newest timeline, without listing the directory; see `RecentFiles`.
     package func recentLines() throws -> [BackupLine] {
         try recent.withLock { recent in
             if recent == nil { recent = RecentFiles(try location.store.list()) }
@@ -93,11 +93,11 @@ package final class BackupWriter: Sendable {
         try location.store.remove(path)
     }
 
-    /// For a file that somebody else has removed.
+    /// Drops a file that was removed from outside from the list of recent files.
     package func forget(_ path: String) { recent.withLock { $0?.remove(path) } }
 
-    /// Nil if there is no history, or the newest is of an earlier version.
-    /// - Throws: `BackupDamage` if its last file is damaged.
+    /// Nil if the directory has no history, or the newest one is of an older format.
+    /// - Throws: `BackupDamage` if that history's last file is damaged.
     package func end() throws -> End? {
         guard let line = try location.lines().last, line.isLinked, let last = line.chain.last else { return nil }
         guard last.kind != .snapshot else { throw line.gap(after: last.revision) }
@@ -111,7 +111,7 @@ package final class BackupWriter: Sendable {
         return End(history: line.start, position: file.header.position, snapshot: snapshot)
     }
 
-    /// The most that the newest files have recorded; see `BackupPosition.runTime`.
+    /// The highest run time in the newest files; see `BackupPosition.runTime`.
     package func runTime() throws -> Int64 {
         try location.lines().flatMap { line in
             [line.snapshots.last, line.chain.last].compactMap { name in
@@ -120,21 +120,21 @@ package final class BackupWriter: Sendable {
         }.max() ?? 0
     }
 
-    /// Checks by their names that a snapshot and the chain from there to `end` are still there.
+    /// Checks by their names that a snapshot, and the change files from there to `end`, still exist.
     /// - Throws: `BackupDamage`.
     package func check(_ snapshot: BackupHeader, upTo end: BackupPosition) throws {
         let (line, base): (BackupLine, BackupName) = try find(snapshot)
         _ = try line.open(base)
         let reach: Int64 = line.reach(from: base.revision)
-        // A file that has been merged since is inside a later one.
+        // The file that ended at `end` may since have been merged into one that ends later.
         guard reach > end.revision || (reach == end.revision && line.chain.contains { $0.link?.after == end.chain })
         else { throw line.gap(after: reach) }
     }
 
-    /// Restores a snapshot and all changes behind it into a file that it checks and removes.
+    /// A trial restore: replays all changes onto a snapshot in a temporary file, and checks the result.
     /// - Parameter interrupt: called often; it throws to stop the work.
     /// - Returns: the restored revision.
-    /// - Throws: `BackupDamage` if they do not restore.
+    /// - Throws: `BackupDamage` if a file is missing or damaged.
     package func rehearse(from snapshot: BackupHeader, interrupt: @escaping () throws -> Void) throws -> Int64 {
         defer { discard(.received) }
         let (line, base): (BackupLine, BackupName) = try find(snapshot)
@@ -155,7 +155,7 @@ package final class BackupWriter: Sendable {
         return (line, name)
     }
 
-    /// The start of a new history: behind the starts and the ends of all others, even if the clock has been set back.
+    /// The start time for a new history. It sorts after all other histories, even if the clock has been set back.
     package func nextHistory(at time: Int64) throws -> Int64 {
         _ = try prepare(.changes)
         let taken: [Int64] =
@@ -163,7 +163,7 @@ package final class BackupWriter: Sendable {
         return taken.reduce(time) { max($0, $1 + 1) }
     }
 
-    /// - Returns: its path in the directory.
+    /// - Returns: the new file's path, relative to the directory.
     @discardableResult package func write(_ batch: ChangeBatch, timesToLive: [Int64: Int64], history: Int64) throws
         -> String
     {
@@ -184,7 +184,7 @@ package final class BackupWriter: Sendable {
         }
     }
 
-    /// - Returns: its path, in a directory that is made again if somebody has removed it.
+    /// - Returns: the temporary file's path. If the directory was removed, it is created and locked again.
     func prepare(_ part: Part) throws -> String {
         try lock.withLock { if try !disk.exists($0.path) { $0 = try Self.lock(directory) } }
         return path(of: part)

@@ -1,7 +1,7 @@
 internal import Dispatch
 internal import Synchronization
 
-/// Runs long work on a thread that the tasks do not need. Its argument throws once the task is cancelled.
+/// Runs blocking work outside the tasks' thread pool. `interrupt` throws once the task is cancelled.
 func blocking<Value: Sendable>(
     _ work: @escaping @Sendable (_ interrupt: @escaping () throws -> Void) throws -> Value
 ) async throws -> Value {

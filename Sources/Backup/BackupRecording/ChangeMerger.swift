@@ -1,23 +1,23 @@
 package import MartletBackupFormat
 
-/// Makes one file of the changes of each minute, but not across a mark, a clock step or an outage.
+/// Merges each minute's small change files into one, but never across a mark file, a clock step or an outage.
 package struct ChangeMerger: Sendable {
-    /// Milliseconds of run time.
+    /// The run time that one merged file covers, in milliseconds.
     private static let span: Int64 = 60_000
 
-    /// See `BackupPosition.recipients`. A history for others stays as it is: its merged files would go to these.
+    /// A checksum of the present `--encrypt-to` keys. Merging an older history would upload it under these keys.
     private let recipients: UInt32
-    /// For each history that it has merged in, the revision up to which nothing is left to merge.
+    /// By history, the revision up to which the change files have been merged.
     private var done: [Int64: Int64] = [:]
 
     package init(recipients: UInt32 = 0) { self.recipients = recipients }
 
-    /// Merges the minutes that are over, and removes the parts of earlier calls: whoever has listed them had time to
-    /// read them.
+    /// Merges the minutes that are over. The parts are removed only by the next call, so that a restore that has listed
+    /// them can still read them.
     /// - Parameters:
-    ///   - known: the directory's lines or their recent files; nil to list them.
+    ///   - known: the directory's timelines, or their recent files; nil to list the directory.
     ///   - interrupt: called often; it throws to stop the work.
-    /// - Returns: the files that were found damaged. Their minutes stay as they are.
+    /// - Returns: the files that were found damaged. Their minutes stay unmerged.
     package mutating func merge(
         _ known: [BackupLine]? = nil, in writer: BackupWriter, runTime: Int64, interrupt: () throws -> Void = {}
     ) throws -> [BackupDamage] {
@@ -54,7 +54,7 @@ package struct ChangeMerger: Sendable {
         return damaged
     }
 
-    /// The headers of the files that follow each other within each minute.
+    /// The headers of consecutive change files, grouped by the minute of run time.
     private func minutes(of line: BackupLine, before end: Int64, _ interrupt: () throws -> Void) throws
         -> [[BackupHeader]]
     {
@@ -62,7 +62,7 @@ package struct ChangeMerger: Sendable {
         let (chain, after): ([BackupName], Int64) = (line.chain, done[line.start] ?? 0)
         for (index, file) in chain.enumerated() where file.kind == .changes && file.revision > after {
             try interrupt()
-            // The names show most files that have their minute for themselves, which spares a start reading them all.
+            // A file without a close neighbour is not opened, so that a restart need not read every header.
             let hasNeighbour: Bool = [index - 1, index + 1].contains {
                 chain.indices.contains($0) && chain[$0].kind == .changes
                     && abs(chain[$0].time - file.time) < Self.span - 2000

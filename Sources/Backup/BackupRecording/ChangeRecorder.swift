@@ -11,39 +11,39 @@ struct UnusableDirectory: Error, CustomStringConvertible {
     let description: String
 }
 
-/// Owns the end of the current history: takes a watch's responses and writes them as files.
+/// Turns a watch's responses into change files at the end of the current history.
 ///
 /// Invariants: `durable`, the sealed batches and the open one follow each other without a gap; a revision is in a batch
-/// only if the stream has proven that it continues the history; a step of the clock is written before the changes that
-/// arrive behind it.
+/// only if the stream has proven that it continues the history; a clock-step file is written before the changes that
+/// arrive after the step.
 actor ChangeRecorder {
     /// A batch of this size is written at once, and the watch waits for that.
     private static let batchBytes: Int = 4 << 20
     private static let sealedLimit: Int = 2
-    /// How long the last changes wait for their leases when the watch has ended.
+    /// How long the last changes wait for the TTLs of their leases after the watch has ended.
     private static let lastPatience: Duration = .seconds(2)
-    /// How long changes wait for the auth revision. Without an answer their file records the doubt.
+    /// How long a flush waits for the auth revision. After that, the change file records that there was no answer.
     static let usersTimeout: Duration = .seconds(1)
 
     /// Nil if the next connection begins a new history.
     private var recording: Recording?
-    /// The newest snapshot of the current history, unless it is known not to lead to the end.
+    /// The newest snapshot of the current history; nil if the newest state does not restore from it.
     private var newest: BackupHeader?
-    /// The oldest snapshot that has the same users and leases as `newest`.
+    /// The oldest snapshot with the same users and leases as `newest`. The remote store needs at least this one.
     private var sufficient: BackupName?
-    /// The last mark behind `sufficient` that has other users than that.
+    /// The link of the last mark file after `sufficient`, if that has newer users and no snapshot.
     private var usersMark: Set<ChainLink> = []
-    /// The cluster's auth revision, when it was last asked.
+    /// The cluster's auth revision at the last request.
     private var users: UsersVersion?
-    /// Older releases of etcd skip deletions at the compaction revision, and would do so again.
+    /// The last history broke before its first file. Older etcd skips deletions at the compaction revision.
     private var hasBrokenAtOnce: Bool = false
-    /// Whether this run has stored a snapshot, or changes that continue one.
+    /// Whether this process has stored a snapshot, or a change file after one.
     private var hasBegun: Bool = false
     private var stream: ChangeStream = ChangeStream(after: 1)
     private var leases: LeaseMemory = LeaseMemory()
-    /// The oldest revision of the cluster that is not durable yet, and when the cluster was asked.
+    /// For the age metric: the cluster's revision at a probe, and the probe's time, until that revision is durable.
     private var awaited: (revision: Int64, instant: ContinuousClock.Instant)?
-    /// The cluster's oldest answer whose revision is not durable yet, and the last one whose revision is.
+    /// For the heartbeat: the oldest probe whose revision is not durable yet, and the last one whose revision is.
     private var probed: (revision: Int64, time: Int64, witnessed: Int64)?
     private var confirmed: (time: Int64, witnessed: Int64) = (0, 0)
     private var usersAskedAt: ContinuousClock.Instant = .now
@@ -75,7 +75,7 @@ actor ChangeRecorder {
             let age: Int64 = max(now.time - snapshot.position.time, now.runTime - snapshot.position.runTime)
             status.update {
                 $0.revision = end.position.revision
-                // With a clock that is behind, its age is unknown.
+                // If the clock is behind the history's end, the snapshot's age is unknown.
                 $0.snapshotAt = now.time < end.position.time ? nil : .now - .milliseconds(age)
             }
         } catch let damage as BackupDamage {
@@ -83,11 +83,11 @@ actor ChangeRecorder {
         }
     }
 
-    /// The start of the current history.
+    /// The start time of the current history, which identifies it.
     var history: Int64? { recording?.history }
     var durable: BackupPosition { recording?.durable ?? BackupPosition() }
 
-    /// The state that the remote copy must reach to be as complete as the local directory.
+    /// What the remote store must have to restore the same newest state as the local directory.
     var reach: CopyState.Reach? {
         guard let history, let snapshot = newest?.name ?? sufficient else { return nil }
         return CopyState.Reach(
@@ -98,8 +98,8 @@ actor ChangeRecorder {
     /// The newest snapshot, unless later changes lack the TTL of a lease and so need another one.
     var snapshot: BackupHeader? { newest.flatMap { $0.position.revision >= durable.lacksLeasesAt ? $0 : nil } }
 
-    /// Prepares for a new watch.
-    /// - Returns: the revision at which that begins.
+    /// Continues the history, or begins a new one if the cluster does not match it.
+    /// - Returns: the revision from which to watch.
     func begin(at head: ClusterHead, compacted: Int64) throws -> Int64 {
         if recording?.hasFiles == true {
             do { stream = try ChangeStream(continuing: durable, in: head, compacted: compacted) } catch {
@@ -107,7 +107,7 @@ actor ChangeRecorder {
             }
         }
         if recording?.hasFiles != true {
-            // A little earlier than needed, so that even a quiet cluster can be recognised later.
+            // A history begins a few revisions back, so that its checksums can later identify an idle cluster.
             let lead: Int64 = hasBrokenAtOnce ? 0 : Int64(ChangeBatch.overlap)
             let revision: Int64 = max(1, head.revision - lead, min(compacted, head.revision))
             let start: Int64 = try writer.nextHistory(at: clock.read().time)
@@ -137,19 +137,19 @@ actor ChangeRecorder {
         copy?.heartbeats.signal()
     }
 
-    /// The revision that the watch has to deliver next; one that it repeats, perhaps.
+    /// The revision that the watch must deliver next. After a reconnection it is one that is recorded already.
     var next: Int64 { stream.next }
 
-    /// Whether the member is known to continue the history, and all up to `revision` is on the disk.
+    /// Whether the member is proven to continue the history, and all revisions up to `revision` are on disk.
     func isDurable(_ revision: Int64) -> Bool { stream.isProven && durable.revision >= revision }
 
-    /// The time for what arrives now, and the number of the last step before it.
+    /// The time to record for what arrives now, the run time, and the number of clock steps so far.
     @discardableResult func stamp() -> (time: Int64, runTime: Int64, steps: Int) {
         let reading: BackupClock.Reading = clock.read()
         let stamped: (time: Int64, step: ClockStep?)? = recording?.stamp(reading)
         if let step = stamped?.step { status.log("warning: \(step)") }
         let now = stamped?.time ?? reading.time
-        // Once the clock is set back, an earlier answer would seem to follow the next writes, as in a reverted cluster.
+        // After the clock is set back, an old probe would seem later than new writes, which looks like a revert.
         if confirmed.time > now { confirmed.time = 0 }
         if probed?.time ?? 0 > now { probed = nil }
         return (now, reading.runTime, recording?.steps ?? 0)
@@ -165,7 +165,7 @@ actor ChangeRecorder {
         }
     }
 
-    /// Gives a snapshot its place in the chain, and waits until that is durable.
+    /// Writes a snapshot's mark file after all received changes, and waits until it is durable.
     func mark(_ snapshot: (tail: [UInt8], time: Int64), with state: MarkedState, asking source: BackupSource)
         async throws -> ChainLink
     {
@@ -180,7 +180,7 @@ actor ChangeRecorder {
         }
     }
 
-    /// - Parameter instant: when the member was asked.
+    /// Takes the result of a probe that was sent at `instant`.
     func observe(_ head: ClusterHead, at instant: ContinuousClock.Instant) {
         guard stream.isProven else { return }
         recording?.observe(raftIndex: head.raftIndex)
@@ -215,7 +215,7 @@ actor ChangeRecorder {
         if snapshot.predecessor != 0 { recording?.record(predecessor: snapshot.predecessor) }
     }
 
-    /// Records each predecessor that the remote copy finds, until its task is cancelled.
+    /// Records which former host's timeline this history continues; see `Predecessor`. Runs until it is cancelled.
     func recordPredecessors(asking source: BackupSource) async throws {
         var checked: Predecessor?
         while true {
@@ -242,19 +242,19 @@ actor ChangeRecorder {
         report()
     }
 
-    /// A mark has other users than the newest snapshot, and its own snapshot is not stored.
+    /// Notes a mark file with new users, whose snapshot was not kept.
     func marked(_ users: UsersVersion, at link: ChainLink) {
         newest?.position.users = users
         (sufficient, usersMark) = (newest?.name, [link])
         report()
     }
 
-    /// Throws if `error` shows that the directory does not take the first files of this run. A backup that ran on would
-    /// pass for a working one.
+    /// Throws if a disk error keeps this process from storing its first files. Retrying would hide that there is no
+    /// backup at all.
     func giveUpUnlessBegun(after error: any Error) throws(UnusableDirectory) {
         let cause: DiskError? = if case BoltError.disk(let cause) = error { cause } else { error as? DiskError }
         guard !hasBegun, let cause else { return }
-        // The retention may yet make room.
+        // Expiry may still free space if the directory has older snapshots.
         if cause.reason == .noSpace, (try? writer.location.lines())?.contains(where: { !$0.snapshots.isEmpty }) == true
         {
             return
@@ -263,13 +263,13 @@ actor ChangeRecorder {
             description: "cannot store the first files of the backup in \(writer.directory): \(cause)")
     }
 
-    /// The newest state cannot be restored, until there is another snapshot.
+    /// Reports that the newest state cannot be restored, until the next snapshot is stored.
     func distrust() {
         newest = nil
         status.update { ($0.completeAt, $0.verifiedAt, $0.revision) = (nil, nil, 0) }
     }
 
-    /// Makes all that has been received durable, with the times of its leases.
+    /// Writes all received changes to disk, with the auth revision and the TTLs of their leases.
     func flush(asking source: BackupSource) async throws {
         let isDue = usersMissedAt != nil || .now - usersAskedAt > SnapshotSchedule.usersInterval + Self.usersTimeout
         if isDue || recording?.openBytes ?? 0 > 0 { await askForUsers(source) }
@@ -299,13 +299,13 @@ actor ChangeRecorder {
         recording?.sealed[place] = pending
     }
 
-    /// The same when the watch has ended. The cluster may be gone, so changes are written even without their leases.
+    /// Flushes after the watch has ended. The cluster may be gone, so changes are written even without their TTLs.
     func flushLast(asking source: BackupSource) async throws {
         await Task { await askForUsers(source) }.value
         seal()
         var sealed: [Recording.Pending] = recording?.sealed ?? []
         let wanted: Set<Int64> = Set(sealed.filter { $0.timesToLive == nil }.flatMap(\.batch.leases))
-        // A task of its own, because this one may have been cancelled.
+        // The lookup runs in a new task, because this one may have been cancelled.
         let found = await Task { await source.timesToLive(of: Array(wanted), until: .now + Self.lastPatience) }.value
             .found
         var lacksAt: Int64 = durable.lacksLeasesAt
@@ -361,10 +361,10 @@ actor ChangeRecorder {
     }
 }
 
-/// The granted seconds of leases, for batches that have too many to ask for all.
+/// Caches the granted TTLs of leases, for batches with too many leases to look up each time.
 private struct LeaseMemory {
     private static let many: Int = 256
-    /// A client may grant an ID again, with another time to live.
+    /// The cache is dropped after this time, since a client may grant the same ID again with another TTL.
     private static let duration: Duration = .seconds(60)
 
     private var seconds: [Int64: Int64] = [:]

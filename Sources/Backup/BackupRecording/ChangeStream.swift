@@ -3,13 +3,13 @@ package import MartletBackupFormat
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// Why a cluster does not continue a history, or cannot be shown to.
+/// Why a new history must begin: the cluster does not continue the current one, or that cannot be proven.
 package struct HistoryBreak: Error {
     let reason: String
 }
 
-/// Makes whole revisions of a watch's responses, and proves that they continue a history: the watch begins before the
-/// history's end, and has to repeat its last revisions.
+/// Groups a watch's events into whole revisions, and proves that they continue a history: the watch starts before the
+/// history's end, and must repeat its last revisions with the same checksums.
 package struct ChangeStream: Sendable {
     /// The revision that the watch has to deliver next.
     package private(set) var next: Int64
@@ -18,7 +18,7 @@ package struct ChangeStream: Sendable {
     /// A revision whose events may go on in the next fragment.
     private var open: RevisionChanges?
 
-    /// For a history that has nothing to compare with.
+    /// For a new history, which has no revisions to compare.
     package init(after revision: Int64) { next = revision + 1 }
 
     /// - Parameter compacted: the cluster's compaction revision, as far as it is known.
@@ -31,9 +31,9 @@ package struct ChangeStream: Sendable {
         else {
             throw HistoryBreak(reason: "the cluster has gone back, as after a restore")
         }
-        // Older releases of etcd remove deletions at the compaction revision itself, so that one proves nothing.
+        // Older etcd drops deletions at the compaction revision itself, so that revision is not compared.
         expected = end.checksums.suffix(Int(clamping: max(0, end.revision - compacted)))
-        // All histories begin with the same empty store.
+        // An empty history needs no proof, since every cluster begins with the same empty store.
         guard !expected.isEmpty || (end.revision == 1 && compacted <= 1) else {
             throw HistoryBreak(reason: "the cluster has compacted revision \(end.revision), the backup's last")
         }
@@ -49,7 +49,7 @@ package struct ChangeStream: Sendable {
             let entry: Mvccpb_KeyValue = event.kv
             if entry.modRevision != open?.revision {
                 try close(emit)
-                // Every revision has a change.
+                // Every revision has at least one event, so a skipped revision is a gap.
                 guard entry.modRevision == next else {
                     throw HistoryBreak(reason: "the member has sent revision \(entry.modRevision) instead of \(next)")
                 }
@@ -70,7 +70,7 @@ package struct ChangeStream: Sendable {
         if let changes = open.take() { try take(changes, emit: emit) }
     }
 
-    /// - Parameter changes: all of revision `next`.
+    /// - Parameter changes: all puts and deletions of revision `next`.
     package mutating func take(_ changes: RevisionChanges, emit: (RevisionChanges) -> Void) throws(HistoryBreak) {
         if let checksum = expected.popFirst() {
             guard checksum == changes.checksum else {

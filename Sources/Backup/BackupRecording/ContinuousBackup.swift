@@ -4,13 +4,13 @@ package import MartletClient
 internal import MartletEtcdProto
 internal import MartletOperations
 
-/// Keeps snapshots of a cluster, and every change between them, in a directory. See docs/operating/backup.md.
+/// Streams a cluster's writes into a directory, with a snapshot at each interval. See docs/operating/backup.md.
 package struct ContinuousBackup: Sendable {
     package struct Settings: Sendable {
         package var snapshotInterval: Duration
         /// How far back every state can be restored.
         package var retention: Duration
-        /// How long a change waits for others to share its file.
+        /// How long writes are collected for one change file.
         package var flushInterval: Duration
         /// The time between trial restores.
         package var verifyInterval: Duration
@@ -22,21 +22,21 @@ package struct ContinuousBackup: Sendable {
         }
     }
 
-    /// The watch needs a revision before this one.
+    /// The watch failed because the cluster is compacted up to this revision.
     private struct Compacted: Error { let revision: Int64 }
-    /// A response of the watch exceeds `responseBytes`, probably.
+    /// The watch failed, probably because a response exceeded `responseBytes`.
     private struct Oversized: Error {}
-    /// The watch can be limited again.
+    /// The watch is past its large responses, and can return to the limited mode.
     private struct CaughtUp: Error {}
 
-    /// For the client's limit, which bounds the memory; see `WatchMode`.
+    /// The largest watch response that the client accepts, which bounds the memory; see `WatchMode`.
     package static let responseBytes: Int = 16 << 20
-    /// The least time in another mode: each change of the mode interrupts the watch.
+    /// The watch stays at least this long in a mode for large responses, since each switch restarts it.
     private static let wideModeTime: Duration = .seconds(60)
     private static let probeInterval: Duration = .seconds(1)
-    /// etcd can take a minute for one response.
+    /// A watch that is behind and silent for this long is restarted. etcd can take a minute for one response.
     private static let watchPatience: Duration = .seconds(300)
-    /// How long its end waits for the remote copy.
+    /// How long a shutdown waits for the last uploads.
     private static let copyPatience: Duration = .seconds(5)
     private static let retryPauses: ClosedRange<Duration> = .milliseconds(50)...(.seconds(2))
 
@@ -64,10 +64,9 @@ package struct ContinuousBackup: Sendable {
         snapshots = SnapshotSchedule(settings: settings, writer: writer, recorder: recorder, status: status)
     }
 
-    /// Returns when its task is cancelled, and all that it has received is durable.
-    /// - Parameter unlimited: the same as `client`, but for the limit of `responseBytes`.
-    /// - Throws: if the user lacks the rights, or the first files cannot be stored. It tries again after any other
-    ///   failure.
+    /// Runs until its task is cancelled, and then flushes all that it has received.
+    /// - Parameter unlimited: a client like `client`, without the limit of `responseBytes`.
+    /// - Throws: if the user lacks permissions, or the first files cannot be stored. Any other failure is retried.
     package func run(_ client: EtcdClient, unlimited: EtcdClient) async throws {
         copy?.start()
         async let _: Void = housekeeping.run()
@@ -97,13 +96,13 @@ package struct ContinuousBackup: Sendable {
 
     private func followMembers(_ client: EtcdClient, unlimited: EtcdClient) async throws {
         var pause: Duration = Self.retryPauses.lowerBound
-        // Members that have given no snapshot, since all were last tried.
+        // The members whose snapshots have failed. The set is cleared once it has all of them.
         var avoided: Set<String> = []
         while !Task.isCancelled {
             let start: ContinuousClock.Instant = .now
             let endpoints: Set<String> = Set(client.eachEndpoint.map(\.endpoint))
             let skipped: Set<String> = avoided.isSuperset(of: endpoints) ? [] : avoided
-            // They are asked again if no other answers.
+            // If no other member answers, the next attempt includes them again.
             avoided = []
             do {
                 let source: BackupSource = try await .first(of: client, unlimited: unlimited, avoiding: skipped)
@@ -151,7 +150,7 @@ package struct ContinuousBackup: Sendable {
         }
     }
 
-    /// A snapshot is published only while the watch lives, so the two come from the same process and history.
+    /// Snapshots are stored only while the watch runs, so that both come from the same member and history.
     private func record(from source: BackupSource, compacted: Int64, _ mode: WatchMode, hasOthers: Bool) async throws {
         var start: ClusterHead = try await source.head()
         if let users = try? await source.users(within: ChangeRecorder.usersTimeout), users.isKnown {
@@ -198,7 +197,7 @@ package struct ContinuousBackup: Sendable {
         throw OperationError("\(source.endpoint) has ended the watch")
     }
 
-    /// A watch is silent both in a quiet cluster and at a member that is cut off.
+    /// Polls the member's revision, since a watch is silent both in an idle cluster and at a partitioned member.
     private func probe(_ source: BackupSource, since first: ClusterHead, _ mode: WatchMode) async throws {
         let start: ContinuousClock.Instant = .now
         var progress: (next: Int64, instant: ContinuousClock.Instant) = (0, start)
@@ -216,7 +215,7 @@ package struct ContinuousBackup: Sendable {
             }
             try await Task.sleep(for: Self.probeInterval)
             guard mode != .limited, .now - start > Self.wideModeTime, !status.figures.isTakingSnapshot else { continue }
-            // The next watch must not repeat what was too large.
+            // The next watch repeats the last revisions, which must no longer include the large ones.
             if await recorder.isDurable(max(head.revision, first.revision + Int64(ChangeBatch.overlap))) {
                 throw CaughtUp()
             }

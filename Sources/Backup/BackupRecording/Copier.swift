@@ -7,10 +7,10 @@ package import MartletStreams
 internal import Platform
 internal import Synchronization
 
-/// Where a backup's files are copied to.
+/// The remote store that a backup uploads to, like a replica in Litestream.
 package struct BackupDestination: Sendable {
     let store: any FileStore
-    /// None for files in clear.
+    /// The `--encrypt-to` keys; empty for no encryption.
     let recipients: [AgeRecipient]
 
     package init(_ store: any FileStore, recipients: [AgeRecipient]) {
@@ -24,12 +24,12 @@ package struct BackupDestination: Sendable {
     }
 }
 
-/// Carries out what a `CopyState` decides. Calls block, and several threads may make them.
+/// Performs the uploads, checks and removals that `CopyState` selects. Calls block, and are thread-safe.
 package final class Copier: Sendable {
-    /// So many failures in a row show that the store takes nothing now.
+    /// After this many failures in a row, a pass skips its other paths: the store is probably down.
     private static let failureLimit: Int = 3
     private static let rememberedFailures: Int = 10_000
-    /// So many files of the chain are sent before the directory is looked at again: it may have merged the others.
+    /// The most files to upload before the directory is read again, where the rest may have been merged.
     private static let stride: Int = 8
 
     private let directory: String
@@ -37,7 +37,7 @@ package final class Copier: Sendable {
     private let receipts: ReceiptFile
     private let guarded: Mutex<CopyState>
     private let sending: Mutex<Set<String>> = Mutex([])
-    /// When the work on a path has last failed.
+    /// When the upload, check or removal of a path last failed.
     private let failures: Mutex<[String: ContinuousClock.Instant]> = Mutex([:])
     private let onReach: @Sendable (CopyState.Reach?) -> Void
     private let warn: @Sendable (String) -> Void
@@ -45,9 +45,9 @@ package final class Copier: Sendable {
     package var state: CopyState { guarded.withLock { $0 } }
 
     /// - Parameters:
-    ///   - state: nil for that of the directory's receipts.
-    ///   - onReach: gets the state's reach whenever it may have changed.
-    ///   - warn: gets why a file is not sent.
+    ///   - state: nil to read it from the directory's receipts.
+    ///   - onReach: gets what the store can restore, whenever that may have changed.
+    ///   - warn: gets the reason why a file is not uploaded.
     package init(
         of directory: String, to destination: BackupDestination, state: CopyState? = nil,
         onReach: @escaping @Sendable (CopyState.Reach?) -> Void = { _ in },
@@ -62,7 +62,7 @@ package final class Copier: Sendable {
 
     package func localLines() throws -> [BackupLine] { try BackupLocation(directory: directory).lines() }
 
-    /// - Returns: the objects that have been lost, or have a wrong size.
+    /// Lists the store, and returns the uploaded objects that are missing or have a wrong size.
     package func list() throws -> [String] {
         guarded.withLock { $0.beginListing() }
         let sizes: [String: Int64] = try destination.store.sizes()
@@ -84,10 +84,10 @@ package final class Copier: Sendable {
         }
     }
 
-    /// Sends the next files of the newest line, in its order. If one fails it tries another, so that the store's
-    /// refusal of one object ends nothing; `sendBacklog` takes that over.
-    /// - Parameter isGone: gets a file that the directory no longer has.
-    /// - Returns: whether there were any.
+    /// Uploads the next files of the newest timeline, in order. After a failure it tries one later file, so that a
+    /// store that rejects one object does not block all others; `sendBacklog` retries that object.
+    /// - Parameter isGone: gets a file that the local directory no longer has.
+    /// - Returns: whether there were files to upload.
     @discardableResult package func sendContinuation(_ local: [BackupLine], isGone: (String) -> Void = { _ in }) throws
         -> Bool
     {
@@ -123,12 +123,12 @@ package final class Copier: Sendable {
             change(beat.path) { $0.willSend(beat.path) }
             try destination.store.write(beat.content, size: 1, to: beat.path)
             defer { change(beat.path) { $0.didSend(beat.path, size: 1, checksum: 0) } }
-            // Readers take the newest heartbeat, so a store that allows no removal does no harm.
+            // Readers take the newest heartbeat, so it does no harm if the store forbids removals.
             try? remove(Array(sent.filter { $0.value.history == beat.history }.keys.sorted().prefix(Self.stride)))
         }
     }
 
-    /// Uploads the newest snapshot, once the store has the changes up to its mark.
+    /// Uploads the newest snapshot, once the store has the change files up to its mark file.
     package func sendSnapshot(_ local: [BackupLine]) throws {
         guard let snapshot = guarded.withLock({ $0.unsentSnapshot(of: local) }) else { return }
         let coming: Set<String> = Set(guarded.withLock { $0.continuation(of: local) })
@@ -144,7 +144,7 @@ package final class Copier: Sendable {
         try each(files.map(\.path)) { try byPath[$0].map(send) }
     }
 
-    /// - Parameter local: all lines of the directory.
+    /// - Parameter local: all timelines of the local directory.
     package func removeNeedless(before base: Retention.Base?, _ local: [BackupLine]) throws {
         try remove(state.needless(before: base, local: local))
     }
@@ -170,7 +170,7 @@ package final class Copier: Sendable {
         return paths.filter { failed[$0] == nil } + again.sorted(by: <).map(\.1)
     }
 
-    /// A path whose work fails holds up no other.
+    /// Runs `work` for each path. A path that fails does not block the others.
     /// - Throws: the first failure.
     private func each(_ paths: [String], _ work: (String) throws -> Void) throws {
         var (first, inRow): ((any Error)?, Int) = (nil, 0)
@@ -201,8 +201,8 @@ package final class Copier: Sendable {
         try send(file.path)
     }
 
-    /// Does nothing for a file that the store has, that another thread is sending, or that has been merged or has
-    /// expired meanwhile.
+    /// Uploads a file, unless the store has it, another thread is uploading it, or it has been merged or has expired
+    /// meanwhile.
     private func send(_ path: String) throws {
         guard sending.withLock({ $0.insert(path).inserted }) else { return }
         defer { sending.withLock { _ = $0.remove(path) } }
@@ -210,7 +210,7 @@ package final class Copier: Sendable {
         guard guarded.withLock({ $0.wants(object) }) else { return }
         let file: FileSource
         do {
-            // An object that differs from its file may be the sound one of the two.
+            // The local file is verified before it overwrites an object, which may be the only intact copy.
             if guarded.withLock({ $0.objects?[object] != nil }) { try BackupFile("\(directory)/\(path)").read { _ in } }
             file = try FileSource("\(directory)/\(path)")
         } catch let damage as BackupDamage {
@@ -228,7 +228,7 @@ package final class Copier: Sendable {
         change(object) { $0.didSend(object, size: source.size, checksum: source.checksum.value) }
     }
 
-    /// Whether an object in clear that was sent without a receipt has other bytes than its file.
+    /// Whether an unencrypted object whose upload has no receipt differs from its local file.
     private func differsFromFile(_ object: String, checksum: UInt32) throws -> Bool {
         guard guarded.withLock({ $0.suffix.isEmpty && $0.receipts[object]?.sent == nil }),
             let file = try? FileSource("\(directory)/\(object)")
@@ -238,8 +238,8 @@ package final class Copier: Sendable {
         return own.checksum.value != checksum
     }
 
-    /// Reads a round of objects, and compares them with what was sent.
-    /// - Returns: those that differ; nil while the store cannot restore the directory's newest history.
+    /// Downloads some objects, and compares them with the checksums from their uploads.
+    /// - Returns: the objects that differ; nil while the store cannot restore the newest history.
     package func readBack(_ local: [BackupLine]) throws -> [String]? {
         let history: Int64? = local.last?.start
         guard let objects = guarded.withLock({ $0.beginRound(newest: history) }) else { return nil }
@@ -252,7 +252,7 @@ package final class Copier: Sendable {
                 let checksum: UInt32 = source.checksum.value
                 found = try differsFromFile(object, checksum: checksum) ? nil : (source.size, checksum)
             } catch let damage as BackupDamage where !damage.isDenied {
-                // Its removal may be under way.
+                // An object whose local file has expired may just have been removed.
                 guard try LinuxDisk().exists("\(directory)/\(object.dropLast(state.suffix.count))") else { return }
             }
             change(object) { if !$0.didRead(object, found) { faulty.append(object) } }

@@ -1,10 +1,10 @@
 package import MartletBackupFormat
 
-// A backup removes only objects that it has sent, and only if the store has their replacement: a merged file, a later
-// snapshot, or the files that stand in for a thinned snapshot.
+// Retention in the remote store. A backup removes only objects that it has uploaded, and only if the store has their
+// replacement: a merged file, a later snapshot, or an older snapshot with the change files and the mark file.
 extension CopyState {
-    /// The objects to remove, in order. It reads the marks of snapshots that the directory lacks.
-    /// - Parameter local: all lines of the directory.
+    /// The expired, thinned and merged objects, in the order in which to remove them. Reads local mark files.
+    /// - Parameter local: all timelines of the local directory.
     package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
         var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
         let gone: [String] = (objects ?? [:]).keys.filter { !kept.contains($0) && receipts[$0] != nil }.sorted()
@@ -17,7 +17,7 @@ extension CopyState {
         return paths.filter { kept.insert($0).inserted }
     }
 
-    /// Those among the newest objects that a merged file repeats.
+    /// The recent change files in the store whose revisions are also in an uploaded merged file.
     package func repeatedParts(local: [BackupLine]) -> [String] {
         let parts: [String] = recent.filter { $0.value.kind == .changes && isRepeated($0.key, local) }.keys.sorted()
         if parts.isEmpty { return [] }
@@ -25,13 +25,13 @@ extension CopyState {
         return parts.filter { !kept.contains($0) }
     }
 
-    /// The store's newest sound snapshot up to the directory's base. A store that is full may never get that one.
+    /// The newest intact snapshot in the store that is not newer than `base`, which a full store may never receive.
     private func stored(upTo base: Retention.Base, among own: [BackupLine]) -> Retention.Base? {
         var found: Retention.Base?
         for line in own where line.start <= base.history {
             for snapshot in line.snapshots where line.storedPaths(of: snapshot).contains(where: has) {
                 if line.start == base.history, snapshot == base.snapshot { return base }
-                // Without the changes up to its mark it restores nothing.
+                // A snapshot restores nothing without the change files up to its mark file.
                 guard line.start < base.history || snapshot.precedes(base.snapshot),
                     line.files(from: snapshot, toMark: snapshot.link) != nil,
                     found.map({ $0.history < line.start || $0.snapshot.precedes(snapshot) }) ?? true

@@ -1,17 +1,17 @@
 package import MartletBackupFormat
 
-// What the store lacks. Files without links stay behind: the store may have another line of their history.
+// Selects files to upload. Formats 1 and 2 are never uploaded: without a chain checksum they could mix with a fork.
 extension CopyState {
-    /// A file to send.
+    /// A file that the remote store lacks.
     package struct Unsent {
         package let path: String
-        /// For a snapshot, the files up to its mark. Without these it would look like a line of its own.
+        /// The files that must be uploaded before this snapshot, which would otherwise look like a separate timeline.
         package let after: [String]
     }
 
-    /// The files of the newest line behind the last one that the store has, in the order of the chain: sent so, they
-    /// leave no gap. A merged file counts as there when its last part is. A store that has none of these lines' files
-    /// gets those from the newest snapshot on.
+    /// The newest timeline's files after the last uploaded one, in order, so that the store never has a gap. A merged
+    /// file counts as uploaded if its last part is. A store that has no file of the timeline gets those from the newest
+    /// snapshot on.
     package func continuation(of local: [BackupLine]) -> [String] {
         guard let line = local.last, line.isLinked else { return [] }
         func isThere(_ file: BackupName) -> Bool { line.storedPaths(of: file).contains { has($0 + suffix) } }
@@ -35,7 +35,7 @@ extension CopyState {
         return unsent(snapshot, of: line)
     }
 
-    /// All others that the store lacks, the newest first, so that they extend what it has.
+    /// All other files that the store lacks, newest first, so that each extends the restorable range backwards.
     package func backlog(of local: [BackupLine]) -> [Unsent] {
         let urgent: Set<String> = Set(continuation(of: local) + [unsentSnapshot(of: local)?.path].compactMap(\.self))
         return local.reversed().filter(\.isLinked).flatMap { line in
@@ -51,7 +51,7 @@ extension CopyState {
             path: path, after: line.files(from: file, toMark: file.link)?.flatMap(line.storedPaths) ?? [])
     }
 
-    /// The directory's files that the store lacks, and that are never sent.
+    /// The local files of formats 1 and 2 that the store lacks, and that are never uploaded.
     package func leftBehind(of local: [BackupLine]) -> [String] {
         local.filter { !$0.isLinked }.flatMap { line in (line.snapshots + line.chain).flatMap(line.storedPaths) }
             .filter { !has($0 + suffix) }

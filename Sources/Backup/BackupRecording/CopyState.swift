@@ -1,18 +1,18 @@
 package import MartletBackupFormat
 internal import MartletStreams
 
-/// What a directory knows of its copy in a store. It decides what to send, read back and remove.
+/// The backup's view of its remote store. It selects the objects to upload, verify and remove.
 package struct CopyState: Sendable {
-    /// An object that is this directory's.
+    /// The record that this backup has uploaded an object, and so may remove it.
     package struct Receipt: Equatable, Sendable {
-        /// Nil until an upload has ended.
+        /// The size and CRC-32C of the uploaded bytes; nil until the upload has succeeded.
         package var sent: (size: Int64, checksum: UInt32)? {
             get { size > 0 ? (size, checksum) : nil }
             set { (size, checksum) = newValue ?? (0, 0) }
         }
-        /// The object is not what was sent.
+        /// The stored object differs from what was uploaded.
         package var isUnsound: Bool = false
-        /// When it was last read back, counted in rounds; 0 for not by this process.
+        /// The verification round that last downloaded the object; 0 if this process has not.
         fileprivate var round: Int = 0
         private var size: Int64 = 0
         private var checksum: UInt32 = 0
@@ -20,12 +20,12 @@ package struct CopyState: Sendable {
         package init() {}
     }
 
-    /// How far a history can be restored.
+    /// The newest state of a history that the store can restore.
     package struct Reach: Equatable, Sendable {
         package let history: Int64
         package let revision: Int64
         package let snapshot: BackupName
-        /// The links of marks behind the snapshot, which may have later users.
+        /// The links of the mark files after the snapshot, which may have newer users.
         package var marks: Set<ChainLink>
 
         package init(history: Int64, revision: Int64, snapshot: BackupName, marks: Set<ChainLink> = []) {
@@ -38,25 +38,25 @@ package struct CopyState: Sendable {
         }
     }
 
-    /// Beside what the newest state needs, a round reads back so many other objects, and on average so many bytes.
+    /// Each verification round downloads this many older objects at most, and this many bytes of them on average.
     private static let turn: (objects: Int, bytes: Int64) = (64, 8 << 20)
-    /// A snapshot above `turn.bytes` is read back only once in this many rounds, since each download is billed.
+    /// A snapshot above `turn.bytes` is verified only once in this many rounds, since each download is billed.
     private static let snapshotRounds: Int = 48
 
     package private(set) var receipts: [String: Receipt]
     /// The sizes of the store's objects; nil before its first listing.
     package private(set) var objects: [String: Int64]?
-    /// Of the directory's newest history. Nil while the store cannot restore that.
+    /// What the store can restore of the newest history; nil if it can restore nothing of that.
     package private(set) var reach: Reach?
-    /// The objects of the newest history that `has` accepts, from the snapshot of `reach` on.
+    /// The newest history's intact objects in the store, from the snapshot of `reach` on.
     private(set) var recent: [String: BackupName] = [:]
-    /// The history of `recent`; nil if that has to be found anew.
+    /// The history that `recent` belongs to; nil if `recent` must be rebuilt.
     private var recentHistory: Int64?
     /// False when `recent` has changed since `reach` was computed from it.
     private var isSurveyed: Bool = false
-    /// At the last listing, the lines that end with a file of another backup.
+    /// The timelines in the last listing whose last file was uploaded by another backup.
     package private(set) var foreign: [BackupLine] = []
-    /// The foreign lines that begin with files of this directory: a clone has forked its history.
+    /// The foreign timelines that share this directory's history, because a clone has forked it.
     private(set) var forks: [BackupLine] = []
     /// The heartbeats in the store that this directory has sent, by path.
     private(set) var heartbeats: [String: Heartbeat] = [:]
@@ -64,13 +64,13 @@ package struct CopyState: Sendable {
     private var fresh: [String: Int64] = [:]
     /// The objects whose local files are damaged. They are not uploaded before the next listing.
     private var withheld: Set<String> = []
-    /// The changes and marks that were uploaded since the last round of reading back.
+    /// The change and mark files that were uploaded since the last verification round.
     private var unread: Set<String> = []
     private var round: Int = 0
-    /// The bytes that rounds may still read in turn. A large snapshot makes it negative for many rounds.
+    /// The download budget for older objects, in bytes. A large snapshot makes it negative for many rounds.
     private var credit: Int64 = 0
     private(set) var location: BackupLocation
-    /// What an object's path has behind that of its file.
+    /// What an object's path adds to its local file's: `.age` if it is encrypted.
     package let suffix: String
 
     package init(of store: any FileStore, isEncrypted: Bool, receipts: [String: Receipt]) {
@@ -78,18 +78,18 @@ package struct CopyState: Sendable {
         location.skipsEncrypted = true
     }
 
-    /// Whether the store has an object of this directory, as far as it is known.
+    /// Whether this backup has uploaded the object, and it is not known to be missing or damaged.
     package func has(_ object: String) -> Bool { objects?[object] != nil && receipts[object]?.isUnsound == false }
 
     func wants(_ object: String) -> Bool { !has(object) && !withheld.contains(object) }
 
-    /// Until the next listing.
+    /// Excludes an object from uploads until the next listing.
     mutating func withhold(_ object: String) { withheld.insert(object) }
 
     package mutating func beginListing() { (fresh, withheld) = ([:], []) }
 
-    /// - Parameter local: the sizes of the directory's files.
-    /// - Returns: the objects that have been lost, or have another size than was sent.
+    /// Takes a listing of the store, and the sizes of the local files.
+    /// - Returns: the uploaded objects that are missing, or have a wrong size.
     package mutating func listed(_ sizes: [String: Int64], local: [String: Int64]) -> [String] {
         let now: [String: Int64] = sizes.merging(fresh) { $1 }
         var faulty: [String] = []
@@ -99,7 +99,7 @@ package struct CopyState: Sendable {
                 if has(object) { faulty.append(object) }
                 continue
             }
-            // Without a receipt it was sent before a crash, by an earlier release, or by a copy of this directory.
+            // An object without a receipt was uploaded before a crash, by an earlier release, or by a clone.
             var receipt: Receipt = receipts[object] ?? Receipt()
             let fits: Bool = suffix.isEmpty ? size == bytes : AgeEncryption.fits(size, plainBytes: bytes)
             if !(receipt.sent.map { $0.size == size } ?? fits), !receipt.isUnsound {
@@ -120,7 +120,7 @@ package struct CopyState: Sendable {
     private mutating func findForeignLines(among paths: [String]) {
         let others = Set(paths.filter { receipts[$0] == nil }.map(BackupName.history(of:)))
         let own = Set(receipts.keys.map(BackupName.history(of:)))
-        // Without reading it, another backup's offshoot in an own history has to count as a fork.
+        // No file is opened here, so another backup's change files within this history count as a fork.
         let lines = BackupLine.all(paths.filter { others.contains(BackupName.history(of: $0)) }, at: location) {
             !own.contains($0.start) || receipts["\($0.history)/\($1)\(suffix)"] != nil
         }
@@ -130,7 +130,7 @@ package struct CopyState: Sendable {
         forks = foreign.filter { own.contains($0.start) }
     }
 
-    /// Claims an object before its upload: the store may keep it even if the request fails.
+    /// Records the receipt before the upload, since the store may keep the object even if the request fails.
     package mutating func willSend(_ object: String) { receipts[object] = receipts[object] ?? Receipt() }
 
     package mutating func didSend(_ object: String, size: Int64, checksum: UInt32) {
@@ -153,10 +153,10 @@ package struct CopyState: Sendable {
         if file == reach?.snapshot { recentHistory = nil }
     }
 
-    /// - Parameter found: nil if it is missing or cannot be read.
-    /// - Returns: false if it differs from what was sent.
+    /// - Parameter found: the size and checksum of the download; nil if the object is missing or unreadable.
+    /// - Returns: false if the object differs from what was uploaded.
     package mutating func didRead(_ object: String, _ found: (size: Int64, checksum: UInt32)?) -> Bool {
-        // It has been removed meanwhile.
+        // The object may have been removed during the download.
         guard has(object), var receipt = receipts[object] else { return true }
         if let found {
             receipt.isUnsound = receipt.sent.map { $0 != found } ?? (found.size != objects?[object])
@@ -169,7 +169,7 @@ package struct CopyState: Sendable {
         return !receipt.isUnsound
     }
 
-    /// Brings `reach` up to date. Only after a listing or a loss does that cost more than the newest objects.
+    /// Updates `reach`. It looks only at `recent`, except after a listing or the loss of an object.
     package mutating func survey(newest history: Int64?) {
         if recentHistory != history {
             let own = receipts.keys.filter { has($0) && BackupName.history(of: $0) == history }
@@ -185,12 +185,12 @@ package struct CopyState: Sendable {
                 history: line.start, revision: line.reach(from: snapshot.revision), snapshot: snapshot, marks: marks)
         }.max { $0.revision == $1.revision ? $0.snapshot.precedes($1.snapshot) : $0.revision < $1.revision }
         if let first = found?.snapshot.revision { recent = recent.filter { $0.value.revision >= first } }
-        // A history whose first snapshot is on its way loses nothing of the one before.
+        // While a new history's first snapshot is being uploaded, the previous history still restores.
         if found != nil || reach?.history == history { reach = found }
     }
 
-    /// Begins a round of reading back: all that the newest state needs and no round has read, and some of the objects
-    /// that were read longest ago. Nil while the store cannot restore the history.
+    /// Selects the objects for a verification round: the unverified ones that the newest state needs, and some of those
+    /// that were verified longest ago. Nil while the store cannot restore the history.
     package mutating func beginRound(newest history: Int64?) -> [String]? {
         survey(newest: history)
         guard let reach, reach.history == history else { return nil }

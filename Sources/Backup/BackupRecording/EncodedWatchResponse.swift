@@ -2,13 +2,13 @@ internal import FoundationEssentials
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// A `WatchResponse` whose events are decoded one at a time: all at once take ten times their bytes.
+/// A `WatchResponse` whose events stay encoded until they are used: decoded, they take ten times the memory.
 struct EncodedWatchResponse: Message, Equatable {
     static let protoMessageName: String = Etcdserverpb_WatchResponse.protoMessageName
     private static let eventsField: Int = 11
 
     private(set) var events: [Data] = []
-    /// All other fields.
+    /// The response's fields other than the events, still encoded.
     var unknownFields: UnknownStorage = UnknownStorage()
 
     func withoutEvents() throws -> Etcdserverpb_WatchResponse { try .init(serializedBytes: unknownFields.data) }

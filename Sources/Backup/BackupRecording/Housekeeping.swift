@@ -6,7 +6,7 @@ internal import MartletStreams
 /// Removes expired files, thins older snapshots, merges small files and scrubs. It needs neither the cluster nor free
 /// disk space.
 struct Housekeeping: Sendable {
-    /// What outlasts a restart, in the file `checked`. Without it the files are read again.
+    /// The progress of thinning and scrubbing, saved in the file `checked`, so that a restart reads nothing again.
     private struct Checked: Codable, Equatable {
         var neededSnapshots: [String] = []
         var scrub: Scrub = Scrub()
@@ -34,14 +34,14 @@ struct Housekeeping: Sendable {
     ) {
         (self.settings, self.writer, self.clock, self.status, self.copy) = (settings, writer, clock, status, copy)
         merger = ChangeMerger(recipients: recipients)
-        // Half an interval less, as snapshots are not taken to the millisecond.
+        // The span is half an interval short, because snapshots are not taken exactly on time.
         let span: Double = settings.snapshotInterval / .milliseconds(1) * (Double(Thinning.usualCount) - 0.5)
         thinning = Thinning(keeping: Thinning.usualCount, span: Int64(min(span, 1e18)))
         checked = (try? JSONDecoder().decode(Checked.self, from: Data(contentsOf: file))) ?? Checked()
         thinning.staying = Set(checked.neededSnapshots.compactMap { BackupName($0) })
     }
 
-    /// Until its task is cancelled.
+    /// Runs until its task is cancelled.
     func run() async throws {
         let wanted = min(settings.retention / 8, settings.verifyInterval)
         var state = self
@@ -60,7 +60,7 @@ struct Housekeeping: Sendable {
         func attempt(_ what: String, _ work: () throws -> Void) {
             do { try work() } catch { if !(error is CancellationError) { status.failed("cannot \(what): \(error)") } }
         }
-        // Nil while only the recent files are looked at.
+        // All timelines, if a full pass is due; otherwise only recent files are merged.
         var all: [BackupLine]?
         if pass.isDue { attempt("remove expired files") { all = try removeExpired(interrupt) } }
         attempt("thin snapshots") {
@@ -81,11 +81,11 @@ struct Housekeeping: Sendable {
         try? writer.location.store.write(BufferedSource(holding: bytes), size: 0, to: file.lastPathComponent)
     }
 
-    /// - Returns: the lines that are left.
+    /// - Returns: the timelines that are left.
     private mutating func removeExpired(_ interrupt: () throws -> Void) throws -> [BackupLine] {
         let (now, span) = (clock.read(), Int64(settings.retention / .milliseconds(1)))
         var lines = try writer.location.lines()
-        // Files of version 1 count as written at the first start of a later release.
+        // Files of format 1 have run time 0, so they count as written when a later release first started.
         let (removed, damaged) = try retention.removeExpired(
             lines, in: writer, time: now.time - span, runTime: now.runTime - span, interrupt: interrupt)
         for damage in damaged { status.failed("\(damage); keeping older files") }

@@ -1,8 +1,8 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Keeps the receipts of a `CopyState` across restarts: a line for each, of which later ones replace earlier ones. It
-/// is not synced: a receipt that is lost is made again from the listing and the directory, without its checksum.
+/// Saves the upload receipts across restarts, one per line; the last line for an object counts. The file is not synced:
+/// a lost receipt is rebuilt from the listing and the local file, without its checksum.
 struct ReceiptFile: Sendable {
     private let path: String
     private let disk: LinuxDisk = LinuxDisk()
@@ -15,7 +15,7 @@ struct ReceiptFile: Sendable {
         var receipts: [String: CopyState.Receipt] = [:]
         for line in try file.read(at: 0, count: Int(file.size())).split(separator: UInt8(ascii: "\n")) {
             let words: [Substring] = String(decoding: line, as: UTF8.self).split(separator: " ")
-            // The last word shows that the line is whole.
+            // A line that a crash has cut short lacks its last word.
             guard words.count == 4, let size = Int64(words[1]), let checksum = UInt32(words[2], radix: 16),
                 words[3] == "sent" || words[3] == "unsound"
             else { continue }

@@ -7,8 +7,8 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// A snapshot on its way into a backup. It is compressed as it arrives, and also stored as it is, so that its pages can
-/// be checked.
+/// A snapshot that is being downloaded. It is written twice: compressed for the backup, and uncompressed so that its
+/// pages can be checked.
 package final class ReceivedSnapshot: Sendable {
     private struct Streams {
         let compressed: BackupFile.Unfinished
@@ -31,7 +31,7 @@ package final class ReceivedSnapshot: Sendable {
 
     package var byteCount: Int64 { streams.withLock { $0.digest.byteCount } }
 
-    /// Its last bytes.
+    /// The last bytes received. At the end they are part of the snapshot's SHA-256.
     package var tail: [UInt8] { streams.withLock { $0.tail } }
 
     package func append(_ bytes: [UInt8]) throws {
@@ -43,8 +43,8 @@ package final class ReceivedSnapshot: Sendable {
         }
     }
 
-    /// Checks its checksum and every page.
-    /// - Returns: its revision, and the rows for its mark.
+    /// Verifies the snapshot's SHA-256 and every page.
+    /// - Returns: its revision, and the users and leases for its mark file.
     package func inspect() throws -> (revision: Int64, rows: [MarkedState.Row]) {
         try streams.withLock { try $0.digest.verify() }
         // On SMB the reader's lock would refuse the writes that are still in the page cache.
@@ -55,7 +55,7 @@ package final class ReceivedSnapshot: Sendable {
         return (try database.revision(), try MarkedState.rows(of: database))
     }
 
-    /// Compares it with the directory's previous history. Call it after `inspect`.
+    /// Compares the snapshot's keys with the directory's previous history. Call it after `inspect`.
     /// - Returns: `position` with that history's origin if this is the same cluster, which lets that history expire; or
     ///   with that history as its predecessor if this cluster was restored from it.
     func addingAncestry(to position: BackupPosition, log: (String) -> Void, interrupt: () throws -> Void) throws
@@ -88,7 +88,7 @@ package final class ReceivedSnapshot: Sendable {
         try writer.publish(.snapshot, as: header)
     }
 
-    /// Frees the space of all that has not been published.
+    /// Removes the temporary files.
     package func discard() {
         try? file.close()
         streams.withLock { $0.compressed.close() }

@@ -1,15 +1,15 @@
 internal import MartletBackupFormat
 
-/// The end of a directory's newest line, as its one writer knows it without a listing: what the newest state needs, and
-/// what may still be merged. Frequent work reads this, so its cost does not grow with the backup's age.
+/// Caches the names of the newest timeline's last files: those that the newest state needs, and those that may still be
+/// merged. Frequent work reads this instead of the directory, so its cost does not grow with the backup's age.
 struct RecentFiles: Sendable {
-    /// Milliseconds before the end. A minute has been merged by then.
+    /// Files of the last three minutes are kept, in milliseconds; older ones have been merged.
     private static let span: Int64 = 180_000
-    /// So many older files may stay.
+    /// The cache is trimmed only when it has more than this many older files.
     private static let slack: Int = 64
 
     private var paths: Set<String>
-    /// Nil after a change.
+    /// The timelines of `paths`; nil after `paths` has changed.
     private var known: [BackupLine]?
 
     init(_ paths: [String]) { self.paths = Set(paths) }
@@ -42,7 +42,7 @@ struct RecentFiles: Sendable {
     }
 }
 
-/// Spaces the work that reads all names of a backup, so that it takes the same small share of a core at any age.
+/// Paces the work that lists a whole backup, so that it takes the same small share of a core at any size.
 struct FullPass: Sendable {
     /// About 2,000 times the CPU time that one file name costs.
     private static let pausePerFile: Duration = .milliseconds(20)

@@ -2,11 +2,11 @@ internal import Base
 package import MartletBackupFormat
 internal import MartletBackupRestoring
 
-/// The end of a history: what is durable, and the files that are to follow, in the order of the chain.
+/// The end of a history in memory: the position that is on disk, and the files that wait to be written, in order.
 package struct Recording: Sendable {
     struct Pending: Sendable {
         var batch: ChangeBatch
-        /// The seconds of its leases, once these are known.
+        /// The TTL in seconds of each lease in the batch; nil until they have been looked up.
         var timesToLive: [Int64: Int64]?
         var isAsked: Bool = false
     }
@@ -17,9 +17,9 @@ package struct Recording: Sendable {
     var sealed: [Pending] = []
     private var open: ChangeBatch
     private var detector: StepDetector
-    /// The users or their check have changed, and the empty mark that records this is still to be written.
+    /// The auth revision or `usersCheck` has changed, and the empty mark file that records this is still to be written.
     private var owesMark: Bool = false
-    /// Only a snapshot can show whether the users are still the same.
+    /// The cluster may have been reverted during a disconnection, so its users are unknown until the next snapshot.
     package private(set) var doubtsUsers: Bool = false
 
     package init(continuing end: BackupWriter.End) {
@@ -27,7 +27,7 @@ package struct Recording: Sendable {
         (open, detector) = (ChangeBatch(after: end.position), StepDetector(after: end.position.time))
     }
 
-    /// - Parameter revision: the last one that it does not record.
+    /// Begins a new history, whose first recorded revision is the one after `revision`.
     package init(history: Int64, of head: ClusterHead, after revision: Int64, recipients: UInt32) {
         var position: BackupPosition = BackupPosition()
         (position.clusterID, position.raftIndex) = (head.clusterID, head.raftIndex)
@@ -38,12 +38,12 @@ package struct Recording: Sendable {
         (open, detector) = (ChangeBatch(after: position), StepDetector(after: 0))
     }
 
-    /// The number of the clock's last step.
+    /// The number of clock steps so far.
     package var steps: Int { open.position.steps }
     var users: UsersVersion { open.position.users }
     var openBytes: Int { open.byteCount }
 
-    /// The time for what arrives now. A step of the clock enters the chain before that.
+    /// The time to record for what arrives now. If the clock has stepped, a clock-step file is queued first.
     package mutating func stamp(_ reading: BackupClock.Reading) -> (time: Int64, step: ClockStep?) {
         let (time, before): (Int64, Int64?) = detector.observe(reading)
         open.position.runTime = reading.runTime
@@ -54,13 +54,13 @@ package struct Recording: Sendable {
         return (time, step.header(history: history, contentBytes: 0).name?.step)
     }
 
-    /// - Parameter time: that of the last `stamp`.
+    /// - Parameter time: the result of the last `stamp`.
     package mutating func append(_ changes: RevisionChanges, at time: Int64) { open.append(changes, at: time) }
 
     package mutating func seal() { if !open.isEmpty { add(open) } }
 
-    /// Gives a snapshot its place in the chain, behind all that has arrived.
-    /// - Parameter time: that of the last `stamp`.
+    /// Queues a snapshot's mark file after all received changes.
+    /// - Parameter time: the result of the last `stamp`.
     package mutating func mark(_ snapshot: (tail: [UInt8], time: Int64), with state: MarkedState?, at time: Int64)
         -> ChainLink
     {
@@ -90,7 +90,7 @@ package struct Recording: Sendable {
         if open.isEmpty, sealed.isEmpty { durable.raftIndex = open.position.raftIndex }
     }
 
-    /// Records a change of the auth revision at once, as an empty mark: the snapshot with the new users may fail.
+    /// Records a new auth revision at once, as an empty mark file, since the snapshot with the new users may fail.
     /// - Parameter answer: nil from an etcd 3.4 that has users or roles.
     package mutating func observe(_ answer: UsersVersion?, at time: Int64) {
         let hadUsers = open.position.usersCheck == .unsupported || users.revision > 1
@@ -100,7 +100,7 @@ package struct Recording: Sendable {
         record(answer.map { $0.isKnown || !hadUsers } == true ? check : .unsupported, at: time)
     }
 
-    /// The cluster has not answered a request for its auth revision.
+    /// Records that a request for the auth revision has failed.
     package mutating func missUsers(isClusterUp: Bool, at time: Int64) {
         let check: UsersCheck = isClusterUp ? .overdue : .unanswered
         let last = open.position.usersCheck
@@ -109,15 +109,15 @@ package struct Recording: Sendable {
 
     private mutating func record(_ check: UsersCheck, at time: Int64) {
         let before = exchange(&open.position.usersCheck, with: check)
-        // An idle cluster gets no other file that could show where a doubt begins or ends.
+        // An idle cluster gets no change file, so a mark file must show from when and until when the users are unknown.
         if check != before, max(check.rawValue, before.rawValue) >= UsersCheck.overdue.rawValue { owesMark = true }
-        // A change during an outage is only known to precede the outage's end.
+        // Users may have changed at any time during an outage, so the mark file waits for all missed revisions.
         guard owesMark, open.position.revision >= open.position.outageRevision else { return }
         _ = mark((users.revision.bigEndianBytes, time), with: nil, at: time)
         owesMark = false
     }
 
-    /// Prepares for a new watch, which delivers all that is not durable again. Clock steps are kept.
+    /// Drops the unwritten changes, which the next watch delivers again. Unwritten clock steps are kept.
     /// - Parameter confirmed: the last time at which the history was known to be complete.
     package mutating func rewind(for head: ClusterHead, confirmed: Int64) {
         let steps: [ChangeBatch] = sealed.map(\.batch).filter { $0.kind == .step }
@@ -138,8 +138,8 @@ package struct Recording: Sendable {
         }
     }
 
-    /// Writes the next file, unless its leases are unknown.
-    /// - Returns: its path.
+    /// Writes the next queued file, unless it still waits for the TTLs of its leases.
+    /// - Returns: the file's path, or nil if nothing was written.
     package mutating func writeNext(with writer: BackupWriter) throws -> String? {
         guard let next = sealed.first, let timesToLive = next.timesToLive else { return nil }
         let path: String = try writer.write(next.batch, timesToLive: timesToLive, history: history)

@@ -1,31 +1,31 @@
-/// Until when the remote copy has all that the cluster had committed.
+/// Tracks the replication lag: the last time at which the remote store had all of the cluster's writes.
 struct RemoteAge {
     private static let markLimit: Int = 1024
 
-    /// When the last round of reading back began that found no fault.
+    /// The start of the last verification round that found no damage.
     var verifiedAt: ContinuousClock.Instant?
-    /// The store has another cluster's history beside this one's, so a restore without a name is refused.
+    /// The store also has another cluster's history, so a restore needs `--history`.
     var hasStranger: Bool = false
-    /// A backup that no longer runs has lost files within `--keep`.
+    /// The history of a backup that no longer runs has lost files within `--keep`.
     var lacksForeignFiles: Bool = false
     /// The newest history of another backup in the last listing.
     var newestForeign: Int64 = 0
     private var copiedAt: ContinuousClock.Instant?
-    /// Since when the comparisons with the store fail.
+    /// Since when listing the store has failed.
     private var failingSince: ContinuousClock.Instant?
-    /// Of the newest history. Nil while the copy cannot restore that.
+    /// What the store can restore of the newest history; nil if it can restore nothing of that.
     private(set) var reach: CopyState.Reach?
-    /// States that the copy lacks, each with the last instant at which it was the cluster's; oldest first.
+    /// States that are not uploaded yet, each with the last instant at which it was the cluster's; oldest first.
     private var marks: [(state: CopyState.Reach, instant: ContinuousClock.Instant)] = []
 
     var completeAt: ContinuousClock.Instant? { copiedAt.map { min($0, failingSince ?? $0) } }
 
     mutating func noteComparison(hasFailed: Bool) { failingSince = hasFailed ? failingSince ?? .now : nil }
 
-    /// The local files reach `state`, which is all that the cluster had at `instant`.
+    /// Notes that the local directory has `state`, which was the cluster's at `instant`.
     mutating func mark(_ state: CopyState.Reach, at instant: ContinuousClock.Instant) {
         marks.removeAll { $0.state == state || $0.state.history != state.history }
-        // Without a mark the age is too high, never too low.
+        // Dropping every other entry makes the reported age too high, never too low.
         if marks.count >= Self.markLimit { marks = stride(from: 0, to: marks.count, by: 2).map { marks[$0] } }
         marks.append((state, instant))
         copied(reach)
@@ -33,7 +33,7 @@ struct RemoteAge {
 
     mutating func copied(_ new: CopyState.Reach?) {
         if let reach, new?.history ?? reach.history == reach.history, new?.includes(reach) != true {
-            // Files were lost.
+            // The store has lost files that it had.
             copiedAt = nil
         }
         reach = new

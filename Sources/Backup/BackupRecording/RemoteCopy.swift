@@ -5,30 +5,30 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// Runs a `Copier` on a thread for each kind of work, so that none waits for another: the new files of the chain, the
-/// newest snapshot, listings with what else is missing, removals, and reading back.
+/// Runs a `Copier` with one thread for each job, so that none waits for another: uploads of change files, heartbeats
+/// and snapshots; listings and older uploads; removals; and verification.
 final class RemoteCopy: Sendable {
     private struct State {
-        /// The other backups' lines in a listing. They are compared once this backup has caught up with its time.
+        /// Other backups' timelines in a listing. They are compared once this backup has caught up with that time.
         var listed: (foreign: [BackupLine], at: ContinuousClock.Instant)?
-        /// Nil if a listing is due.
+        /// When to list the store next; nil for at once.
         var nextListing: ContinuousClock.Instant?
         var hasListed: Bool = false
-        /// Whether the last listing has succeeded. Otherwise the store may be another one than it was.
+        /// Whether the last listing has succeeded. Removals and snapshot uploads pause without one.
         var isKnown: Bool = true
         var base: Retention.Base?
-        /// The lines that competed with the newest one at the last comparison.
+        /// The timelines that conflicted with this backup's at the last comparison.
         var rivals: [String] = []
         var predecessor: Predecessor?
-        /// Until then the store is taken up with the last files of the chain.
+        /// New change files are delayed until then, because the last upload was slow.
         var busyUntil: ContinuousClock.Instant = .now
         var hasFailed: Bool = false
     }
 
-    /// How long new changes may wait for the store to take the last ones.
+    /// The longest that a slow upload delays the next change file.
     static let longestDelay: Duration = .seconds(5)
     private static let listingIntervals: ClosedRange<Duration> = .seconds(2)...(.seconds(300))
-    /// Limits the requests for listings, and the work on them, whatever the backup's age.
+    /// A larger store is listed less often, so that the cost of listings does not grow with the backup's age.
     private static let listingPausePerObject: Duration = .milliseconds(20)
     private static let retryPauses: ClosedRange<Duration> = .seconds(1)...(.seconds(10))
     private static let pollInterval: Duration = .milliseconds(500)
@@ -47,7 +47,7 @@ final class RemoteCopy: Sendable {
 
     var predecessor: Predecessor? { state.withLock { $0.predecessor } }
     var hasHeartbeats: Bool { copier.unsent(writer.heartbeats).isEmpty }
-    /// Whether a file of changes that was written now would only wait. A larger one later needs fewer requests.
+    /// Whether a new change file would only wait for the last upload. A larger file later needs fewer requests.
     var isBusy: Bool { state.withLock { !$0.hasFailed && .now < $0.busyUntil } }
 
     init(
@@ -64,7 +64,7 @@ final class RemoteCopy: Sendable {
         status.update { $0.remote = RemoteAge() }
     }
 
-    /// The threads end with the process: a request to a store that hangs must not hold that up.
+    /// The threads are never joined: a request to a store that hangs must not delay the process's exit.
     func start() {
         DispatchQueue(label: "copy").async {
             var pass: FullPass = FullPass()
@@ -72,7 +72,7 @@ final class RemoteCopy: Sendable {
         }
     }
 
-    /// After the first listing: without it nobody knows what the store has.
+    /// Starts the other threads after the first listing, which tells them what the store has.
     private func startOthers() {
         DispatchQueue(label: "changes").async { self.repeating { try self.sendChanges() } }
         DispatchQueue(label: "heartbeats").async {
@@ -94,7 +94,7 @@ final class RemoteCopy: Sendable {
         DispatchQueue(label: "read back").async { while true { Self.sleep(self.readBack()) } }
     }
 
-    /// The chain has a new file.
+    /// Signals that there is a new file to upload.
     func wake() { arrivals.signal() }
 
     func expire(before base: Retention.Base?) { state.withLock { $0.base = base } }
@@ -124,7 +124,7 @@ final class RemoteCopy: Sendable {
             state.withLock { $0.hasFailed = true }
             throw error
         }
-        // Half as long again, so that the removals of these files keep up.
+        // Pauses for half the time of the upload, so that the removal of merged parts keeps up.
         let rest: Duration = min((.now - start) / 2, Self.longestDelay)
         state.withLock { ($0.busyUntil, $0.hasFailed) = (hasSent ? .now + rest : before, false) }
         // Another thread may be sending the same file.
@@ -134,7 +134,7 @@ final class RemoteCopy: Sendable {
     private func compare(_ pass: inout FullPass) throws {
         if state.withLock({ $0.nextListing.map { $0 <= .now } ?? true }) {
             var hasFailed: Bool = true
-            // Changes may still arrive, but without a listing nobody knows whether the store has a snapshot.
+            // Uploads may still succeed, but only a listing shows that the store still has a snapshot.
             defer {
                 status.update { $0.remote?.noteComparison(hasFailed: hasFailed) }
                 state.withLock { $0.isKnown = !hasFailed }
@@ -153,7 +153,7 @@ final class RemoteCopy: Sendable {
         Self.sleep(Self.pollInterval)
     }
 
-    /// - Returns: the pause before the next removals. It is long after a failure: the credentials may allow none.
+    /// - Returns: the pause before the next removals. It is long after a failure: the credentials may forbid them.
     private func remove(_ pass: inout FullPass) -> Duration {
         guard state.withLock({ $0.isKnown }) else { return Self.pollInterval }
         do {
@@ -197,7 +197,7 @@ final class RemoteCopy: Sendable {
         state.withLock { $0.listed = $0.listed ?? (foreign, .now) }
     }
 
-    /// A running backup repairs its own files. Nobody else watches those of a former host.
+    /// Reports lost files of backups that no longer run. A running backup uploads its own lost files again.
     private func reportLosses(in foreign: [BackupLine]) {
         let now = LinuxClock().unixMilliseconds()
         let ended = foreign.filter { $0.heartbeats.last?.isFresh(at: now) == false }
@@ -206,7 +206,7 @@ final class RemoteCopy: Sendable {
         for loss in losses { status.failed("older states are lost: \(loss)") }
     }
 
-    /// Reports the lines that a restore from the store would take instead of this backup's, or would refuse for.
+    /// Reports the timelines that a restore would take instead of this backup's, or that would make it refuse.
     private func findRivals() throws {
         guard let (foreign, listedAt) = state.withLock({ $0.listed }),
             foreign.isEmpty || status.figures.completeAt.map({ $0 >= listedAt }) == true
@@ -222,7 +222,7 @@ final class RemoteCopy: Sendable {
             return try line.lastRevision > newest.line.lastRevision || !newest.isReplica(of: LineEnd(line))
         }
         let before = state.withLock { exchange(&$0.rivals, with: rivals.map(\.name)) }
-        // A backup that has just started may share no revision with its neighbours yet, so a finding must repeat.
+        // A conflict must show twice: a backup that has just started may share no revision with the others yet.
         let lasting = rivals.filter { before.contains($0.name) }
         status.update { $0.remote?.hasStranger = !lasting.isEmpty }
         for other in lasting {
@@ -230,13 +230,13 @@ final class RemoteCopy: Sendable {
                 "\(other.path) is of another cluster, or has changes that this one has lost, so a restore cannot "
                     + "choose: give each cluster its own prefix")
         }
-        // After a revert of this host, a snapshot forks the history even if the cluster is idle.
+        // After a revert of this host, a new snapshot starts its own timeline, even if the cluster is idle.
         if rivals.contains(where: { $0.start == own.last?.line.start && !before.contains($0.name) }) {
             status.update { $0.snapshotAt = nil }
         }
     }
 
-    /// - Returns: the pause before it is asked again whether a round is due.
+    /// Runs a verification round if one is due, and returns the pause until the next call.
     private func readBack() -> Duration {
         do {
             let (start, remote): (ContinuousClock.Instant, RemoteAge?) = (.now, status.figures.remote)

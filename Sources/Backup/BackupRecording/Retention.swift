@@ -3,16 +3,16 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// Removes the files before the last sound snapshot that is older than `--keep`.
+/// Enforces `--keep`: removes the files before the newest intact snapshot that is older than that.
 package struct Retention: Sendable {
-    /// The oldest snapshot that is needed.
+    /// The oldest snapshot that a restore within `--keep` needs.
     package struct Base: Equatable, Sendable {
         package let history: Int64
         package let snapshot: BackupName
-        /// The first history of the same cluster. An earlier one may be the only copy of another's data, and stays.
+        /// The cluster's first history. Earlier histories may be the only copy of another cluster's data, and stay.
         var origin: Int64
 
-        /// Paths in the order in which they may go. None if the lines lack the snapshot.
+        /// The expired paths, in the order in which to remove them. Empty if the timelines lack the snapshot.
         package func expired(among lines: [BackupLine]) -> [String] {
             let bearing: [BackupLine] = lines.filter { $0.start == history && $0.snapshots.contains(snapshot) }
             guard !bearing.isEmpty else { return [] }
@@ -22,7 +22,7 @@ package struct Retention: Sendable {
                 for file in line.files {
                     let isBefore: Bool =
                         file.kind == .snapshot ? file.precedes(snapshot) : file.revision <= snapshot.revision
-                    // Lines share files.
+                    // Timelines share files, so each is listed only once.
                     guard line.start < history || (isBefore && kept.insert(file).inserted) else { continue }
                     paths += line.storedPaths(of: file)
                 }
@@ -38,10 +38,10 @@ package struct Retention: Sendable {
 
     package init() {}
 
-    /// A snapshot is old enough only by both clocks: that of the day can step, and files from elsewhere bring another
-    /// count of the run time.
+    /// A snapshot must be old enough by both `time` and `runTime`: the wall clock can be set, and files copied from
+    /// another directory have another run time.
     /// - Parameters:
-    ///   - known: all lines of the directory; nil to list them.
+    ///   - known: all timelines of the directory; nil to list it.
     ///   - interrupt: called often; it throws to stop the work.
     /// - Returns: the number of removed files, and the snapshots that were found damaged.
     package mutating func removeExpired(
@@ -58,7 +58,7 @@ package struct Retention: Sendable {
             try interrupt()
             try writer.remove(path)
         }
-        // One that has somebody else's files stays.
+        // Removes the emptied directories. One that still has files stays.
         for old in lines where old.start < base.history { try? LinuxDisk().remove(old.path) }
         return (expired.count, found)
     }

@@ -1,7 +1,7 @@
 package import MartletBackupFormat
 internal import MartletBackupRestoring
 
-/// Reads the files of a directory in turn, to find damage before a restore needs them.
+/// Reads a share of the local files in each round, to find damage before a restore needs them.
 package struct Scrub: Codable, Equatable, Sendable {
     /// All files are read within this many rounds: a day at the default `--verify-interval`.
     private static let rounds: Int64 = 48
@@ -11,7 +11,7 @@ package struct Scrub: Codable, Equatable, Sendable {
     private var cursor: String = ""
     /// The error by path. These files are read again in each round, until they are repaired or expire.
     private var damaged: [String: String] = [:]
-    /// The path of each history's oldest snapshot. Its loss leaves no gap that a listing would show.
+    /// The path of each history's oldest snapshot. Without it, that file's loss would look like expiry.
     private var oldest: [Int64: String] = [:]
 
     package init() {}

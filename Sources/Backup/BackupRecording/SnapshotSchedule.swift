@@ -5,20 +5,20 @@ internal import MartletOperations
 internal import Platform
 internal import Synchronization
 
-/// Takes the snapshots of a backup while its changes are being recorded: when one is due, and when the newest state
-/// does not restore.
+/// Takes a snapshot, the base backup for later changes, at each interval, when the users have changed, and when the
+/// newest state does not restore. It also runs the trial restores.
 struct SnapshotSchedule: Sendable {
-    /// The member gives no snapshot, and another may do better. It has been logged.
+    /// This member's snapshot has failed, so the backup tries another member. The failure has been logged.
     struct MemberFailure: Error {
         let endpoint: String
     }
 
-    /// Why a snapshot is asked for.
+    /// Why a snapshot is taken.
     private enum Reason {
         case due
-        /// The first change of users in an interval. Its snapshot is stored: earlier releases read no users from marks.
+        /// The first change of users in an interval. The snapshot is kept: older releases read no users from marks.
         case users
-        /// A further one. Only the mark is stored, so that such changes do not multiply the backup.
+        /// A further change of users. Only the mark file is kept, so that frequent changes do not fill the disk.
         case usersAgain
     }
 
@@ -33,9 +33,9 @@ struct SnapshotSchedule: Sendable {
     let recorder: ChangeRecorder
     let status: BackupStatus
 
-    /// Ends only with its task, after a fatal error, or to leave the member. Other failures must not stop the changes.
+    /// Runs until it is cancelled, fails fatally, or wants another member. Other failures must not stop the watch.
     /// - Parameters:
-    ///   - revision: the member's when the watch began.
+    ///   - revision: the member's revision when the watch began.
     ///   - mayLeave: whether there are other members to ask.
     func run(with source: BackupSource, from revision: Int64, mayLeave: Bool) async throws {
         try await waitUntilDurable(revision)
@@ -46,7 +46,7 @@ struct SnapshotSchedule: Sendable {
             var isAsking: Bool = false
             do {
                 try await checkFiles()
-                // Asked before the snapshot: a change that comes between the two causes another one.
+                // The auth revision is read before the snapshot, so a change between the two causes another snapshot.
                 let users: UsersVersion? = try await source.users()
                 await recorder.observe(users)
                 if await untilDue(users) <= .zero {
@@ -63,7 +63,7 @@ struct SnapshotSchedule: Sendable {
                 if ContinuousBackup.isFatal(error) { throw error }
                 try await recorder.giveUpUnlessBegun(after: error)
                 status.failed("no snapshot from \(source.endpoint): \(error)")
-                // Also before it leaves, so that changes arrive while all members fail.
+                // It also pauses before it switches members, so that changes are recorded even if all snapshots fail.
                 try await Task.sleep(for: pause)
                 if isAsking, mayLeave, !(error is DiskError) { throw MemberFailure(endpoint: source.endpoint) }
                 pause = min(pause * 2, Self.retryPauses.upperBound)
@@ -87,7 +87,7 @@ struct SnapshotSchedule: Sendable {
     }
 
     /// Makes a trial restore of the newest state.
-    /// - Returns: the time until it is to be done again.
+    /// - Returns: the time until the next trial.
     private func verify() async throws -> Duration {
         guard let newest = await recorder.snapshot else { return Self.usersInterval }
         do {
@@ -146,8 +146,8 @@ struct SnapshotSchedule: Sendable {
         return isRecent(figures.usersSnapshotAt) ? .usersAgain : .users
     }
 
-    /// Receives a snapshot, and gives it its place in the chain.
-    /// - Returns: the header to publish it with.
+    /// Downloads a snapshot, and writes its mark file.
+    /// - Returns: the header for the snapshot's own file.
     private func mark(
         _ file: ReceivedSnapshot, from source: BackupSource, in history: Int64, users: UsersVersion
     ) async throws -> BackupHeader {
@@ -157,7 +157,7 @@ struct SnapshotSchedule: Sendable {
         guard revision >= position.revision else {
             throw OperationError("the member has sent revision \(revision), and had \(position.revision) before")
         }
-        // A snapshot ahead of the changes could hold revisions that the cluster loses, and the history goes on without.
+        // A snapshot that is ahead of the change files could hold writes that a revert of the cluster then undoes.
         try await waitUntilDurable(revision)
         (position.revision, position.checksums, position.users) = (revision, [], users)
         let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
@@ -175,7 +175,7 @@ struct SnapshotSchedule: Sendable {
         return header
     }
 
-    /// A failed comparison must not cost the snapshot.
+    /// Compares the snapshot with the previous history. If that fails, the snapshot is stored all the same.
     private func addingAncestry(of file: ReceivedSnapshot, to position: BackupPosition) async throws -> BackupPosition {
         do {
             return try await blocking { try file.addingAncestry(to: position, log: status.log, interrupt: $0) }
@@ -186,7 +186,7 @@ struct SnapshotSchedule: Sendable {
         }
     }
 
-    /// - Returns: when its first bytes came, which is after the state that they hold.
+    /// - Returns: the time, run time and clock steps when the first bytes arrived. The snapshot's state is older.
     private func receive(_ file: ReceivedSnapshot, from source: BackupSource) async throws -> (Int64, Int64, Int) {
         try await withThrowingTaskGroup(of: (Int64, Int64, Int)?.self) { group in
             group.addTask {

@@ -1,27 +1,27 @@
 package import MartletBackupFormat
 
-/// Removes older snapshots that no restore needs: their marks have the users and leases, and an earlier snapshot and
-/// the changes have the keys. One stays for each span of time, and more where the changes outweigh them, so that a
-/// restored database has about twice a snapshot's bytes at most: a restore repeats no compaction.
+/// Removes older snapshots that no restore needs: their mark files have the users and leases, and an earlier snapshot
+/// and the change files have the keys. One snapshot stays for each span of time, and more if the changes outweigh it: a
+/// restore does not compact, so this keeps a restored database below about twice a snapshot's size.
 package struct Thinning: Sendable {
-    /// So many of the newest snapshots stay, and of the others one for as many intervals.
+    /// This many of the newest snapshots stay. Of the older ones, one stays for this many intervals.
     package static let usualCount: Int = 24
-    /// Changes of fewer bytes are quick to read, however small the snapshot is.
+    /// Up to this many bytes of changes may replace a snapshot, however small that is.
     private static let leastBytes: Int64 = 16 << 20
 
     private let newest: Int
     private let span: Int64
-    /// The snapshots that were found to be needed. Finding that again would read all files before them.
+    /// The snapshots that must stay. They are remembered, since deciding again would read all files before them.
     package var staying: Set<BackupName> = []
-    /// The uncompressed bytes of the files that have been read whole, from the last snapshot that stays on.
+    /// The uncompressed size of each file that has been verified since the last snapshot that stays.
     private var sound: [BackupName: Int64] = [:]
 
-    /// - Parameter span: milliseconds.
+    /// - Parameter span: the longest time between two snapshots that stay, in milliseconds.
     package init(keeping newest: Int, span: Int64) { (self.newest, self.span) = (newest, span) }
 
-    /// - Parameter lines: all of the directory.
-    /// - Returns: the number of removed snapshots, and the files that were found damaged. The snapshot behind one
-    ///   stays.
+    /// - Parameter lines: all timelines of the directory.
+    /// - Returns: the number of removed snapshots, and the files that were found damaged. The snapshot after a damaged
+    ///   file stays.
     package mutating func thin(_ lines: [BackupLine], in writer: BackupWriter, interrupt: () throws -> Void = {}) throws
         -> (removed: Int, damaged: [BackupDamage])
     {
@@ -29,7 +29,7 @@ package struct Thinning: Sendable {
         let young: Set<BackupName> = Set(all.suffix(newest))
         staying.formIntersection(all)
         var (removed, damaged): (Int, [BackupDamage]) = (0, [])
-        // Lines that share files need different snapshots.
+        // Forks are not thinned: they share files, but need different snapshots.
         for line in lines where line.isLinked && lines.count(where: { $0.chain.first == line.chain.first }) == 1 {
             guard var base = line.snapshots.first else { continue }
             for snapshot in line.snapshots.dropFirst().dropLast() where !young.contains(snapshot) {
@@ -76,7 +76,7 @@ package struct Thinning: Sendable {
 }
 
 extension BackupLine {
-    /// The files that lead from a snapshot to a later mark, with that. Nil if one is missing.
+    /// The files after the snapshot `base`, up to and including a later mark file. Nil if one is missing.
     func files(from base: BackupName, toMark link: ChainLink?) -> [BackupName]? {
         guard let start = chain.index(reaching: base.revision),
             let end = chain[start...].firstIndex(where: { $0.link == link }), chain[end].kind == .mark,
@@ -85,7 +85,7 @@ extension BackupLine {
         let files: ArraySlice<BackupName> = chain[start...end].drop {
             $0.revision <= base.revision && $0.link != base.link
         }
-        // A snapshot that stands in for its mark holds the chain together.
+        // A snapshot that replaces its lost mark file must stay, since it links the files around it.
         return files.isEmpty || files.contains { $0.kind == .snapshot } ? nil : Array(files)
     }
 }

@@ -3,9 +3,9 @@ package import MartletBackupFormat
 
 /// What can be restored from a backup's directory.
 package struct BackupListing {
-    /// Every revision from a snapshot on, up to the end of its line or a gap.
+    /// Every revision from a snapshot on, up to the end of its timeline or a gap.
     package struct Stretch {
-        /// The name of its line.
+        /// The name of its timeline.
         package let history: String
         package let clusterID: UInt64
         package let first: (revision: Int64, time: Int64)
@@ -111,14 +111,14 @@ package struct BackupListing {
         }
     }
 
-    /// Whether a running backup has removed a snapshot since the line was listed.
+    /// Whether a running backup has removed a snapshot since the timeline was listed.
     private mutating func hasExpired(_ snapshot: BackupName, of line: BackupLine) throws -> Bool {
         let isGone: Bool = try Set(line.storedPaths(of: snapshot)).isDisjoint(with: line.location.store.list())
         isOvertaken = isOvertaken || isGone
         return isGone
     }
 
-    /// Lines share files.
+    /// Timelines share files.
     private mutating func note(_ problem: String) { if !problems.contains(problem) { problems.append(problem) } }
 
     private mutating func add(
@@ -152,7 +152,7 @@ package struct BackupListing {
                 return true
             }
         } catch let damage as BackupDamage {
-            // The changes behind a snapshot expire with it.
+            // The changes after a snapshot expire with it.
             if try hasExpired(snapshot, of: line) { return }
             note("\(damage)")
         }

@@ -8,13 +8,13 @@ package import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Makes a data directory from a backup: a snapshot, and the changes behind it up to a revision or a time.
+/// Makes a data directory from a backup: a snapshot, and the changes after it up to a revision or a time.
 package struct BackupRestore {
     package typealias Target = RestoreChoice.Target
     package typealias Point = RestoredPoint
 
     package var target: Target = .newest
-    /// The name of the history or the line to restore from; nil for the one that has the target.
+    /// The name of the history or the timeline to restore from; nil for the one that has the target.
     package var history: String?
     /// For leases that had ended before the backup could ask for their time to live.
     package var fallbackLeaseSeconds: Int64 = 60

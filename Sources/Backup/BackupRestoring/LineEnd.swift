@@ -1,8 +1,8 @@
 package import MartletBackupFormat
 
-/// A line up to a recovery target, and its relation to other lines. The rules are in docs/formats/backup.md.
+/// A timeline up to a recovery target, and its relation to other timelines. The rules are in docs/formats/backup.md.
 package struct LineEnd {
-    /// Why one line replaces another as the source of a restore.
+    /// Why one timeline replaces another as the source of a restore.
     enum Succession {
         /// It has the other's last writes, with the same checksums.
         case extends
@@ -16,7 +16,7 @@ package struct LineEnd {
     static let skew: Int64 = 500
 
     package let line: BackupLine
-    /// The end of the whole line. Nil if neither a file nor a heartbeat can be read.
+    /// The end of the whole timeline. Nil if neither a file nor a heartbeat can be read.
     package let position: BackupPosition?
     /// Set if the target is a time.
     var moment: BackupLine.Moment?
@@ -52,7 +52,7 @@ package struct LineEnd {
     /// The index in the chain of the last file that has a part of the target's state.
     var lastFile: Int? { line.chain.lastIndex { includes($0) || $0.holds(revision) } }
 
-    /// The lines that no other replaces. A restore needs exactly one.
+    /// The timelines that no other replaces. A restore needs exactly one.
     /// - Parameter now: the present time, if a backup with a fresh heartbeat is to count as running.
     package static func current(among ends: [LineEnd], now: Int64? = nil) throws -> [LineEnd] {
         try ends.filter { end in try !ends.reversed().contains { try $0.succession(of: end, now: now) != nil } }
@@ -96,7 +96,7 @@ package struct LineEnd {
 
     func hasPredecessor(_ other: LineEnd) -> Bool { position?.predecessor == other.line.fingerprint }
 
-    /// Compares the checksums of the writes up to a revision. Nil if one of the lines lacks them.
+    /// Compares the checksums of the writes up to a revision. Nil if one of the timelines lacks them.
     func agrees(with other: LineEnd, at revision: Int64) throws -> Bool? {
         guard [line, other.line].allSatisfy({ $0.chain.first?.revisionBefore ?? .max <= revision }) else { return nil }
         let ours = try line.checksums(upTo: revision)
@@ -107,7 +107,7 @@ package struct LineEnd {
     func agrees(with other: LineEnd) throws -> Bool? {
         let (shared, last) = (min(revision, other.revision), min(line.lastRevision, other.line.lastRevision))
         if let answer = try agrees(with: other, at: shared) ?? agrees(with: other, at: last) { return answer }
-        // A line whose last file is damaged is compared without it. Any other damaged file could hide a fork.
+        // A timeline whose last file is damaged is compared without it. Any other damaged file could hide a fork.
         for line in [line, other.line] {
             guard let file = line.chain.last, file.holds(last), try line.checksums(upTo: last).isEmpty else { continue }
             if let answer = try agrees(with: other, at: file.revisionBefore) { return answer }
@@ -131,8 +131,8 @@ package struct LineEnd {
         return max(line.start, min(line.firstTime, time)) > other.line.lastContact
     }
 
-    /// Revisions decide which line is ahead. Clocks can only object: a cluster that had the lower revision at the later
-    /// time has gone back.
+    /// Revisions decide which timeline is ahead. Clocks can only object: a cluster that had the lower revision at the
+    /// later time has gone back.
     private func extends(_ other: LineEnd) throws -> Bool {
         let links = [line, other.line].map { $0.chain.last?.link?.after ?? 0 }
         guard (revision, time, line.start, links[0]) > (other.revision, other.time, other.line.start, links[1]),
@@ -143,7 +143,7 @@ package struct LineEnd {
         return other.time <= max(line.start, min(time + Self.skew, next + Heartbeat.timeout))
     }
 
-    /// Where the line stood at its first mark, or else at its end. Nil if it has no auth revision.
+    /// Where the timeline stood at its first mark, or else at its end. Nil if it has no auth revision.
     private func firstPosition() throws -> BackupPosition? {
         let first = try line.chain.first { $0.kind == .mark }.flatMap(line.header)?.position ?? position
         return first?.users.isKnown == true ? first : nil
@@ -182,7 +182,7 @@ package struct LineEnd {
         return try [marked.flatMap(other.line.state(in:))?.users, taken].contains { first.users < $0 ?? first.users }
     }
 
-    /// Within one history: whether all files that only this line has were written after the other's end.
+    /// Within one history: whether all files that only this timeline has were written after the other's end.
     private func forks(after other: LineEnd) throws -> Bool {
         guard line.start == other.line.start else { return false }
         let shared = Set(other.line.chain)
@@ -203,7 +203,7 @@ package struct LineEnd {
             let isClone = other.line.heartbeats.dropLast().contains { !line.has($0) && $0.time < own[0].time }
             return !isClone || own[0] != line.chain[0] || shared.contains { $0.link?.after == own[0].link?.before }
         }
-        // The other line may have merged files that both had.
+        // The other timeline may have merged files that both had.
         return try last.kind == .changes && other.line.position(at: last.revision)?.chain == last.link?.after
     }
 }

@@ -2,11 +2,11 @@ internal import MartletBackupFormat
 
 // A later history may be a stranger's that has taken over the prefix. Without common checksums, its keys must tell.
 extension RestoreChoice {
-    /// The earlier lines that neither an origin nor checksums tie to `head`.
+    /// The earlier timelines that neither an origin nor checksums tie to `head`.
     var unproven: [LineEnd] { get throws { try earlier.filter { try !head.isTied(to: $0) } } }
 
     /// Refuses unless the snapshot at `path` descends from the first cluster in the backup.
-    /// - Parameter source: the line that the snapshot is from.
+    /// - Parameter source: the timeline that the snapshot is from.
     func checkAncestry(of path: String, from source: BackupLine, interrupt: () throws -> Void) throws {
         let lines = earlier + [try LineEnd(head.line)]
         // Histories of 0.3.0 and earlier have no origin, and are refused only for a contradiction.

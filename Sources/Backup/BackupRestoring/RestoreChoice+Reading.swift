@@ -4,7 +4,7 @@ package import MartletOperations
 
 /// The state that has been restored.
 package struct RestoredPoint {
-    /// The line that has the snapshot.
+    /// The timeline that has the snapshot.
     let line: BackupLine
     package var history: String { line.name }
     /// The cluster that was backed up.
@@ -14,7 +14,7 @@ package struct RestoredPoint {
     /// When the backup received it.
     package fileprivate(set) var time: Int64
     package fileprivate(set) var changes: Int = 0
-    /// Tells it from the same revision of another line behind the same snapshot.
+    /// Tells it from the same revision of another timeline after the same snapshot.
     fileprivate(set) var chain: UInt64 = 0
     /// The users and leases of a later snapshot that is not there, which replace those of `snapshot`.
     package internal(set) var marked: MarkedState?

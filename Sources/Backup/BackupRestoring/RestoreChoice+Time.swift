@@ -3,7 +3,7 @@ internal import MartletBackupFormat
 
 // Point-in-time recovery. The cluster records no times, so they are those of the backup's clock.
 extension RestoreChoice {
-    /// The line that has the cluster's state at a time, up to that time.
+    /// The timeline that has the cluster's state at a time, up to that time.
     static func end(at time: Int64, among all: [LineEnd], isNamed: Bool, now: Int64?, _ warn: (String) -> Void) throws
         -> LineEnd
     {

@@ -67,7 +67,7 @@ extension RestoreChoice {
     }
 
     /// A revert can reuse an auth revision, so users from an older mark or a replica need the checksum that the
-    /// target's own line has recorded. Where that differs, `point` gets the line's own users.
+    /// target's own timeline has recorded. Where that differs, `point` gets the timeline's own users.
     /// - Returns: why the users may be outdated; nil if they are right.
     private func checkStandIn(_ point: inout RestoredPoint, at version: UsersVersion, from lender: LineEnd) throws
         -> String?
@@ -131,7 +131,7 @@ extension RestoreChoice {
         return try end.line.state(in: mark) == nil && snapshot.flatMap(end.line.header) == nil ? mark : nil
     }
 
-    /// Without a line's last mark, the next readable header or heartbeat must show that the auth revision has stayed.
+    /// If the last mark file is lost, the next readable header or heartbeat must show the same auth revision.
     private static func lostMark(in end: LineEnd, unusable: BackupName?, after time: Int64, _ users: UsersVersion)
         throws -> String?
     {
@@ -151,7 +151,7 @@ extension RestoreChoice {
         return isLastLost && users < beat.users ? doubt(end.revision) : nil
     }
 
-    /// If a line had no answer about the users at the target, its next answer or snapshot must show no change.
+    /// If a timeline had no answer about the users at the target, its next answer or snapshot must show no change.
     private func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: LineEnd) throws -> String? {
         var (missed, answer): ([BackupPosition], BackupPosition?) = ([], nil)
         for file in end.line.chain[(end.lastFile ?? 0)...] {
@@ -200,7 +200,7 @@ extension RestoreChoice {
         return false
     }
 
-    /// The auth revision that a line shows the cluster to have reached by the target.
+    /// The auth revision that a timeline shows the cluster to have reached by the target.
     static func users(at end: LineEnd) throws -> UsersVersion {
         let mark = end.line.chain.last { $0.kind == .mark && end.includes($0) }
         let files = [mark, end.line.snapshots.last(where: end.includes)].compactMap(\.self)

@@ -1,7 +1,7 @@
 package import MartletBackupFormat
 internal import MartletOperations
 
-/// The state that a recovery target means, and the lines from which it can be restored.
+/// The state that a recovery target means, and the timelines from which it can be restored.
 package struct RestoreChoice {
     package enum Target: Equatable {
         case newest
@@ -24,16 +24,16 @@ package struct RestoreChoice {
     static let severalClusters: String =
         "the histories may be of several clusters, as after a rehearsal, or when a cluster was emptied or reverted"
 
-    /// The line that defines the state, up to the target. It may lack a snapshot.
+    /// The timeline that defines the state, up to the target. It may lack a snapshot.
     let head: LineEnd
-    /// All lines with the same writes, up to the target, including `head`.
+    /// All timelines with the same writes, up to the target, including `head`.
     private(set) var replicas: [LineEnd]
     /// The replicas that have a snapshot, in the order in which a restore tries them. There is at least one.
     package private(set) var sources: [LineEnd]
-    /// The lines with writes that began before `head`, oldest first. None if the operator has named the history.
+    /// The timelines with writes that began before `head`, oldest first. None if the operator has named the history.
     private(set) var earlier: [LineEnd] = []
 
-    /// The newest state of one line.
+    /// The newest state of one timeline.
     init(_ end: LineEnd) { (head, replicas, sources) = (end, [end], [end]) }
 
     /// - Parameter name: the value of `--history`.
@@ -82,7 +82,7 @@ package struct RestoreChoice {
 
     /// Lists the location, and chooses. A running backup may change files meanwhile, so a refusal is checked again.
     /// - Parameter now: the present time, to tell which heartbeats are fresh.
-    /// - Returns: also all lines.
+    /// - Returns: also all timelines.
     package static func make(
         _ target: Target, named name: String?, at location: BackupLocation, now: Int64? = nil, _ warn: (String) -> Void
     ) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
@@ -102,7 +102,7 @@ package struct RestoreChoice {
         }
     }
 
-    /// The one line that no other replaces.
+    /// The one timeline that no other replaces.
     static func only(among ends: [LineEnd], now: Int64?) throws -> LineEnd {
         let current = try LineEnd.current(among: ends, now: now)
         if current.count == 1 { return current[0] }
@@ -111,7 +111,7 @@ package struct RestoreChoice {
         throw refusal
     }
 
-    /// Refuses the end of a line as the newest state if a heartbeat shows a later one.
+    /// Refuses the end of a timeline as the newest state if a heartbeat shows a later one.
     static func checkNothingFollows(_ head: LineEnd, among all: [LineEnd]) throws {
         for end in all {
             guard let stored = end.line.heartbeats.last?.stored, stored > head.revision, try head.isReplica(of: end),
@@ -140,7 +140,7 @@ package struct RestoreChoice {
         let bases = all.filter { $0.line.snapshots.first?.revision ?? .max <= revision }
         var holders = bases.filter { revision <= $0.revision }
         if holders.isEmpty {
-            // A line without a snapshot is restored onto that of a replica.
+            // A timeline without a snapshot is restored onto that of a replica.
             let bare = all.filter { $0.line.snapshots.isEmpty && $0.line.chain.file(holding: revision) != nil }
             holders = try bare.filter { try bases.contains(where: $0.isReplica) }
         }

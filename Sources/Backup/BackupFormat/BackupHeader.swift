@@ -80,9 +80,8 @@ package struct BackupHeader: Equatable, Sendable {
             position.chain, UInt64(steppedFrom), UInt64(position.recipients), changesBefore,
             UInt64(position.outageTime), UInt64(position.outageRevision),
         ]
-        var later = position.origin.fields + [position.usersCheck.rawValue, position.predecessor]
-        if kind != .snapshot { later.append(position.usersChecksum.rawValue) }
-        for (field, number) in zip(1..., numbers + later) where number != 0 {
+        let later = [position.usersCheck.rawValue, position.predecessor, position.usersChecksum.rawValue]
+        for (field, number) in zip(1..., numbers + position.origin.fields + later) where number != 0 {
             Wire.appendVarintField(field, number, to: &fields)
         }
         if kind == .snapshot {

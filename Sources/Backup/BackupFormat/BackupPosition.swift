@@ -73,7 +73,7 @@ package struct BackupPosition: Equatable, Sendable {
     /// The cluster's auth revision at the last request.
     package var users: UsersVersion = UsersVersion()
     package var usersCheck: UsersCheck = .answered
-    /// The checksum of the users in the last mark file that has any. The headers of snapshots omit it.
+    /// The checksum of the users in the last snapshot, and so in its mark file.
     package var usersChecksum: UsersChecksum = UsersChecksum()
     package var origin: BackupOrigin = BackupOrigin()
     /// The fingerprint of the timeline that this one is proven to continue, or 0; see `Predecessor`.

@@ -60,7 +60,8 @@ package struct ChangeMerger: Sendable {
     {
         var groups: [[BackupHeader]] = []
         let (chain, after): ([BackupName], Int64) = (line.chain, done[line.start] ?? 0)
-        for (index, file) in chain.enumerated() where file.kind == .changes && file.revision > after {
+        // The first file is not merged: its name tells a point-in-time recovery from when the history has writes.
+        for (index, file) in chain.enumerated().dropFirst() where file.kind == .changes && file.revision > after {
             try interrupt()
             // A file without a close neighbour is not opened, so that a restart need not read every header.
             let hasNeighbour: Bool = [index - 1, index + 1].contains {

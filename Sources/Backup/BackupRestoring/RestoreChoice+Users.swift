@@ -72,7 +72,7 @@ extension RestoreChoice {
     private func checkStandIn(_ point: inout RestoredPoint, at version: UsersVersion, from lender: LineEnd) throws
         -> String?
     {
-        let (line, used) = (head.line, try Self.markOfUsers(of: point))
+        let (line, used) = (head.line, try Self.usersChecksum(of: point))
         let isFromReplica = !lender.line.isSame(as: line)
         guard used != nil || isFromReplica else { return nil }
         let included = line.chain.count(where: head.includes)
@@ -81,7 +81,7 @@ extension RestoreChoice {
         if isFromReplica, files.count == line.chain.count { positions += line.heartbeats.suffix(1).map(\.position) }
         let recorded = positions.map(\.usersChecksum).filter { $0.belongs(to: version) }
         let conflict = "\(line.path) has other users with the same auth revision, as after a revert"
-        for checksum in recorded where checksum != used?.usersChecksum {
+        for checksum in recorded where checksum != used {
             if files.dropFirst(included).contains(where: line.afterLostMarks.contains) { return conflict }
             let marks = try files.filter { $0.kind == .mark }.suffix(4).compactMap(line.state(in:))
             guard let own = marks.last(where: { $0.usersChecksum == checksum }) else { return conflict }
@@ -117,9 +117,11 @@ extension RestoreChoice {
         }.map { BackupName.history($0.history) }
     }
 
-    private static func markOfUsers(of point: RestoredPoint) throws -> MarkedState? {
+    /// The checksum of the users that `point` has. Nil for a snapshot of 0.3.0 or earlier that lacks its mark file.
+    private static func usersChecksum(of point: RestoredPoint) throws -> UsersChecksum? {
         let ownMark = point.line.chain.first { $0.link == point.snapshot.link }
-        return try point.users ?? point.marked ?? ownMark.flatMap(point.line.state(in:))
+        return try (point.users ?? point.marked ?? ownMark.flatMap(point.line.state(in:)))?.usersChecksum
+            ?? (point.line.header(point.snapshot)?.position.usersChecksum).flatMap { $0 == UsersChecksum() ? nil : $0 }
     }
 
     /// The last mark up to the target, if neither it nor its snapshot tells its users.
@@ -155,8 +157,6 @@ extension RestoreChoice {
     private func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: LineEnd) throws -> String? {
         var (missed, answer): ([BackupPosition], BackupPosition?) = ([], nil)
         for file in end.line.chain[(end.lastFile ?? 0)...] {
-            // A snapshot that stands in for its mark has no checksum of the users.
-            if file.kind == .snapshot, missed.last?.usersCheck == .reconnected { continue }
             guard let position = try end.line.header(file)?.position else { continue }
             if position.usersCheck == .unsupported {
                 return try Self.nextMarkConfirms(point, in: end) ? nil : "etcd 3.4 does not report their changes"
@@ -181,21 +181,21 @@ extension RestoreChoice {
 
     /// Whether one of some replicas has the same users at the target, and no doubt about them.
     private func isConfirmed(_ point: RestoredPoint, by isWitness: (LineEnd) -> Bool) throws -> Bool {
-        guard let used = try Self.markOfUsers(of: point) else { return false }
+        guard let used = try Self.usersChecksum(of: point) else { return false }
         return try replicas.filter(isWitness).contains { end in
             let position = try end.lastFile.flatMap { try end.line.header(end.line.chain[$0]) }?.position
-            return position?.usersCheck == .answered && position?.users == used.users
-                && position?.usersChecksum == used.usersChecksum
+            return position.map { $0.usersCheck == .answered && $0.usersChecksum == used && used.belongs(to: $0.users) }
+                ?? false
         }
     }
 
     /// Whether the first snapshot after the target still had the same users; of etcd 3.4, the same auth revision.
     private static func nextMarkConfirms(_ point: RestoredPoint, in end: LineEnd) throws -> Bool {
-        guard let used = try markOfUsers(of: point) else { return false }
+        guard let used = try usersChecksum(of: point) else { return false }
         for mark in end.line.chain where !end.includes(mark) {
             guard let next = try end.line.state(in: mark), !end.includes(next.snapshot(mark.link)) else { continue }
             let isSalted = try end.line.header(mark)?.position.usersCheck == .unsupported
-            return isSalted ? next.users == used.users : next.usersChecksum == used.usersChecksum
+            return isSalted ? used.belongs(to: next.users) : next.usersChecksum == used
         }
         return false
     }

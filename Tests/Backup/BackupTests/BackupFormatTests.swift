@@ -190,6 +190,7 @@ import Testing
             )
             header.position.origin = BackupOrigin(history: number(), revision: number(), raftIndex: random.next())
             header.position.predecessor = random.next()
+            header.position.usersChecksum = UsersChecksum(rawValue: random.next())
             header.position.usersCheck = try #require(UsersCheck(rawValue: random.next() % 4))
             (header.position.outageTime, header.position.outageRevision) = (number(), number())
             #expect(try header.encoded.count == 256 && BackupHeader(decoding: header.encoded, path: "") == header)

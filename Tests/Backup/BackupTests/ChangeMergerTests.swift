@@ -43,9 +43,10 @@ import Testing
             #expect(try files("changes-", in: directory).count == 103 && read(writer).revisions == Array(2...101))
             merger = ChangeMerger()
             _ = try merger.merge(in: writer, runTime: 200_000)
-            #expect(try files("changes-", in: directory).count == 3 + 10 && read(writer).revisions == Array(2...101))
+            #expect(
+                try files("changes-", in: directory).count == 1 + 3 + 10 && read(writer).revisions == Array(2...101))
             for _ in 0..<2 { _ = try merger.merge(in: writer, runTime: 240_000) }
-            #expect(try files("changes-", in: directory).count == 4 && read(writer).revisions == Array(2...101))
+            #expect(try files("changes-", in: directory).count == 1 + 4 && read(writer).revisions == Array(2...101))
             #expect(try writer.end()?.position.checksums.count == ChangeBatch.overlap && writer.runTime() == 198_001)
         }
     }
@@ -68,7 +69,7 @@ import Testing
             var merger = ChangeMerger()
             for _ in 0..<2 { _ = try merger.merge(in: writer, runTime: 60_000) }
             let (revisions, largest) = try read(writer)
-            #expect(try files("changes-", in: directory).count == 1 && revisions == Array(2...41) && largest < 5 << 20)
+            #expect(try files("changes-", in: directory).count == 2 && revisions == Array(2...41) && largest < 5 << 20)
         }
     }
 
@@ -83,7 +84,7 @@ import Testing
             #expect(
                 try merger.merge(in: writer, runTime: 60_000).map(\.path) == [parts[5]]
                     && merger.merge(in: writer, runTime: 60_000).isEmpty)
-            #expect(try writer.location.lines().map { $0.chain.map(\.revision) } == [[4], [6, 7, 8]])
+            #expect(try writer.location.lines().map { $0.chain.map(\.revision) } == [[2, 4], [6, 7, 8]])
         }
     }
 

@@ -60,10 +60,24 @@ import Testing
                 guard round % 10 == 0 else { continue }
                 try check()
                 if !faults.isEmpty, !isLinkless {
-                    return faults.append("at \(world.now):\n" + world.store.list().joined(separator: "\n"))
+                    return faults.append("at \(world.now):\n" + (try listing()))
                 }
             }
             faults += world.store.contents.withLock { $0.replaced }.map { "\($0) was replaced" }
+        }
+
+        /// The store's files, with what their headers say about the users.
+        private func listing() throws -> String {
+            var notes: [String: String] = [:]
+            for line in try BackupLocation(world.store).lines() {
+                for file in line.files {
+                    let users = try line.header(file).map { "\($0.position.users.revision) \($0.position.usersCheck)" }
+                    for path in line.storedPaths(of: file) { notes[path] = users }
+                }
+            }
+            let damaged = world.store.contents.withLock { $0.damaged }
+            return world.store.list().map { "\($0) \(notes[$0] ?? "")\(damaged.contains($0) ? " damaged" : "")" }
+                .joined(separator: "\n")
         }
 
         private func keepHouse(_ host: BackupWorld.Host) throws {
@@ -222,6 +236,8 @@ import Testing
             281_474_976_721_050,  // A replica doubts its users at its next write.
             281_474_976_730_899,  // The mark that would show other users is lost, and its snapshot is there.
             281_474_976_730_921,  // A replica confirms other users than those of a writer that catches up.
+            281_474_983_810_940,  // A merge hides when a history began, and its replica lags.
+            281_474_983_811_055, 281_474_983_811_139,  // An older snapshot stands in after a revert, without its mark.
         ]
         let harsh = (first..<first + (isSoak ? 200 : 0)).flatMap { [$0 + 1 << 40, $0 + 1 << 48] }
         for seed in try Self.namedSeeds() ?? Array(first..<first + (isSoak ? 400 : 8)) + harsh + known {

@@ -45,9 +45,14 @@ package struct UsersChecksum: Equatable, Sendable {
 
     package init(rawValue: UInt64 = 0) { self.rawValue = rawValue }
 
-    package init(_ checksum: UInt32, at version: UsersVersion) { rawValue = version.ordinal << 32 | UInt64(checksum) }
+    /// - Parameter names: a checksum that leaves out the password hashes.
+    package init(_ checksum: UInt32, names: UInt16, at version: UsersVersion) {
+        rawValue = version.ordinal << 48 | UInt64(names) << 32 | UInt64(checksum)
+    }
 
-    package func belongs(to version: UsersVersion) -> Bool { version.isKnown && rawValue >> 32 == version.ordinal }
+    package func belongs(to version: UsersVersion) -> Bool {
+        version.isKnown && rawValue != 0 && rawValue >> 48 == version.ordinal & 0xFFFF
+    }
 }
 
 /// The state of a history after one of its files, like a WAL position in PostgreSQL. Each file's header has one.
@@ -103,6 +108,11 @@ package struct BackupPosition: Equatable, Sendable {
     /// Whether both positions have a checksum of the users for the same auth revision, and the checksums differ.
     package func contradictsUsers(of other: BackupPosition) -> Bool {
         usersChecksum != other.usersChecksum && [self, other].allSatisfy { $0.usersChecksum.belongs(to: users) }
+    }
+
+    /// The same, but ignoring passwords: each member of etcd 3.4 salts its own hashes, and keeps them after an upgrade.
+    package func contradictsUserNames(of other: BackupPosition) -> Bool {
+        contradictsUsers(of: other) && usersChecksum.rawValue >> 32 != other.usersChecksum.rawValue >> 32
     }
 
     /// Whether both are of one cluster, and have the same checksums for the revisions that both know.

@@ -152,7 +152,7 @@ package struct LineEnd {
     /// One cluster never lowers its auth revision, and has one set of users for each.
     private func beginsWithOtherUsers(than other: LineEnd) throws -> Bool {
         guard let first = try firstPosition(), let theirs = other.position else { return false }
-        return first.users < theirs.users || theirs.contradictsUsers(of: first)
+        return first.users < theirs.users || theirs.contradictsUserNames(of: first)
     }
 
     /// Whether the cluster had a lower auth revision after the other's end. A revert can undo a change of users alone.

@@ -17,8 +17,9 @@ extension MarkedState {
     }
 
     package var usersChecksum: UsersChecksum {
-        let names = [BackendBucket.authRoles, .authUsers].map(\.nameBytes)
-        return UsersChecksum(CRC32C.checksum(rows.filter { names.contains($0.bucket) }.flatMap(\.value)), at: users)
+        let accounts = rows.filter { [BackendBucket.authRoles, .authUsers].map(\.nameBytes).contains($0.bucket) }
+        let names = UInt16(truncatingIfNeeded: CRC32C.checksum(accounts.flatMap(\.key)))
+        return UsersChecksum(CRC32C.checksum(accounts.flatMap(\.value)), names: names, at: users)
     }
 
     package static func rows(of database: Database) throws -> [Row] {

@@ -234,6 +234,20 @@ import Testing
         #expect(try world.restore(.revision(4)) == state && world.warnings.isEmpty)
     }
 
+    @Test func aMovedHostThatReadsAnotherMembersSaltNeedsNoFlag() throws {
+        let world = try BackupWorld()
+        let former = try world.boot()
+        world.changeUsers()
+        try world.write(2, with: former)
+        try world.beat(former, isFinal: true)
+        var other = world.cluster
+        other.salt = 1
+        world.become(other)
+        for _ in 0..<10 { world.put() }
+        try world.write(1, with: world.boot())
+        #expect(try world.restore(.newest) == world.cluster.state)
+    }
+
     @Test(arguments: [false, true]) func theFirstOfferHasAllKeysAndNamesTheUsers(writesOn: Bool) throws {
         let world = try BackupWorld()
         for path in try play(in: world, .new, reverts: true, writesOn: writesOn) {

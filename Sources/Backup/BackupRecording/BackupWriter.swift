@@ -134,7 +134,7 @@ package final class BackupWriter: Sendable {
     /// A trial restore: replays all changes onto a snapshot in a temporary file, and checks the result.
     /// - Parameter interrupt: called often; it throws to stop the work.
     /// - Returns: the restored revision.
-    /// - Throws: `BackupDamage` if a file is missing or damaged.
+    /// - Throws: `BackupDamage` if a file is missing or damaged; `RestoreRefusal` if a restore needs `--history`.
     package func rehearse(from snapshot: BackupHeader, interrupt: @escaping () throws -> Void) throws -> Int64 {
         defer { discard(.received) }
         let (line, base): (BackupLine, BackupName) = try find(snapshot)

@@ -97,6 +97,10 @@ struct SnapshotSchedule: Sendable {
             return settings.verifyInterval
         } catch let damage as BackupDamage {
             await distrust(damage)
+        } catch let refusal as RestoreRefusal {
+            status.update { $0.verifiedAt = nil }
+            status.failed("a restore of the newest state refuses: \(refusal.reason)")
+            return settings.verifyInterval
         } catch {
             try Task.checkCancellation()
             status.failed("cannot verify the newest state: \(error)")

@@ -102,6 +102,9 @@ package struct BackupRestore {
     /// - Returns: its revision.
     package func rehearse(_ snapshot: BackupName, of line: BackupLine, at path: String) throws -> Int64 {
         try Self.extract(line.open(snapshot), to: path, interrupt)
+        // The trial must fail where a restore would refuse because of the directory's other histories.
+        try RestoreChoice.make(.newest, named: nil, at: location) { _ in }.choice
+            .checkAncestry(of: path, from: line, interrupt: interrupt)
         var point: Point = Point(snapshot, of: line)
         let choice = RestoreChoice(try LineEnd(line))
         // A mark that is damaged fails the trial. Users that still wait for their snapshot show in the backup's age.

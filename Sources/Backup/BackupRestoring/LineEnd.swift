@@ -113,10 +113,12 @@ package struct LineEnd {
             if let answer = try agrees(with: other, at: file.revisionBefore) { return answer }
         }
         // A history that begins at a compacted revision, or with an empty cluster, has no checksum for its start.
-        guard max(origin.revision, other.origin.revision) == shared, position != nil, other.position != nil
+        guard max(origin.revision, other.origin.revision) <= shared, position != nil, other.position != nil
         else { return nil }
-        let starters = [self, other].filter { $0.origin.revision == shared }.map(\.line)
-        return try starters.contains { try $0.position(at: shared)?.checksums.isEmpty ?? !$0.isLinked } ? true : nil
+        let found = try [line, other.line].map { try $0.position(at: shared) }
+        // With an inherited origin, only the files show where a history begins.
+        let starters = zip([self, other], found).filter { $0.0.origin.revision == shared || !found.contains(nil) }
+        return starters.contains { $1?.checksums.isEmpty ?? !$0.line.isLinked } ? true : nil
     }
 
     /// A restore can keep the cluster ID, but it resets the raft index.

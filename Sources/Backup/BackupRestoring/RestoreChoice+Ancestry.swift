@@ -2,12 +2,17 @@ internal import MartletBackupFormat
 
 // A later history may be a stranger's that has taken over the prefix. Without common checksums, its keys must tell.
 extension RestoreChoice {
-    /// The earlier timelines that neither an origin nor checksums tie to `head`.
-    var unproven: [LineEnd] { get throws { try earlier.filter { try !head.isTied(to: $0) } } }
+    /// The earlier timelines and replicas that neither an origin nor checksums tie to `head`.
+    var unproven: [LineEnd] { get throws { try earlier.filter { try !head.isTied(to: $0) } + presumed } }
 
     /// Refuses unless the snapshot at `path` descends from the first cluster in the backup.
     /// - Parameter source: the timeline that the snapshot is from.
     func checkAncestry(of path: String, from source: BackupLine, interrupt: () throws -> Void) throws {
+        for other in presumed {
+            let line = source.isSame(as: other.line) ? head.line : other.line
+            guard try Ancestry(of: path, from: line, interrupt: interrupt).isContradicted else { continue }
+            throw RestoreRefusal(Self.severalClusters, offering: [other, head])
+        }
         let lines = earlier + [try LineEnd(head.line)]
         // Histories of 0.3.0 and earlier have no origin, and are refused only for a contradiction.
         var needsAncestor = head.position?.origin.history ?? 0 > 0

@@ -32,6 +32,8 @@ package struct RestoreChoice {
     package private(set) var sources: [LineEnd]
     /// The timelines with writes that began before `head`, oldest first. None if the operator has named the history.
     private(set) var earlier: [LineEnd] = []
+    /// The replicas that have no checksum in common with `head`. None if the operator has named the history.
+    private(set) var presumed: [LineEnd] = []
 
     /// The newest state of one timeline.
     init(_ end: LineEnd) { (head, replicas, sources) = (end, [end], [end]) }
@@ -66,6 +68,7 @@ package struct RestoreChoice {
             replicas = [head]
             break
         }
+        if name == nil { presumed = try replicas.filter { try !whole.isTied(to: $0) } }
         // All members must start from the same snapshot, so the order ignores which running backup is ahead.
         func rank(_ end: LineEnd) -> (Int64, Int64, Int64) {
             (end.revision, end.line.chain.last { $0.kind == .mark && end.includes($0) }?.time ?? 0, end.line.start)

@@ -15,7 +15,7 @@ import Testing
     /// Compacts the cluster, and backs it up until it has a snapshot.
     private func backUp(_ keys: String, of server: TestServer, in path: String, to store: String? = nil) async throws {
         let revision = try await put(keys, into: server)
-        _ = try await server.ctl("compaction --physical \(revision)")
+        if !keys.isEmpty { _ = try await server.ctl("compaction --physical \(revision)") }
         let backup = try RunningBackup(path, of: [server.endpoint], to: store)
         try await backup.claim(revision, remotely: store != nil)
         backup.child.signal(.terminate)
@@ -183,6 +183,49 @@ import Testing
             var retention = Retention()
             #expect(try retention.removeExpired(in: BackupWriter(path), time: .max, runTime: .max).removed > 0)
             try await expectNewest("ab", in: path)
+        }
+    }
+
+    /// Each writer begins a history at the compacted revision, for which it has no checksum.
+    @Test(arguments: [false, true]) func twoWritersOfAnIdleCompactedClusterNeedNoFlag(isTwin: Bool) async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            try await backUp("ab", of: server, in: path + "-a", to: path)
+            try await backUp("b", of: server, in: path + "-b", to: path)
+            _ = try await server.ctl("compaction \(try await put("c", into: server))")
+            // The same peer URL gives the same cluster ID.
+            let peer = server.options.peerURL
+            var options = TestServer.Options(
+                dataDirectory: path + "-twin",
+                arguments: Self.quick + ["--initial-advertise-peer-urls=\(peer)", "--initial-cluster=m1=\(peer)"])
+            options.discovers = true
+            let twin = try await TestServer.start(server.program, options)
+            _ = try await twin.ctl("compaction \(try await put("abbd", into: twin))")
+
+            let first = try RunningBackup(path + "-b", of: [server.endpoint], to: path)
+            try await first.claim(5, remotely: true)
+            try await backUp("", of: isTwin ? twin : server, in: path + "-a", to: path)
+            // The history that began first ends last, so no later one is compared with it.
+            let stopped = Date()
+            try await eventually {
+                let elapsed = Date().timeIntervalSince(stopped)
+                return try await first.metric("age_seconds") < elapsed
+            }
+            first.child.signal(.terminate)
+            _ = await first.child.waitForEnd()
+            await twin.crash()
+            try await expectNewest(isTwin ? nil : "abc", in: path)
+        }
+    }
+
+    @Test func aRefusalForTheKeysRaisesTheAlert() async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            try await backUp("abc", of: server, in: path)
+            try await empty(&server)
+            _ = try await server.ctl("compaction \(try await put(Self.many, into: server))")
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await eventually(backup.log) { backup.log.contains(/verified that|several clusters/) }
+            #expect(try await backup.metric("verified_age_seconds") == .infinity)
+            #expect(backup.log.contains("several clusters"))
         }
     }
 

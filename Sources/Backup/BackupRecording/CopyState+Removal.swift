@@ -7,9 +7,13 @@ extension CopyState {
     /// - Parameter local: all timelines of the local directory.
     package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
         var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
-        let gone: [String] = (objects ?? [:]).keys.filter { !kept.contains($0) && receipts[$0] != nil }.sorted()
+        // Objects of former clusters stay: a clone that backs up a rehearsal has the receipts for production's.
+        guard let newest = local.last, let origin = (try? newest.lastPosition())?.origin.history else { return [] }
+        let first = origin > 0 ? origin : newest.start
+        let sent = (objects ?? [:]).keys.filter { receipts[$0] != nil && BackupName.history(of: $0) ?? 0 >= first }
+        let gone: [String] = sent.filter { !kept.contains($0) }.sorted()
         if gone.allSatisfy({ Heartbeat(path: $0) != nil }) { return [] }
-        let own: [BackupLine] = BackupLine.all((objects ?? [:]).keys.filter { receipts[$0] != nil }, at: location)
+        let own: [BackupLine] = BackupLine.all(sent, at: location)
         let accepted: Retention.Base? = base.flatMap { stored(upTo: $0, among: own) }
         var paths: [String] = accepted?.expired(among: own) ?? []
         paths += gone.filter { isThinned($0, local) } + gone.filter { isRepeated($0, local) }

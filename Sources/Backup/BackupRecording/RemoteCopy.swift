@@ -155,7 +155,8 @@ final class RemoteCopy: Sendable {
 
     /// - Returns: the pause before the next removals. It is long after a failure: the credentials may forbid them.
     private func remove(_ pass: inout FullPass) -> Duration {
-        guard state.withLock({ $0.isKnown }) else { return Self.pollInterval }
+        // Until the cluster has answered, this directory may be a clone, and the objects another cluster's.
+        guard state.withLock({ $0.isKnown }), status.figures.completeAt != nil else { return Self.pollInterval }
         do {
             if pass.isDue {
                 let (base, local): (Retention.Base?, [BackupLine]) = (

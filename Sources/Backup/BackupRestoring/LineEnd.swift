@@ -65,7 +65,8 @@ package struct LineEnd {
         if agreement == true, isSameCluster(as: other) { return try extends(other) ? .extends : nil }
         let beat = other.line.heartbeats.last
         guard line.start != other.line.start, beganAfter(other), let position else { return nil }
-        let isRunning = now.map { beat?.isFresh(at: $0) == true } ?? false
+        // The last heartbeat may be a clone's, whose end says nothing about the original.
+        let isRunning = now.map { now in other.line.heartbeats.contains { $0.isFresh(at: now) } } ?? false
         let isNewer = origin.history > other.line.lastContact || (!other.line.isLinked && line.start > other.line.start)
         let (first, index) = isNewer ? (origin.revision, origin.raftIndex) : (position.revision, position.raftIndex)
         let isAhead = first >= other.line.lastRevision

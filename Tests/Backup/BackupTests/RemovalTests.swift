@@ -144,6 +144,29 @@ import Testing
         #expect(try BackupListing(of: BackupLocation(world.store), verifying: true).problems == [])
     }
 
+    @Test func aCloneOnAnotherClusterRemovesNoFileOfTheOriginal() throws {
+        for _ in 0..<4 {
+            try world.record(host, snapshot: true)
+            try world.write(1, with: host)
+        }
+        let (image, sent) = (try world.image(of: host, withMemory: false), world.store.list())
+        world.become(BackupWorld.Cluster(id: 2, raftIndex: 1, puts: world.cluster.puts))
+        let clone = try world.boot(image)
+        world.wait(BackupWorld.keep + 1000)
+        try outlastKeep(clone)
+        #expect(Set(world.store.list()).isSuperset(of: sent.filter { Heartbeat(path: $0) == nil }))
+    }
+
+    @Test func aClonesLastHeartbeatDoesNotEndTheOriginal() throws {
+        let image = try world.image(of: host, withMemory: false)
+        try world.record(host)
+        var copy = BackupWorld.Cluster(id: 2, raftIndex: 1, puts: world.cluster.puts)
+        let clone = try world.boot(image)
+        try world.beat(clone, isFinal: true)
+        try world.elsewhere(&copy) { try world.write(1, with: clone) }
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest, now: world.now) }
+    }
+
     /// The clone first takes the original for its predecessor. The original then writes, or only sees its cluster.
     @Test(arguments: [0, 3]) func aCloneThatRanBesideTheOriginalStaysInDoubtAfterExpiry(puts: Int) throws {
         let image = try world.image(of: host, withMemory: false)

@@ -9,8 +9,7 @@ import Testing
     func restoresWhole(release: String) async throws {
         guard let martlet = Programs.martlet(for: "released backups") else { return }
         try await withDirectory { directory in
-            let archive = "\(PackageFiles.root)/Tests/Released/backup-\(release).tar.gz"
-            try await Subprocess.run("/usr/bin/env", ["tar", "xzf", archive, "-C", directory]).succeeded()
+            try await unpack(release, into: directory)
             let recorded = try JSONSerialization.jsonObject(with: contents(directory + "/keys-by-revision.json"))
             let revisions = try #require(recorded as? [String: [[String: Any]]])
             #expect(revisions.count >= 2)
@@ -30,6 +29,27 @@ import Testing
                 #expect(texts == rows.map { row in fields.map { "\(row[$0] ?? "")" } })
             }
         }
+    }
+
+    @Test(arguments: ["0.4.0"]) func restoresItsUsers(release: String) async throws {
+        guard let martlet = Programs.martlet(for: "released backups") else { return }
+        try await withDirectory { directory in
+            try await unpack(release, into: directory)
+            let recorded = try JSONDecoder().decode(
+                [String: [String]].self, from: contents(directory + "/users-by-revision.json"))
+            #expect(Set(recorded.values).count >= 2)
+            for (revision, users) in recorded {
+                let found = try await withRestored(directory + "/backup", ["--revision", revision], on: martlet) {
+                    try await $0.ctl("user list")
+                }
+                #expect(found.split(separator: "\n").map(String.init) == users, "revision \(revision)")
+            }
+        }
+    }
+
+    private func unpack(_ release: String, into directory: String) async throws {
+        let archive = "\(PackageFiles.root)/Tests/Released/backup-\(release).tar.gz"
+        try await Subprocess.run("/usr/bin/env", ["tar", "xzf", archive, "-C", directory]).succeeded()
     }
 
     /// A backup of the restored cluster adds a history of the present version, which is the newest then.

@@ -26,7 +26,7 @@ package enum UsersCheck: UInt64, Sendable {
     case answered
     /// The request failed, perhaps because the cluster is down.
     case unanswered
-    /// The request failed, although the cluster has served a later read.
+    /// The request failed, although the cluster is up: it has served a later read, or rejected the backup's user.
     case overdue
     /// The cluster runs etcd 3.4, which reports no auth revision, and has had users or roles.
     case unsupported

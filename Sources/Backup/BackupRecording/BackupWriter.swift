@@ -97,7 +97,7 @@ package final class BackupWriter: Sendable {
     package func forget(_ path: String) { recent.withLock { $0?.remove(path) } }
 
     /// Nil if the directory has no history, or the newest one is of an older format.
-    /// - Throws: `BackupDamage` if that history's last file is damaged.
+    /// - Throws: `BackupDamage` if that history's last file is damaged or lost.
     package func end() throws -> End? {
         guard let line = try location.lines().last, line.isLinked, let last = line.chain.last else { return nil }
         guard last.kind != .snapshot else { throw line.gap(after: last.revision) }
@@ -108,7 +108,14 @@ package final class BackupWriter: Sendable {
         }
         let file: BackupFile = try line.open(last)
         try file.read { _ in }
-        return End(history: line.start, position: file.header.position, snapshot: snapshot)
+        let end = file.header.position
+        // Continuing would replace the heartbeat, which alone shows a restore that later files are lost.
+        if let beat = heartbeats.last(where: { $0.history == line.start })?.position,
+            end.revision < beat.revision || (end.users.isKnown && end.users < beat.users)
+        {
+            throw BackupDamage(path: line.path, reason: "its files after revision \(end.revision) are missing")
+        }
+        return End(history: line.start, position: end, snapshot: snapshot)
     }
 
     /// The highest run time in the newest files; see `BackupPosition.runTime`.

@@ -207,7 +207,10 @@ actor ChangeRecorder {
 
     private func askForUsers(_ source: BackupSource) async {
         usersAskedAt = .now
-        do { observe(try await source.users(within: Self.usersTimeout)) } catch { missUsers(isClusterUp: false) }
+        do { observe(try await source.users(within: Self.usersTimeout)) } catch {
+            // A cluster that rejects the backup's user is not lost, and its users have changed.
+            missUsers(isClusterUp: ContinuousBackup.isFatal(error))
+        }
     }
 
     func inherit(from snapshot: BackupPosition) {

@@ -75,8 +75,8 @@ package struct ContinuousBackup: Sendable {
                 await recorder.beat()
             } while (try? await Task.sleep(for: .milliseconds(Heartbeat.interval))) != nil
         }
-        defer { beating.cancel() }
-        try await followMembers(client, unlimited: unlimited)
+        var failure: (any Error)?
+        do { try await followMembers(client, unlimited: unlimited) } catch { failure = error }
         beating.cancel()
         await Task {
             await beating.value
@@ -84,6 +84,7 @@ package struct ContinuousBackup: Sendable {
             await recorder.beat(isFinal: true)
             await awaitCopy { copy?.hasHeartbeats }
         }.value
+        if let failure { throw failure }
     }
 
     private func awaitCopy(until isDone: () -> Bool?) async {

@@ -119,12 +119,15 @@ package final class Copier: Sendable {
     package func sendHeartbeats(_ beats: [Heartbeat]) throws {
         for var beat in unsent(beats) {
             let (reach, sent) = guarded.withLock { ($0.reach, $0.heartbeats) }
-            beat.stored = reach.flatMap { $0.history == beat.history ? $0.revision : nil } ?? 0
+            let earlier = sent.filter { $0.value.history == beat.history }
+            // It never falls: after the loss of uploaded files, a restore must still see that they existed.
+            let stored = reach.flatMap { $0.history == beat.history ? $0.revision : nil } ?? 0
+            beat.stored = earlier.values.map(\.stored).reduce(stored, max)
             change(beat.path) { $0.willSend(beat.path) }
             try destination.store.write(beat.content, size: 1, to: beat.path)
             defer { change(beat.path) { $0.didSend(beat.path, size: 1, checksum: 0) } }
             // Readers take the newest heartbeat, so it does no harm if the store forbids removals.
-            try? remove(Array(sent.filter { $0.value.history == beat.history }.keys.sorted().prefix(Self.stride)))
+            try? remove(Array(earlier.keys.sorted().prefix(Self.stride)))
         }
     }
 

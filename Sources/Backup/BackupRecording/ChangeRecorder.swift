@@ -198,7 +198,7 @@ actor ChangeRecorder {
         recording?.observe(users, at: now)
     }
 
-    private func missUsers(isClusterUp: Bool) {
+    func missUsers(isClusterUp: Bool) {
         guard stream.isProven else { return }
         usersMissedAt = usersMissedAt ?? .now
         let now = stamp().time
@@ -208,8 +208,7 @@ actor ChangeRecorder {
     private func askForUsers(_ source: BackupSource) async {
         usersAskedAt = .now
         do { observe(try await source.users(within: Self.usersTimeout)) } catch {
-            // A cluster that rejects the backup's user is not lost, and its users have changed.
-            missUsers(isClusterUp: ContinuousBackup.isFatal(error))
+            missUsers(isClusterUp: ContinuousBackup.isRejection(error))
         }
     }
 

@@ -124,8 +124,11 @@ package struct ContinuousBackup: Sendable {
         }
     }
 
-    static func isFatal(_ error: any Error) -> Bool {
-        error is UnusableDirectory || [.unauthenticated, .permissionDenied].contains((error as? ClientError)?.code)
+    static func isFatal(_ error: any Error) -> Bool { error is UnusableDirectory || isRejection(error) }
+
+    /// A cluster that rejects the backup's user is not lost, and its users have changed.
+    static func isRejection(_ error: any Error) -> Bool {
+        [.unauthenticated, .permissionDenied].contains((error as? ClientError)?.code)
     }
 
     private func follow(_ source: BackupSource, hasOthers: Bool) async throws {
@@ -135,6 +138,7 @@ package struct ContinuousBackup: Sendable {
                 return try await record(
                     from: mode.hasLimit ? source : source.unlimited, compacted: compacted, mode, hasOthers: hasOthers)
             } catch {
+                if Self.isRejection(error) { await recorder.missUsers(isClusterUp: true) }
                 do { try await recorder.flushLast(asking: source) } catch let failure {
                     status.failed("cannot write the last changes: \(failure)")
                 }

@@ -15,29 +15,34 @@ import Testing
         #expect(result.status == 1 && result.errorText.contains(reason), "\(result.errorText)")
     }
 
-    /// The last change file is lost, or the last mark file, which alone shows that a user was deleted.
-    @Test(arguments: ["changes-", "mark-"], [false, true])
-    func aRestartHidesNoLostFile(kind: String, isRemote: Bool) async throws {
-        let reason = kind == "mark-" ? "may be outdated" : "up to revision 3 are missing"
+    /// The last files are lost: those of a put, or the mark file that alone shows that a user was deleted.
+    @Test(arguments: [false, true], [false, true])
+    func aRestartHidesNoLostFile(deletesUser: Bool, isRemote: Bool) async throws {
+        let reason = deletesUser ? "may be outdated" : "up to revision 3 are missing"
         try await withMember { server, local in
             let store = isRemote ? local + "-copy" : nil
             let path = store ?? local
             _ = try await server.ctl("user add ann --no-password")
             var backup = try RunningBackup(local, of: [server.endpoint], to: store)
-            try await backup.claim(try await put("a", into: server), remotely: isRemote)
-            try await backup.claim(try await put("b", into: server), remotely: isRemote)
-            if kind == "mark-" {
+            try await backup.claim(try await put(deletesUser ? "ab" : "a", into: server), remotely: isRemote)
+            let kept = Set(try FileManager.default.subpathsOfDirectory(atPath: local))
+            if deletesUser {
                 // A directory in the place of its file keeps the snapshot from being written.
                 try await eventually { try await backup.metric("verified_age_seconds").isFinite }
                 try await shell("mkdir -p \(local)/snapshot.part/x").succeeded()
                 _ = try await server.ctl("user delete ann")
-                try await eventually(backup.log) { try files(kind, in: path).count == 2 }
+                try await eventually(backup.log) { backup.log.contains("snapshot.part") }
+            } else {
+                try await backup.claim(try await put("b", into: server), remotely: isRemote)
             }
             await stop(backup)
             await server.crash()
             try? FileManager.default.removeItem(atPath: local + "/snapshot.part")
             for directory in Set([local, path]) {
-                try FileManager.default.removeItem(atPath: try #require(files(kind, in: directory).last))
+                for file in try files("changes-", in: directory) + files("mark-", in: directory)
+                where !kept.contains(String(file.dropFirst(directory.count + 1))) {
+                    try FileManager.default.removeItem(atPath: file)
+                }
             }
             try await expectRefusal(reason, in: path)
 
@@ -53,7 +58,7 @@ import Testing
             let restored = try await withRestored(path, on: server.program) {
                 try await $0.ctl("get a z --keys-only") + $0.ctl("user list")
             }
-            #expect(restored.split(separator: "\n") == ["a", "b"] + (kind == "mark-" ? [] : ["ann"]))
+            #expect(restored.split(separator: "\n") == ["a", "b"] + (deletesUser ? [] : ["ann"]))
         }
     }
 

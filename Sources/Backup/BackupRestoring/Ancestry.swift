@@ -34,6 +34,7 @@ package struct Ancestry {
     private var firstSharedPut: Int64 = .max
     private var lastSharedPut: Int64 = 0
     private var hasKeys: Bool = false
+    private(set) var hasReadSnapshot: Bool = false
     /// A snapshot of the history and all changes after it were readable.
     private var isComplete: Bool = false
 
@@ -65,6 +66,7 @@ package struct Ancestry {
                         try compare($1, at: $0, with: own)
                     }
                     guard file.kind == .snapshot else { continue }
+                    hasReadSnapshot = true
                     isComplete = isSound && line.reach(from: file.revision) == end
                     // A point-in-time restore may have brought back keys that only older files have.
                     if fork == nil || isRelated || isContradicted { break }

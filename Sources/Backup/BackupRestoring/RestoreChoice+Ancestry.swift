@@ -10,7 +10,10 @@ extension RestoreChoice {
     func checkAncestry(of path: String, from source: BackupLine, interrupt: () throws -> Void) throws {
         for other in presumed {
             let line = source.isSame(as: other.line) ? head.line : other.line
-            guard try Ancestry(of: path, from: line, interrupt: interrupt).isContradicted else { continue }
+            let found = try Ancestry(of: path, from: line, interrupt: interrupt)
+            // Without a readable snapshot, nothing shows that the keys are the same.
+            let isUnknown = line.isLinked && line.hadSnapshot && other.revision > 1 && !found.hasReadSnapshot
+            guard found.isContradicted || isUnknown else { continue }
             throw RestoreRefusal(Self.severalClusters, offering: [other, head])
         }
         let lines = earlier + [try LineEnd(head.line)]

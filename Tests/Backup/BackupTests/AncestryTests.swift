@@ -214,6 +214,10 @@ import Testing
             _ = await first.child.waitForEnd()
             await twin.crash()
             try await expectNewest(isTwin ? nil : "abc", in: path)
+            guard isTwin else { return }
+            let original = try #require(files("snapshot-000000000005", in: path).first)
+            try contents(original).dropLast(20).write(to: URL(fileURLWithPath: original))
+            try await expectNewest(nil, in: path)
         }
     }
 

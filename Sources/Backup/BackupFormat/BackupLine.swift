@@ -45,7 +45,7 @@ package struct BackupLine: Sendable {
     }
 
     /// Finds the timelines, sorted by history and last revision. Paths that are not backup files are ignored.
-    /// - Parameter isPart: see `LinkedFiles.lines`; the merged file is passed as a timeline of that one file.
+    /// - Parameter isPart: whether a merged file, passed as a timeline, contains a change file. If not, it is a fork.
     package static func all(
         _ paths: some Sequence<String>, at location: BackupLocation,
         presuming isPart: (BackupLine, BackupName) throws -> Bool

@@ -12,7 +12,7 @@ package struct BackupOrigin: Equatable, Sendable {
 
     var fields: [UInt64] { [UInt64(history), UInt64(revision), raftIndex] }
 
-    /// Whether the cluster was restored: otherwise it has three raft entries from its bootstrap, and one per write.
+    /// Whether a restore has reset the raft index: it is below the bootstrap's three entries plus one per write.
     package var isRestored: Bool { UInt64(revision) + 2 > raftIndex }
 
     /// Each write takes a raft entry, so the revisions up to this one must have come from a restore.

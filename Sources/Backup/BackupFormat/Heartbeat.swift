@@ -14,7 +14,7 @@ package struct Heartbeat: Sendable {
     package var position: BackupPosition
     /// The last time at which the cluster answered, and the history had all its writes.
     package var confirmed: Int64 = 0
-    /// The newest history of another backup that was in the store before `confirmed`, or 0. Both ran at the same time.
+    /// Another backup's newest history that this one saw in the store while its own cluster still answered, or 0.
     package var witnessed: Int64 = 0
     /// The revision up to which the store had received the history.
     package var stored: Int64

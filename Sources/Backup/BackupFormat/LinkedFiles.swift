@@ -1,4 +1,4 @@
-/// Sorts one history's files into timelines by their chain checksums. Its cost is that of the files and timelines.
+/// Sorts one history's files into timelines by their chain checksums. It opens no file.
 struct LinkedFiles {
     /// The files of one timeline.
     struct Parts {
@@ -35,8 +35,8 @@ struct LinkedFiles {
         (file.kind == .snapshot ? 1 : 0, file.firstRevision, file.time, file.link?.before ?? 0)
     }
 
-    /// An offshoot is a run of change files that ends inside a merged file. Most are leftovers of the merge, in a copy
-    /// that deletes nothing; only the merged file's content tells them from forks.
+    /// An offshoot is a run of change files that ends within a merged file's revisions: usually the merge's inputs,
+    /// which `rclone copy` keeps, but possibly a fork. Only the merged file's content tells which.
     /// - Parameter isPart: gets an offshoot's last file and the merged file. False makes the offshoot a timeline.
     func lines(presuming isPart: (BackupName, BackupName) throws -> Bool) rethrows -> [Parts] {
         var lines: [Parts] = []

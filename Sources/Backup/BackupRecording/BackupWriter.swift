@@ -65,7 +65,7 @@ package final class BackupWriter: Sendable {
         var next = try before.filter {
             try $0.history != beat.history && disk.exists("\(directory)/\(BackupName.history($0.history))")
         }
-        // The final heartbeat keeps its time: if this directory is a clone, the original's later ones must win.
+        // The final heartbeat is not dated now: a cloned directory must not hide the original's newer heartbeats.
         for (index, old) in next.enumerated() where !old.isFinal {
             (next[index].isFinal, next[index].time) = (true, old.time + 1)
         }

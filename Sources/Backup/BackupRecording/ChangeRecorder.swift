@@ -35,7 +35,7 @@ actor ChangeRecorder {
     private var usersMark: Set<ChainLink> = []
     /// The cluster's auth revision at the last request.
     private var users: UsersVersion?
-    /// The last history broke before its first file. Older etcd skips deletions at the compaction revision.
+    /// The last history got no file, so the next replays no earlier revisions: old etcd omits compacted deletions.
     private var hasBrokenAtOnce: Bool = false
     /// Whether this process has stored a snapshot, or a change file after one.
     private var hasBegun: Bool = false

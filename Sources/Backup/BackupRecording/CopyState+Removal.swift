@@ -7,7 +7,7 @@ extension CopyState {
     /// - Parameter local: all timelines of the local directory.
     package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
         var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
-        // Objects of former clusters stay: a clone that backs up a rehearsal has the receipts for production's.
+        // Former clusters' objects stay: a cloned host that backs up a test restore also has production's receipts.
         guard let newest = local.last, let origin = (try? newest.lastPosition())?.origin.history else { return [] }
         let first = origin > 0 ? origin : newest.start
         let sent = (objects ?? [:]).keys.filter { receipts[$0] != nil && BackupName.history(of: $0) ?? 0 >= first }

@@ -231,7 +231,7 @@ final class RemoteCopy: Sendable {
                 "\(other.path) is of another cluster, or has changes that this one has lost, so a restore cannot "
                     + "choose: give each cluster its own prefix")
         }
-        // After a revert of this host, a new snapshot starts its own timeline, even if the cluster is idle.
+        // The store has a new fork of this history, as after a rollback of the VM: take a snapshot now, even if idle.
         if rivals.contains(where: { $0.start == own.last?.line.start && !before.contains($0.name) }) {
             status.update { $0.snapshotAt = nil }
         }

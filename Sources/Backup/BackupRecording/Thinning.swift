@@ -1,8 +1,8 @@
 package import MartletBackupFormat
 
 /// Removes older snapshots that no restore needs: their mark files have the users and leases, and an earlier snapshot
-/// and the change files have the keys. One snapshot stays for each span of time, and more if the changes outweigh it: a
-/// restore does not compact, so this keeps a restored database below about twice a snapshot's size.
+/// and the change files have the keys. One is kept per `span`, and another when the changes since then exceed its size:
+/// replay does not compact, so this keeps a restored database below about twice a snapshot's size.
 package struct Thinning: Sendable {
     /// This many of the newest snapshots stay. Of the older ones, one stays for this many intervals.
     package static let usualCount: Int = 24

@@ -9,6 +9,16 @@ import Testing
 @Suite(.serialized) struct BackupFaultTests {
     private final class Samples: Sendable {
         let pages = Mutex<[Int64: [KeyValue]]>([:])
+        let compactRevision = Mutex<Int64>(0)
+
+        /// The sampled revisions that the backup holds, each with its history.
+        func covered(by stretches: [RunningBackup.Stretch]) -> [(Int64, String)] {
+            pages.withLock { $0.keys.sorted() }.compactMap { revision in
+                stretches.last { ($0.firstRevision...$0.lastRevision).contains(revision) }.map {
+                    (revision, $0.history)
+                }
+            }
+        }
     }
 
     private static func write(_ client: EtcdClient, seed: UInt64) async {
@@ -43,7 +53,9 @@ import Testing
             guard let page = try? await client.everything() else { continue }
             samples.pages.withLock { $0[page.revision] = page.entries }
             seen.append(page.revision)
-            if seen.count % 20 == 0, seen.count > 40 { try? await client.compact(before: seen[seen.count - 40]) }
+            guard seen.count % 20 == 0, seen.count > 40 else { continue }
+            samples.compactRevision.withLock { $0 = max($0, seen[seen.count - 40]) }
+            try? await client.compact(before: seen[seen.count - 40])
         }
     }
 
@@ -89,7 +101,8 @@ import Testing
                     try await Task.sleep(for: .milliseconds(random.next() % 500))
                     servers[victim] = try await TestServer.start(program, servers[victim].options)
                 }
-                try await eventually { samples.pages.withLock { $0.count } > 70 }
+                // On a busy machine a compaction overtakes a backup that is starting, which leaves a gap.
+                try await eventually(backup.log) { try await samples.covered(by: RunningBackup.list(path)).count > 70 }
                 for task in load { task.cancel() }
                 for task in load { await task.value }
                 return try await client.put("end", "")
@@ -106,14 +119,12 @@ import Testing
             for server in servers { await server.crash() }
 
             let (stretches, pages) = (try await RunningBackup.list(path), samples.pages.withLock { $0 })
-            // On a busy machine a compaction may overtake a backup that is starting.
-            let covered = pages.keys.sorted().compactMap { revision in
-                stretches.last { ($0.firstRevision...$0.lastRevision).contains(revision) }.map {
-                    (revision, $0.history)
-                }
-            }
-            let chosen = covered.shuffled(using: &random).prefix(isSoak ? 50 : 8)
-            try #require(covered.count * 2 > pages.count, "seed \(seed): \(stretches)")
+            let compactRevision = samples.compactRevision.withLock { $0 }
+            #expect(
+                stretches.dropLast().allSatisfy { $0.lastRevision <= compactRevision },
+                "seed \(seed): a history ends behind the last compaction, at \(compactRevision): \(stretches)")
+            let chosen = samples.covered(by: stretches).shuffled(using: &random).prefix(isSoak ? 50 : 8)
+            try #require(chosen.count >= 8, "seed \(seed): \(stretches)")
             print("\(source), seed \(seed): \(last) revisions, \(stretches.count) histories, \(chosen.count) restores")
             for (revision, history) in chosen {
                 try await withRestored(path, ["--revision=\(revision)", "--history", history], on: program) { server in

@@ -136,8 +136,12 @@ run: server ## Start a member and its console on 127.0.0.1:2379, with its data i
 cluster: server ## Start three members on 127.0.0.1, data in ./cluster.etcd; MEMBERS=5 for more, TLS=1 for TLS
 	@Examples/Cluster/run
 
+.PHONY: quick
+quick: ## The tests of raft and storage, in about five minutes; installs nothing; ONLY=PATTERN runs some of their suites
+	Tests/Runner/slice --quick '$(ONLY)' $(TESTED)
+
 .PHONY: test
-test: deps ## All tests, end-to-end tests against real etcd included; ONLY=PATTERN builds and runs some suites
+test: deps ## The suites that CI runs, those against real etcd included; ONLY=PATTERN builds and runs any suites
 ifeq ($(value ONLY),)
 	@$(MAKE) --no-print-directory -j1 chromium archivers
 	$(MAKE) --no-print-directory -j2 peers fixtures seaweedfs testbuild

@@ -26,7 +26,7 @@ func shell(_ line: String, environment: [String: String] = [:]) async throws -> 
 /// Whether Debian's programs of these names are there; a line says what is skipped otherwise.
 func has(_ programs: String...) -> Bool {
     let missing = programs.filter { !FileManager.default.isExecutableFile(atPath: "/usr/bin/\($0)") }
-    for name in missing { print("skipped: files of backups (no \(name); get it with `apt-get install \(name)`)") }
+    for name in missing { Skip.test("files of backups (no \(name); get it with `apt-get install \(name)`)") }
     return missing.isEmpty
 }
 

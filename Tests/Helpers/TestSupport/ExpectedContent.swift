@@ -77,7 +77,7 @@ package struct ExpectedContent: Sendable {
     package var maintenanceHash: UInt32?
 
     /// - Parameter file: below the folder of fixtures, such as `etcd-3.5.1/single.expected.json.gz`.
-    /// - Returns: nil where there are no fixtures; a line says what is skipped then.
+    /// - Returns: nil where there are no fixtures; the test is skipped then.
     package init?(_ file: String) throws {
         guard let fixtures = PackageFiles.fixtures(for: file) else { return nil }
         let document = try JSONDecoder().decode(Document.self, from: try Self.bytes(of: fixtures + "/" + file))

@@ -13,7 +13,7 @@ package final class FixtureArchive: Sendable {
     /// - Parameters:
     ///   - archive: below the folder of fixtures, such as `etcd-3.5.1/single.tar.gz`.
     ///   - members: only these paths inside, such as `single/member/wal`; all if empty.
-    /// - Returns: nil where the archive is missing; a line says what is skipped then.
+    /// - Returns: nil where the archive is missing; the test is skipped then.
     package init?(_ archive: String, members: [String] = []) throws {
         guard let fixtures = PackageFiles.fixtures(for: archive) else { return nil }
         temporary = try PackageFiles.temporaryDirectory("fixture")
@@ -28,7 +28,7 @@ package final class FixtureArchive: Sendable {
 
     /// The numbers that describe a damaged directory, such as the `record_offset` of the record that is hit.
     /// - Parameter name: that of the archive in `corrupt`.
-    /// - Returns: nil where there are none; a line says what is skipped then.
+    /// - Returns: nil where there are none; the test is skipped then.
     package static func damage(_ name: String, version: String) throws -> [String: Int]? {
         let file = "etcd-\(version)/corrupt/outcomes.json"
         guard let fixtures = PackageFiles.fixtures(for: file) else { return nil }

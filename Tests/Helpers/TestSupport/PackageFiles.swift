@@ -20,20 +20,20 @@ package enum PackageFiles {
     /// The folder of etcd's data directories that has a file: the recorded ones, or else `.build/fixtures`, which
     /// `Tests/Helpers/Fixtures/make` writes.
     /// - Parameter file: below that folder, such as `etcd-3.5.1/single.tar.gz`.
-    /// - Returns: nil where the file is missing; a line says what is skipped then.
+    /// - Returns: nil where the file is missing; the test is skipped then.
     package static func fixtures(for file: String) -> String? {
         let folders = [root + "/Tests/Helpers/Fixtures/recorded", root + "/.build/fixtures"]
         let folder = folders.first { FileManager.default.fileExists(atPath: "\($0)/\(file)") }
-        if folder == nil { print("skipped: \(file) (not in \(folders.joined(separator: " or ")))") }
+        if folder == nil { Skip.test("\(file) (not in \(folders.joined(separator: " or ")))") }
         return folder
     }
 
     /// The path of a file or folder among the optional fixtures.
     /// - Parameter purpose: the name of the test that needs it.
-    /// - Returns: nil where it is missing; a line says what is skipped then.
+    /// - Returns: nil where it is missing; the test is skipped then.
     package static func optionalFixture(_ name: String, for purpose: String) -> String? {
         if let optional, FileManager.default.fileExists(atPath: "\(optional)/\(name)") { return "\(optional)/\(name)" }
-        print("skipped: \(purpose) (no optional fixture \(name))")
+        Skip.test("\(purpose) (no optional fixture \(name))")
         return nil
     }
 

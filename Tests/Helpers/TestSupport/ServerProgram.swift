@@ -16,7 +16,7 @@ package struct ServerProgram: Sendable, Hashable, CustomStringConvertible {
     package var description: String { name }
 }
 
-/// The programs that end-to-end tests drive. Each failed lookup prints what is skipped and how to install the program.
+/// The programs that end-to-end tests drive. A failed lookup skips the test, and says how to install the program.
 package enum Programs {
     /// Martlet's server: `$MARTLET_BINARY`, or the one in the build directory of the running tests.
     package static func martlet(for purpose: String) -> ServerProgram? {
@@ -80,7 +80,7 @@ package enum Programs {
         for case let path? in paths where FileManager.default.isExecutableFile(atPath: path) {
             return ServerProgram(name: name, path: path)
         }
-        print("skipped: \(purpose) (no \(name); get it with `\(remedy)`)")
+        Skip.test("\(purpose) (no \(name); get it with `\(remedy)`)")
         return nil
     }
 }

@@ -8,12 +8,12 @@ package struct SmallFileSystem {
     package let directory: String
     private var filler: String { directory + "/filler" }
 
-    /// Runs `body` with a new file system, or prints that it is skipped.
+    /// Runs `body` with a new file system, or skips the test.
     package static func with(for purpose: String, _ body: (SmallFileSystem) async throws -> Void) async throws {
         let directory = try PackageFiles.temporaryDirectory("full")
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let mount = try await Subprocess.run("/bin/mount", ["-t", "tmpfs", "-o", "size=\(bytes)", "tmpfs", directory])
-        guard mount.status == 0 else { return print("skipped: \(purpose) (\(mount.errorText))") }
+        guard mount.status == 0 else { return Skip.test("\(purpose) (\(mount.errorText))") }
         do {
             try await body(SmallFileSystem(directory: directory))
         } catch {

@@ -29,12 +29,12 @@ package struct TestAuthority: Sendable {
         self.name = name
     }
 
-    /// - Returns: nil if `openssl` is missing; a line says what is skipped then.
+    /// - Returns: nil if `openssl` is missing; the test is skipped then.
     package static func make(
         in directory: String, name: String = "authority", for purpose: String
     ) async throws -> TestAuthority? {
         guard FileManager.default.isExecutableFile(atPath: program) else {
-            print("skipped: \(purpose) (no openssl; get it with `apt-get install openssl`)")
+            Skip.test("\(purpose) (no openssl; get it with `apt-get install openssl`)")
             return nil
         }
         let authority = TestAuthority(directory: directory, name: name)

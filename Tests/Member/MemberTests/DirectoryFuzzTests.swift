@@ -67,7 +67,7 @@ import Testing
 
     @Test func namedSeeds() throws {
         guard let text = ProcessInfo.processInfo.environment["MARTLET_FUZZ"] else {
-            return print("skipped: named damages of directories (MARTLET_FUZZ is not set)")
+            return Skip.test("named damages of directories (MARTLET_FUZZ is not set)")
         }
         let parts = text.split(separator: ":")
         let seeds = parts[1].split(separator: "-").compactMap { UInt64($0) }

@@ -124,7 +124,7 @@ struct PythonProcess: Sendable {
         let (program, arguments) = Self.python
         let trial = try await Subprocess.run(program, arguments + ["-c", "import grpc"])
         guard trial.status == 0, !trial.signalled else {
-            print("skipped: a peer in Python (no python3 with grpcio; get it with `make peers`)")
+            Skip.test("a peer in Python (no python3 with grpcio; get it with `make peers`)")
             return nil
         }
         let (read, written) = (input.fileHandleForReading, output.fileHandleForWriting)

@@ -1,6 +1,7 @@
 import Base
 import Foundation
 import RaftCore
+import TestSupport
 import Testing
 
 /// Random and mutated messages, stepped into nodes in every role: a peer may lie as it likes, and no node traps, loses
@@ -34,7 +35,7 @@ import Testing
     @Test func namedSeeds() throws {
         let text = ProcessInfo.processInfo.environment["RAFT_HOSTILE_SEEDS"]
         guard let ends = text?.split(separator: "-").compactMap({ UInt64($0) }), let first = ends.first else {
-            return print("skipped: named hostile runs (RAFT_HOSTILE_SEEDS is not set)")
+            return Skip.test("named hostile runs (RAFT_HOSTILE_SEEDS is not set)")
         }
         for seed in first...(ends.last ?? first) {
             print("hostile seed \(seed)")

@@ -1,6 +1,7 @@
 import Foundation
 import RaftCore
 import RaftTestSupport
+import TestSupport
 import Testing
 
 /// Random clusters under random trouble, watched by `RaftChecker`. A failure names its seed; the same seed replays it.
@@ -43,7 +44,7 @@ import Testing
     /// Runs new seeds for RAFT_SOAK_SECONDS; `make soak` does it on the release build.
     @Test func soak() {
         let wanted = ProcessInfo.processInfo.environment["RAFT_SOAK_SECONDS"].flatMap(Double.init)
-        guard let seconds = wanted else { return print("skipped: raft soak (RAFT_SOAK_SECONDS is not set)") }
+        guard let seconds = wanted else { return Skip.test("raft soak (RAFT_SOAK_SECONDS is not set)") }
         let start = Date()
         var seed = UInt64(start.timeIntervalSince1970 * 1000)
         var steps = 0

@@ -49,7 +49,7 @@ import Testing
 
     /// `snapshot status` runs bbolt's own check of the file.
     private func readByEtcdutl(_ disk: SimDisk, _ context: String) async throws {
-        guard let etcdutl = Programs.etcdutl(for: "etcdutl on a model's file") else { return }
+        guard let etcdutl = Skip.partWithout(Programs.etcdutl(for: "etcdutl on a model's file")) else { return }
         let directory = try PackageFiles.temporaryDirectory("model")
         defer { try? FileManager.default.removeItem(atPath: directory) }
         try Data(try disk.contents(of: "db")).write(to: URL(fileURLWithPath: "\(directory)/db"))

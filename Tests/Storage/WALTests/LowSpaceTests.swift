@@ -132,13 +132,13 @@ import Testing
     /// XFS refuses to allocate more than is free, even if the file has those blocks.
     @Test(arguments: ["xfs", "ext4"]) func aSegmentGrowsOnANearlyFullFileSystem(kind: String) async throws {
         guard ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil else {
-            return print("skipped: a log on \(kind) (long form only)")
+            return Skip.test("a log on \(kind) (long form only)")
         }
         let directory = try PackageFiles.temporaryDirectory("low")
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let script = "cd $0 && mkdir m && truncate -s 300M i && /sbin/mkfs.\(kind) -q i && mount -o loop i m"
         let mount = try await Subprocess.run("/bin/sh", ["-c", script, directory])
-        guard mount.status == 0 else { return print("skipped: a log on \(kind) (\(mount.errorText))") }
+        guard mount.status == 0 else { return Skip.test("a log on \(kind) (\(mount.errorText))") }
         #expect(throws: Never.self) {
             let disk = LinuxDisk()
             let log = try WriteAheadLog.create(

@@ -26,9 +26,10 @@ import Testing
         #expect(inSoftware(bytes.span.bytes) == expected)
     }
 
-    @Test("The processor's instructions agree with the software at every length and alignment")
+    @Test(
+        "The processor's instructions agree with the software at every length and alignment",
+        .enabled(if: CRC32C.hasInstructions, "not on this processor"))
     func agreement() {
-        if !CRC32C.hasInstructions { print("skipped: CRC-32C instructions (not on this processor)") }
         let span = Self.bytes.span.bytes
         for count in 0...300 {
             for start in 0..<9 {

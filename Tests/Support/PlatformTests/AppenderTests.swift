@@ -2,6 +2,7 @@ import Base
 import Foundation
 import MartletPlatformLinux
 import Platform
+import TestSupport
 import Testing
 
 /// An appender leaves the bytes that plain writes would.
@@ -13,7 +14,7 @@ import Testing
         let limit = 4_000_000 + random.next(below: 5000)
         try file.allocate(upTo: Int64(limit))
         guard var appender = file.makeAppender() else {
-            return print("skipped: direct writes (the temporary directory is on neither ext4 nor XFS)")
+            return Skip.test("direct writes (the temporary directory is on neither ext4 nor XFS)")
         }
         var (expected, direct): ([UInt8], Int) = ([], 0)
         while expected.count < limit {
@@ -45,7 +46,7 @@ import Testing
         let file = try LinuxDisk().open(directory.path + "/log", .create)
         try file.allocate(upTo: 8 << 20)
         guard let appender = file.makeAppender() else {
-            return print("skipped: direct writes (the temporary directory is on neither ext4 nor XFS)")
+            return Skip.test("direct writes (the temporary directory is on neither ext4 nor XFS)")
         }
         let bytes = [UInt8](repeating: 1, count: count)
         for offset in stride(from: 0, to: 100 * count, by: count) {

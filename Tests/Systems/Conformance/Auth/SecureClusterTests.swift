@@ -9,7 +9,7 @@ import Testing
 @Suite(.serialized) struct SecureClusterTests {
     private static func hasCurl(for purpose: String) -> Bool {
         if FileManager.default.isExecutableFile(atPath: curlPath) { return true }
-        print("skipped: \(purpose) (no curl; get it with `apt-get install curl`)")
+        Skip.test("\(purpose) (no curl; get it with `apt-get install curl`)")
         return false
     }
 
@@ -104,7 +104,7 @@ import Testing
         guard let path = Programs.etcdctl("3.5", for: "gRPC on peer ports"), Self.hasCurl(for: "gRPC on peer ports")
         else { return }
         for case let program? in [
-            Programs.martlet(for: "gRPC on peer ports"), Programs.etcd35(for: "gRPC on peer ports"),
+            Programs.martlet(for: "gRPC on peer ports"), Skip.partWithout(Programs.etcd35(for: "gRPC on peer ports")),
         ] {
             let isMartlet = program.name == "martlet"
             try await withServer(program, arguments: isMartlet ? ["--peer-grpc"] : []) { server in

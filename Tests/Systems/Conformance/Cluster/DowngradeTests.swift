@@ -56,7 +56,7 @@ import Testing
             return
         }
         guard FileManager.default.isExecutableFile(atPath: Self.curl) else {
-            return print("skipped: downgrades (no curl)")
+            return Skip.test("downgrades (no curl)")
         }
         print("ran: a downgrade begun by \(etcd)")
         try await ClusterUnderTest.with([martlet, etcd, etcd]) { cluster in
@@ -114,7 +114,7 @@ import Testing
             return
         }
         guard FileManager.default.isExecutableFile(atPath: Self.curl) else {
-            return print("skipped: downgrades (no curl)")
+            return Skip.test("downgrades (no curl)")
         }
         print("ran: a downgrade to \(etcd)")
         try await ClusterUnderTest.with([martlet, martlet, martlet]) { cluster in

@@ -130,7 +130,7 @@ import Testing
     /// not the same cluster once more.
     @Test func anotherTokenIsAnotherMember() async throws {
         let purpose = "founding with another token"
-        for case let program? in [Programs.martlet(for: purpose), Programs.etcd35(for: purpose)] {
+        for case let program? in [Programs.martlet(for: purpose), Skip.partWithout(Programs.etcd35(for: purpose))] {
             try await ClusterUnderTest.with([program, program]) { cluster in
                 // After this read the other member knows that the first one has started.
                 _ = try await cluster.get("a", at: 1)

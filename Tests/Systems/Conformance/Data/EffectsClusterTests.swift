@@ -10,7 +10,7 @@ import Testing
         else { return }
         let curl = "/usr/bin/curl"
         guard FileManager.default.isExecutableFile(atPath: curl) else {
-            print("skipped: comparing members (no curl)")
+            Skip.test("comparing members (no curl)")
             return
         }
         try await ClusterUnderTest.with([martlet, etcd, martlet]) { cluster in

@@ -108,7 +108,7 @@ final class FaultyCluster {
         var ways: Set<TestNetwork.Slowness> = []
         for i in cluster.members.indices {
             guard let way = try await network.slowDown(i) else {
-                print("skipped: a slow network (no `tc`, or a kernel with neither netem nor tbf)")
+                Skip.part("a slow network (no `tc`, or a kernel with neither netem nor tbf)")
                 return nil
             }
             ways.insert(way)

@@ -21,7 +21,7 @@ import Testing
 
 private func run(_ module: String, _ environment: [String: String] = [:]) async throws {
     guard FileManager.default.isExecutableFile(atPath: "/usr/bin/chromium") else {
-        return print("skipped: the console (get a browser with `apt-get install chromium`)")
+        return Skip.test("the console (get a browser with `apt-get install chromium`)")
     }
     guard let martlet = Programs.martlet(for: "the console"),
         let python = try await PythonClientTests.python(with: "playwright")

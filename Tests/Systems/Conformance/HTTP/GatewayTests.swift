@@ -178,7 +178,7 @@ import Testing
                 let script = String(example).replacing(":2379", with: ":\(server.options.clientPort)")
                 let result = try await Subprocess.run("/bin/bash", ["-euc", timeout + "\n" + script])
                 if result.status == 127 {
-                    print("skipped: an example of the guide (\(result.errorText.split(separator: "\n").last ?? ""))")
+                    Skip.part("an example of the guide (\(result.errorText.split(separator: "\n").last ?? ""))")
                     continue
                 }
                 #expect(result.status == 0 && !result.output.isEmpty, "\(script)\n\(result.errorText)")

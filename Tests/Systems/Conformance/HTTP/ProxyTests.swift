@@ -11,7 +11,7 @@ import Testing
     @Test(arguments: ["haproxy", "nginx"]) func grpcAndJSONPass(name: String) async throws {
         let purpose = "a member behind \(name)"
         guard FileManager.default.isExecutableFile(atPath: "/usr/sbin/\(name)") else {
-            return print("skipped: \(purpose) (get it with `apt-get install \(name)`)")
+            return Skip.test("\(purpose) (get it with `apt-get install \(name)`)")
         }
         let directory = try PackageFiles.temporaryDirectory("proxy")
         defer { try? FileManager.default.removeItem(atPath: directory) }

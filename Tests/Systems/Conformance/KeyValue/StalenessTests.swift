@@ -90,7 +90,7 @@ import Testing
         let curl = "/usr/bin/curl"
         guard let martlet = Programs.martlet(for: "a bounded read by curl") else { return }
         guard FileManager.default.isExecutableFile(atPath: curl) else {
-            print("skipped: a bounded read by curl (no curl)")
+            Skip.test("a bounded read by curl (no curl)")
             return
         }
         try await withServer(martlet) { server in

@@ -114,7 +114,7 @@ import Testing
         let purpose = "content type \(type)"
         let curl = "/usr/bin/curl"
         guard FileManager.default.isExecutableFile(atPath: curl) else {
-            print("skipped: \(purpose) (no curl)")
+            Skip.test("\(purpose) (no curl)")
             return
         }
         guard let martlet = Programs.martlet(for: purpose), let etcd = Programs.etcd35(for: purpose) else { return }

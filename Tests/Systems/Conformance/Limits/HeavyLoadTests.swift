@@ -15,7 +15,7 @@ import Testing
     @Test(.enabled(if: FaultTests.isSoak, "long form only"), arguments: HeavyLoad.all)
     func isServedInTheSameContainerAsByEtcd(load: HeavyLoad) async throws {
         let purpose = "heavy loads in a container"
-        for program in [Programs.etcd37(for: purpose), Programs.martlet(for: purpose)].compactMap(\.self) {
+        for case let program? in [Skip.partWithout(Programs.etcd37(for: purpose)), Programs.martlet(for: purpose)] {
             let group = try MemoryGroup(bytes: 512 << 20)
             let directory = try PackageFiles.temporaryDirectory("container")
             defer { try? FileManager.default.removeItem(atPath: directory) }

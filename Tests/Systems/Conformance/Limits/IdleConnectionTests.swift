@@ -118,7 +118,7 @@ import Testing
     func noFilesLeft() async throws {
         guard let program = Programs.martlet(for: Self.purpose) else { return }
         guard FileManager.default.isExecutableFile(atPath: Self.prlimit) else {
-            print("skipped: a process without files (no prlimit; get it with `apt-get install util-linux`)")
+            Skip.test("a process without files (no prlimit; get it with `apt-get install util-linux`)")
             return
         }
         try await withServer(program) { server in

@@ -27,7 +27,7 @@ import Testing
             ["\(PackageFiles.root)/Tests/Systems/Clients/patroni_session.py"] + processes + members.map(\.endpoint),
             environment: PythonClientTests.environment(for: "patroni"), timeout: patience * 3)
         if result.status == 77, !result.signalled {
-            return print("skipped: Patroni (no PostgreSQL; get it with `apt-get install postgresql`)")
+            return Skip.test("Patroni (no PostgreSQL; get it with `apt-get install postgresql`)")
         }
         #expect(result.status == 0, "\(result.text)\(result.errorText)")
     }

@@ -31,7 +31,7 @@ import Testing
         {
             return python
         }
-        print("skipped: python package \(package) (get it with `make peers`)")
+        Skip.test("python package \(package) (get it with `make peers`)")
         return nil
     }
 

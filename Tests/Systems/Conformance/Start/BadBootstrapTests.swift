@@ -169,7 +169,7 @@ import Testing
     ])
     func countsForTheFirstStartOnly(_ arguments: [String]) async throws {
         let purpose = "bootstrap flags of a second start"
-        for case let program? in [Programs.martlet(for: purpose), Programs.etcd35(for: purpose)] {
+        for case let program? in [Programs.martlet(for: purpose), Skip.partWithout(Programs.etcd35(for: purpose))] {
             let directory = try PackageFiles.temporaryDirectory("bootstrap")
             defer { try? FileManager.default.removeItem(atPath: directory) }
             var options = TestServer.Options(dataDirectory: "\(directory)/data")
@@ -185,7 +185,7 @@ import Testing
     /// Empty lists of URLs leave what was given before.
     @Test func emptyURLsLeaveWhatWasGiven() async throws {
         let purpose = "empty lists of URLs"
-        for case let program? in [Programs.martlet(for: purpose), Programs.etcd35(for: purpose)] {
+        for case let program? in [Programs.martlet(for: purpose), Skip.partWithout(Programs.etcd35(for: purpose))] {
             let flags = [
                 "--listen-peer-urls=", "--listen-client-urls=", "--initial-advertise-peer-urls=",
                 "--advertise-client-urls=", "--listen-metrics-urls=",
@@ -205,7 +205,7 @@ import Testing
     /// A host of one's own that has no address yet is waited for, and not in silence.
     @Test func unknownHostIsTold() async throws {
         let purpose = "own host without an address"
-        for case let program? in [Programs.martlet(for: purpose), Programs.etcd35(for: purpose)] {
+        for case let program? in [Programs.martlet(for: purpose), Skip.partWithout(Programs.etcd35(for: purpose))] {
             let directory = try PackageFiles.temporaryDirectory("bootstrap")
             defer { try? FileManager.default.removeItem(atPath: directory) }
             let server = try TestServer(

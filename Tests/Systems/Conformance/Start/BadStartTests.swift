@@ -247,7 +247,7 @@ import Testing
         let directory = try PackageFiles.temporaryDirectory("disk")
         defer { try? FileManager.default.removeItem(atPath: directory) }
         guard try await mount(["-t", "tmpfs", "-o", "size=\(megabytes)m", "tmpfs", directory]) else {
-            print("skipped: \(purpose) (may not mount a file system)")
+            Skip.test("\(purpose) (may not mount a file system)")
             return
         }
         let result: Result<Void, any Error>

@@ -15,7 +15,7 @@ import Testing
         let directory = try PackageFiles.temporaryDirectory("dns")
         defer { try? FileManager.default.removeItem(atPath: directory) }
         guard let server = try await NameServer.start(records) else {
-            print("skipped: \(purpose) (may not listen on port 53)")
+            Skip.test("\(purpose) (may not listen on port 53)")
             return
         }
         let settings = directory + "/resolv.conf"
@@ -28,7 +28,7 @@ import Testing
         if trial?.status == 0 {
             do { result = .success(try await body(wrapper)) } catch { result = .failure(error) }
         } else {
-            print("skipped: \(purpose) (may not mount a file)")
+            Skip.test("\(purpose) (may not mount a file)")
             result = .success(())
         }
         await server.stop()

@@ -25,14 +25,14 @@ import Testing
                 "--self-signed-cert-validity=5000", "--peer-auto-tls",
                 "--listen-peer-urls=https://127.0.0.1:\(LoopbackPorts.next())",
                 "--auth-token=jwt,sign-method=RS256,priv-key=\(directory)/key,ttl=",
-            ], like: Programs.etcd35(for: "unusual settings"))
+            ], like: Skip.partWithout(Programs.etcd35(for: "unusual settings")))
     }
 
     @Test func ofEtcd37() async throws {
         let times = ["dial-timeout", "request-timeout", "keepalive-time", "keepalive-timeout"]
         try await expectService(
             times.map { "--discovery-\($0)=0" } + ["--compaction-sleep-interval=-1s"],
-            like: Programs.etcd37(for: "unusual settings"))
+            like: Skip.partWithout(Programs.etcd37(for: "unusual settings")))
     }
 
     /// etcd takes it, too, but is no control: 3.5 panics if its start lasts longer than the period.

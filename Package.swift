@@ -50,8 +50,9 @@ func tests(_ name: String, in group: String, _ dependencies: [Target.Dependency]
     .testTarget(name: name, dependencies: dependencies, path: "Tests/\(group)/\(name)", swiftSettings: strict)
 }
 
-// Target names are global in a user's package graph, so whatever a product depends on has the prefix `Martlet`; its
-// folder has not. Lowest layer first; a target may depend only on what stands above it here.
+// Target names are global in a user's package graph, so a library's modules have the prefix `Martlet`; their folders
+// have not. `Base`, `Platform`, `RaftCore` and `Simulation` are products' modules that keep their released names.
+// Lowest layer first; a target may depend only on what stands above it here.
 var targets: [Target] = [
     .systemLibrary(name: "CMartletCRC32C", path: "Sources/Support/CCRC32C"),
     layer("Base", at: "Sources/Support/Base", ["CMartletCRC32C"]),

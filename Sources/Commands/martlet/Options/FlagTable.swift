@@ -156,7 +156,8 @@ package enum FlagTable {
                 fileKey: "discovery-config.client.request-timeout", "Discovery: timeout for a request."),
             .duration(
                 "discovery-keepalive-time", "2s", \.discovery.keepaliveTime,
-                fileKey: "discovery-config.client.keepalive-time", "Discovery: interval between pings; at least 10s."),
+                fileKey: "discovery-config.client.keepalive-time",
+                "Discovery: interval between pings; a value below 10s is raised to 10s, and 0 turns them off."),
             .duration(
                 "discovery-keepalive-timeout", "6s", \.discovery.keepaliveTimeout,
                 fileKey: "discovery-config.client.keepalive-timeout", "Discovery: timeout for the response to a ping."),

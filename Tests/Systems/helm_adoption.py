@@ -1,42 +1,60 @@
 """The parts of Tests/Systems/chart that adopt the volumes of Bitnami's chart, by the commands of bitnami.md.
 
 BITNAMI_CHART names a folder with that chart; without it a stand-in with the same names, paths and user is installed.
-The pods run etcd itself, that of MARTLET_ETCD37 or else 3.5, without the scripts of Bitnami's image.
+The pods run the etcd of MARTLET_ETCD37 or else 3.5, under the stand-in's script in place of those of Bitnami's image.
 """
 
 import json
 import os
+import re
 from pathlib import Path
 
 from helm_release import REPOSITORY, Release
+from helm_tools import Values
 from nodes import ROOT, Page, make_image, wait_for
 from sandbox import check
 
 PAGE: Page = Page(ROOT / "docs/operating/bitnami.md")
 CERTIFICATES: str = "/opt/bitnami/etcd/certs/client"
-CHART: str = os.environ.get("BITNAMI_CHART") or str(ROOT / "Tests/Systems/bitnami-stand-in")
+STAND_IN: Path = ROOT / "Tests/Systems/bitnami-stand-in"
+CHART: str = os.environ.get("BITNAMI_CHART") or str(STAND_IN)
+SNAPSHOTS: Values = {
+    "apiVersion": "v1",
+    "kind": "PersistentVolumeClaim",
+    "metadata": {"name": "snapshots"},
+    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+}
 
 
-def install_etcd(release: Release, has_tls: bool) -> None:
+def load_etcd(release: Release) -> None:
     folder = Path(os.environ.get("MARTLET_ETCD37") or (ROOT / ".build/peers/etcd-3.5.path").read_text().strip())
-    programs = [folder / "etcd", folder / "etcdctl"]
-    release.cluster.load(make_image(release.folder / "etcd.tar", "registry.example.com/etcd:1", programs))
+    programs = [folder / name for name in ("etcd", "etcdctl", "etcdutl")]
+    programs += [STAND_IN / "entrypoint", *(Path("/bin", name) for name in ("bash", "rm", "sleep"))]
+    command = ["bash", "/usr/local/bin/entrypoint"]
+    release.cluster.load(make_image(release.folder / "etcd.tar", "registry.example.com/etcd:1", programs, command))
+
+
+def install_etcd(release: Release, has_tls: bool, rbac: Values) -> None:
+    load_etcd(release)
+    release.cluster.run(f"kubectl create --namespace {release.namespace} -f -", json.dumps(SNAPSHOTS))
     tls = {"secureTransport": has_tls, "certFilename": "tls.crt", "certKeyFilename": "tls.key", "caFilename": "ca.crt"}
     values = {
         "global": {"security": {"allowInsecureImages": True}},
         "image": {"registry": "registry.example.com", "repository": "etcd", "tag": "1"},
-        "command": ["etcd"],
         "replicaCount": 3,
         "resourcesPreset": "none",
         "livenessProbe": {"enabled": False},
         "readinessProbe": {"enabled": False},
+        "disasterRecovery": {"enabled": True, "pvc": {"existingClaim": "snapshots"}},
+        # The pods share the snapshots' local volume.
+        "nodeSelector": {"kubernetes.io/hostname": release.node.name},
         # Reverse lookups of new pods lag behind.
         "extraEnvVars": [
             {"name": f"ETCD_{prefix}PEER_SKIP_CLIENT_SAN_VERIFICATION", "value": "true"}
             for prefix in ("", "EXPERIMENTAL_")
         ],
         "auth": {
-            "rbac": {"rootPassword": "se cret"},
+            "rbac": rbac,
             "client": tls | {"existingSecret": "etcd-server"},
             "peer": tls | {"existingSecret": "etcd-peer"},
         },
@@ -45,18 +63,26 @@ def install_etcd(release: Release, has_tls: bool) -> None:
     release.run(f"helm install etcd {CHART} -f given.json --wait")
 
 
+def client(release: Release, has_tls: bool, pod: str) -> str:
+    """etcdctl with the flags that it needs in one of Bitnami's pods."""
+    words = "etcdctl --command-timeout 30s --dial-timeout 30s --user 'root:se cret'"
+    if has_tls:
+        words += f" --endpoints https://{pod}.etcd-headless.{release.namespace}.svc.cluster.local:2379"
+        words += f" --cacert {CERTIFICATES}/ca.crt --cert {CERTIFICATES}/tls.crt --key {CERTIFICATES}/tls.key"
+    return words
+
+
 def adopt(release: Release, has_tls: bool) -> None:
+    """With TLS, the cluster also shrinks before it goes back."""
     release.name = release.set = "etcd"
     release.add_certificates()
-    install_etcd(release, has_tls)
-    etcdctl = "kubectl exec etcd-0 -- etcdctl"
-    if has_tls:
-        etcdctl += f" --endpoints https://etcd-0.etcd-headless.{release.namespace}.svc.cluster.local:2379"
-        etcdctl += f" --cacert {CERTIFICATES}/ca.crt --cert {CERTIFICATES}/tls.crt --key {CERTIFICATES}/tls.key"
+    install_etcd(release, has_tls, {"rootPassword": "se cret"})
+    etcdctl = f"kubectl exec etcd-0 -- {client(release, has_tls, 'etcd-0')}"
     wait_for("etcd's members", lambda: release.run(f"{etcdctl} member list").count(", started") == 3)
     ids = {line.partition(",")[0] for line in release.run(f"{etcdctl} member list").splitlines()}
     for words in ("put a kept", "user add 'root:se cret'", "user grant-role root root", "auth enable"):
         release.run(f"{etcdctl} {words}")
+    release.run(f"{etcdctl} snapshot save /snapshots/db-1")
     release.refuses(f"helm upgrade etcd deploy/chart --set image.repository={REPOSITORY}", "another chart's")
 
     release.printed(PAGE.commands("Adopt the volumes"), {"enabled: false": f"enabled: {json.dumps(has_tls)}"})
@@ -65,7 +91,20 @@ def adopt(release: Release, has_tls: bool) -> None:
     release.ctl("put later kept")
     check("sleep" in release.run(PAGE.commands("Adopt the volumes")[0].text), "the page's check shows a preStop hook")
     release.refuses("helm upgrade etcd deploy/chart --reuse-values --set fullnameOverride=other", "has its name")
+    if has_tls:
+        release.run("helm upgrade etcd deploy/chart --reuse-values --set replicas=2 --wait")
+
+    def value(key: str) -> str:
+        return wait_for("etcd", lambda: [release.run(f"{etcdctl} get {key} --print-value-only")])[0]
 
     release.printed(PAGE.commands("Go back"), {"CHART": CHART})
-    found = wait_for("etcd", lambda: release.run(f"{etcdctl} --user 'root:se cret' get later --print-value-only"))
-    check(found == "kept", "etcd serves what Martlet has written")
+    check(value("later") == "kept", "etcd serves what Martlet has written")
+    members = release.run(f"{etcdctl} member list").count(", started")
+    check(release.get("statefulset etcd")["spec"]["replicas"] == members == 3 - has_tls, "each pod is a member")
+    saved = release.run(f"helm template etcd {CHART} -f bitnami.yaml")
+    check(bool(re.search(r'ETCD_DISASTER_RECOVERY,?\s+value: "no"', saved)), "the saved values are safe to install")
+    if has_tls:
+        return
+    release.run("helm uninstall etcd --cascade foreground; kubectl wait --for=delete statefulset/etcd --timeout 5m")
+    release.run(f"helm install etcd {CHART} -f given.json --wait")
+    check((value("a"), value("later")) == ("kept", ""), "control: the old values, as they are, delete that write")

@@ -18,6 +18,18 @@ UPGRADE: str = "helm upgrade db deploy/chart --reuse-values"
 MEMBERS: str = "app.kubernetes.io/name=martlet,app.kubernetes.io/component notin (backup,shrink,restore)"
 
 
+class ReleaseTerminal(Terminal):
+    """Runs each command after the release's prelude, since a terminal does not keep its working directory."""
+
+    def __init__(self, node: Node, prelude: str) -> None:
+        super().__init__(node)
+        self.prelude = prelude
+
+    def start(self, command: Command, values: Mapping[str, str] | None = None) -> Job:
+        self.state.write_text(self.state.read_text() + self.prelude)
+        return super().start(command, values)
+
+
 class Release:
     def __init__(self, cluster: Cluster, name: str, processor: str = "200m", volumes: int = 12) -> None:
         self.cluster, self.node, self.namespace = cluster, cluster.nodes[0], f"{name}-{uuid.uuid4().hex[:4]}"
@@ -60,21 +72,12 @@ class Release:
             raise Failure(f"failed: `{script}` is not refused with `{reason}`: {text}")
         print(f"ok: refused: {reason}", flush=True)
 
-    def start_printed(self, command: Command, values: Mapping[str, str] | None = None) -> Job:
-        terminal = Terminal(self.node)
-        terminal.state.write_text(self.prelude)
-        return terminal.start(command, values)
+    def terminal(self) -> Terminal:
+        return ReleaseTerminal(self.node, self.prelude)
 
     def printed(self, commands: Sequence[Command], values: Mapping[str, str] | None = None) -> str:
         """Runs commands of the page. `values` replace its examples, also in the output that it shows."""
-        outputs: list[str] = []
-        for command in commands:
-            outputs.append(self.start_printed(command, values).wait(900))
-            shown = command.output
-            for example, value in (values or {}).items():
-                shown = [line.replace(example, value) for line in shown]
-            Command(command.text, shown).compare(outputs[-1])
-        return "".join(outputs)
+        return self.terminal().run(commands, values, 900)
 
     def install(self, values: str = "", chart: str = "deploy/chart") -> None:
         self.run(f"helm install db {chart} --wait --timeout 9m --set image.repository={REPOSITORY},{values}")

@@ -65,7 +65,7 @@ def snapshot(release: Release) -> None:
     release.run("kubectl exec db-0 -c martlet -- martletctl snapshot save - >backup.db")
     release.printed(PAGE.blocks("Restore")[0][1:])
     (install,), send = PAGE.blocks("From a snapshot")
-    job = release.start_printed(install)
+    job = release.terminal().start(install)
     release.printed(send)
     job.wait(900)
     release.name = release.set = "db2"

@@ -26,6 +26,13 @@
 {{- if and (gt (int .Values.replicas) 1) (regexMatch `"--?force-new-cluster("|=[1tT])` (toJson .Values.flags)) }}
 {{- fail `--force-new-cluster would make each pod a cluster of its own: see "Recover" in docs/operating/chart.md` }}
 {{- end }}
+{{- /* A secret that does not exist yet may still come, as from a parent chart. */}}
+{{- with and .Release.IsInstall .Values.auth.rootPasswordSecret }}
+{{- $secret := lookup "v1" "Secret" $.Release.Namespace . }}
+{{- if and $secret (not (dig "data" "password" "" $secret)) }}
+{{- fail (printf "the secret %s has no `password`: set it, or remove auth.rootPasswordSecret" .) }}
+{{- end }}
+{{- end }}
 {{- range .Values.volumeMounts }}
 {{- if regexMatch "^/var/lib/etcd($|/data($|/))" (toString .mountPath | clean) }}
 {{- fail (printf "the mount at %s would hide the member's data" .mountPath) }}

@@ -129,6 +129,8 @@ priorityClassName: ""
 nodeSelector: {}
 tolerations: []
 # If empty, members prefer different nodes. Select them by their own label, `martlet/member-of: RELEASE`.
+# The nodeAffinity also places the backup and a restore's job. The backup only prefers these nodes under a tool that
+# renders without the cluster, such as Argo CD, and if it already has a volume.
 affinity: {}
 topologySpreadConstraints: []
 podSecurityContext:

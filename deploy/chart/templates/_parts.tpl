@@ -99,6 +99,29 @@ exempted, except for the backup in a term that names it.
 {{- end }}
 
 {{/*
+The backup's node affinity as JSON, or empty. It is the members', because a restore mounts the backup's volume beside a
+new member's. It is only a preference where it could leave the backup Pending: its volume may already be on another
+node, or the members' anti-affinity names the backup.
+*/}}
+{{- define "martlet.backupNodes" -}}
+{{- with (.Values.affinity).nodeAffinity }}
+{{- $set := print (include "martlet.set" $) "-backup" }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "backup-%s-0" $set) }}
+{{- $isUnbound := not (or (include "martlet.isBlind" $) (dig "spec" "volumeName" "" $claim)) }}
+{{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace $set }}
+{{- $isInForce := eq (dig "spec" "template" "spec" "affinity" "nodeAffinity" dict $running | toJson) (toJson .) }}
+{{- $isRepelled := contains `"backup"` (toJson $.Values.affinity.podAntiAffinity) }}
+{{- if and (or $isUnbound $isInForce) (not $isRepelled) }}{{ toJson . }}{{ else }}
+{{- $terms := .preferredDuringSchedulingIgnoredDuringExecution | default list }}
+{{- range (.requiredDuringSchedulingIgnoredDuringExecution).nodeSelectorTerms }}
+{{- $terms = append $terms (dict "weight" 100 "preference" .) }}
+{{- end }}
+{{- dict "preferredDuringSchedulingIgnoredDuringExecution" $terms | toJson }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
 Where Argo CD tracks by label, it takes a claim for an object of its own as soon as the claim's StatefulSet is gone, and
 prunes it. The claims' template cannot say otherwise, because it cannot be changed in an existing StatefulSet.
 */}}

@@ -40,6 +40,9 @@ spec:
         app.kubernetes.io/component: backup
     spec:
       {{- include "martlet.pod" . | nindent 6 }}
+      {{- with include "martlet.backupNodes" . }}
+      affinity: {nodeAffinity: {{ . }}}
+      {{- end }}
       {{- with include "martlet.account" (list . "backup") }}
       serviceAccountName: {{ quote . }}
       {{- end }}
@@ -73,6 +76,11 @@ spec:
           {{- end }}
           ports:
             - {name: metrics, containerPort: 2382}
+          {{- if semverCompare ">= 1.30.0-0" .Capabilities.KubeVersion.Version }}
+          # When the release is removed, the members take writes during their own preStop, and while they shut down.
+          lifecycle:
+            preStop: {sleep: {seconds: 10}}
+          {{- end }}
           resources: {{ toJson .Values.backup.resources }}
           volumeMounts:
             - {name: backup, mountPath: /backup}

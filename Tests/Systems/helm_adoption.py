@@ -72,11 +72,26 @@ def client(release: Release, has_tls: bool, pod: str) -> str:
     return words
 
 
+def split_off(release: Release, etcdctl: str) -> None:
+    """Makes the first pod a cluster of its own."""
+    peer = f"http://etcd-0.etcd-headless.{release.namespace}.svc.cluster.local:2380"
+    place = f"--name etcd-0 --initial-cluster etcd-0={peer} --initial-advertise-peer-urls {peer}"
+    release.run(f"{etcdctl} snapshot save /bitnami/etcd/db")
+    place += " --data-dir /bitnami/etcd/new"
+    release.run(f"kubectl exec etcd-0 -- etcdutl snapshot restore /bitnami/etcd/db {place}")
+    volume = release.cluster.volume("data-etcd-0", release.namespace)
+    (volume / "data").rename(volume / "old")
+    (volume / "new").rename(volume / "data")
+    release.run("kubectl delete pod etcd-0 --grace-period=1")
+
+
 def adopt(release: Release, has_tls: bool) -> None:
-    """With TLS, the cluster also shrinks before it goes back."""
+    """With TLS, the password is in an `existingSecret`, and the cluster shrinks before it goes back."""
     release.name = release.set = "etcd"
     release.add_certificates()
-    install_etcd(release, has_tls, {"rootPassword": "se cret"})
+    release.run("echo 'se cret' | kubectl create secret generic own --from-file=word=/dev/stdin")
+    own = {"existingSecret": "own", "existingSecretPasswordKey": "word"}
+    install_etcd(release, has_tls, own if has_tls else {"rootPassword": "se cret"})
     etcdctl = f"kubectl exec etcd-0 -- {client(release, has_tls, 'etcd-0')}"
     wait_for("etcd's members", lambda: release.run(f"{etcdctl} member list").count(", started") == 3)
     ids = {line.partition(",")[0] for line in release.run(f"{etcdctl} member list").splitlines()}
@@ -85,12 +100,18 @@ def adopt(release: Release, has_tls: bool) -> None:
     release.run(f"{etcdctl} snapshot save /snapshots/db-1")
     release.refuses(f"helm upgrade etcd deploy/chart --set image.repository={REPOSITORY}", "another chart's")
 
-    release.printed(PAGE.commands("Adopt the volumes"), {"enabled: false": f"enabled: {json.dumps(has_tls)}"})
+    (one_cluster,), (retention,), keep, *_ = PAGE.blocks("Adopt the volumes")
+    given = {"enabled: false": f"enabled: {json.dumps(has_tls)}", "etcdctl": client(release, has_tls, "etcd-$i")}
+    if has_tls:
+        release.refuses("set +e\n" + "\n".join(command.text for command in keep), "password: parameter null")
+        given |= {"secret etcd ": "secret own ", "etcd-root-password": "word"}
+    release.printed(PAGE.commands("Adopt the volumes"), given)
     check(set(release.expect_whole("adopted")) == ids, "the members are etcd's")
     check("Authentication Status: true" in release.ctl("auth status"), "authentication is still on")
     release.ctl("put later kept")
-    check("sleep" in release.run(PAGE.commands("Adopt the volumes")[0].text), "the page's check shows a preStop hook")
+    check("sleep" in release.run(retention.text), "the page's check shows a preStop hook")
     release.refuses("helm upgrade etcd deploy/chart --reuse-values --set fullnameOverride=other", "has its name")
+    release.printed([one_cluster])
     if has_tls:
         release.run("helm upgrade etcd deploy/chart --reuse-values --set replicas=2 --wait")
 
@@ -105,6 +126,43 @@ def adopt(release: Release, has_tls: bool) -> None:
     check(bool(re.search(r'ETCD_DISASTER_RECOVERY,?\s+value: "no"', saved)), "the saved values are safe to install")
     if has_tls:
         return
+
+    split_off(release, etcdctl)
+    lines = wait_for("two clusters", lambda: release.run(one_cluster.replacing(given).text))
+    counts = re.findall(r"^ *(\d) .*, started, etcd-[12],", lines, re.MULTILINE)
+    check(counts == ["2", "2"], "the page's check shows a split")
+
     release.run("helm uninstall etcd --cascade foreground; kubectl wait --for=delete statefulset/etcd --timeout 5m")
     release.run(f"helm install etcd {CHART} -f given.json --wait")
-    check((value("a"), value("later")) == ("kept", ""), "control: the old values, as they are, delete that write")
+    check((value("a"), value("later")) == ("kept", ""), "control: the old values, as they are, delete the later write")
+
+
+def adopt_subchart(release: Release) -> None:
+    """As Milvus and APISIX have it: no authentication, and the hooks of both their versions of Bitnami's chart."""
+    release.name = release.set = "app-etcd"
+    load_etcd(release)
+    release.add_parent(STAND_IN, "etcd")
+    values = "etcd.replicaCount=3,etcd.auth.rbac.create=false,etcd.removeMemberOnContainerTermination=true"
+    release.run(f"helm install app parent --wait --set {values}")
+    application = release.get("configmap application")["metadata"]["uid"]
+    etcdctl = "kubectl exec app-etcd-0 -- etcdctl"
+    wait_for("a put", lambda: release.run(f"{etcdctl} put a kept"))
+
+    (one_cluster,), (retention,), keep, write, _ = PAGE.blocks("Adopt the volumes")
+    given = {f"{word} etcd": f"{word} app-etcd" for word in ("statefulset", "exec", "started,", "Override:")}
+    given |= {"etcd CHART": "app parent", "values etcd": "values app", "--set ": "--set etcd."}
+    check("stop" in release.run(retention.replacing(given).text), "the page's check shows the hook")
+    release.printed(PAGE.commands("If uninstalling would lose data"), given)
+    release.printed([one_cluster, retention, keep[0], *write], given)
+
+    release.run("kubectl create secret generic etcd-root --from-literal=password=")
+    release.refuses("helm install other deploy/chart -f martlet.yaml --set fullnameOverride=other", "has no `password`")
+    release.run("kubectl delete secret etcd-root; sed -i /^auth/d martlet.yaml")
+    release.run("echo 'externalEtcd: {enabled: true}' >external.yaml")
+    release.printed(PAGE.commands("From a subchart"), {"PARENT": "parent"})
+    release.expect_whole("adopted")
+    release.ctl("put later kept")
+
+    release.printed(PAGE.commands("Go back to the subchart"), {"PARENT": "parent"})
+    check("kept" in wait_for("etcd", lambda: release.run(f"{etcdctl} get later")), "etcd has what Martlet has written")
+    check(release.get("configmap application")["metadata"]["uid"] == application, "the application has stayed")

@@ -87,6 +87,14 @@ class Release:
         # Helm 4's --wait can return while the pods still run.
         self.run(f"kubectl wait --for=delete statefulset -l app.kubernetes.io/instance={self.name} --timeout 5m")
 
+    def add_parent(self, chart: Path, name: str) -> None:
+        """Makes the chart `parent`, which depends on this one. Its application is the ConfigMap `application`."""
+        self.run(f"mkdir -p parent/charts parent/templates; cp -rL {chart} parent/charts/{name}")
+        self.run("kubectl create configmap application --dry-run=client -o yaml >parent/templates/application.yaml")
+        dependency = {"name": name, "version": "*", "condition": f"{name}.enabled"}
+        parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]}
+        (self.folder / "parent/Chart.yaml").write_text(json.dumps(parent))
+
     def add_certificates(self) -> None:
         """Makes the three secrets for TLS. They are also valid for the service `db`."""
         names = ",".join(f"DNS:{host}.{self.namespace}.svc.cluster.local" for host in (f"*.{self.name}-headless", "db"))

@@ -2,12 +2,17 @@
 
 import json
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from helm_release import PAGE, REPOSITORY, UPGRADE, Release
-from nodes import wait_for
+from helm_tools import Values
+from helm_walk import LoyalWriter
+from nodes import ROOT, Writer, wait_for
 from sandbox import check
 
 EXAMPLE_TIME: str = "2026-03-01T14:29:59Z"
+NEWEST: dict[str, str] = {f',"time":"{EXAMPLE_TIME}"': ""}
 
 
 def cutover(release: Release) -> None:
@@ -25,7 +30,7 @@ def cutover(release: Release) -> None:
     release.backed_up("accident")
     release.refuses(f"{UPGRADE} --set restore.claim=backup-db-backup-0", "only at installation")
 
-    stop, restore, move = PAGE.blocks("Restore")
+    _, stop, restore, move = PAGE.blocks("Restore")
     release.printed(stop)
     check(not release.get("pods")["items"], "the old release has stopped")
     install = restore[0].text.replace(EXAMPLE_TIME, moment)
@@ -59,11 +64,111 @@ def cutover(release: Release) -> None:
     release.refuses(install, "a cluster has run under")
 
 
+@contextmanager
+def writing_to_the_end(release: Release) -> Iterator[Writer]:
+    """A writer that keeps its connection, and whose cluster stops."""
+    writer = LoyalWriter(release.node, release.writer().addresses, timeout=5)
+    writer.thread.start()
+    try:
+        writer.wait_for_put()
+        yield writer
+    finally:
+        writer.stopping.set()
+        writer.thread.join(30)
+
+
+def expect_writes(release: Release, writer: Writer, what: str, in_flight: int = 0) -> None:
+    """The restored cluster has what the writer put, at the old address."""
+    reader = release.writer()
+    reader.prefix, reader.puts = writer.prefix, writer.puts
+    reader.check(what, pause=0, may_lose=writer.puts[len(writer.puts) - in_flight :])
+
+
+def node_affinity(node: str) -> Values:
+    term = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}
+    return {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}}
+
+
+def planned(release: Release) -> None:
+    """The newest state of a subchart whose client keeps writing, with the members held to one node."""
+    pool = release.cluster.nodes[-1].name
+    values: Values = {"image": {"repository": REPOSITORY}, "minReadySeconds": 0, "backup": {"enabled": True}}
+    values |= {"affinity": node_affinity(pool)}
+    release.add_parent(ROOT / "deploy/chart", "martlet")
+    (release.folder / "parent/values.yaml").write_text(json.dumps({"martlet": values | {"fullnameOverride": "db"}}))
+    release.run("helm install app parent --wait --timeout 9m")
+    old = release.expect_whole("founded")
+    application = release.get("configmap application")["metadata"]["uid"]
+    backup = release.get("pod db-backup-0")["spec"]
+    check(backup["affinity"] == values["affinity"] and backup["nodeName"] == pool, "the backup is held to that node")
+    release.run("helm upgrade app parent --reuse-values")
+    check(release.get("statefulset db-backup")["metadata"]["generation"] == 1, "an upgrade leaves it so")
+    release.backed_up("first")
+
+    cut_off, _, restore, move = PAGE.blocks("Restore")
+    stop, start = PAGE.blocks("As a subchart")
+    with writing_to_the_end(release) as writer:
+        terminal = release.terminal()
+        terminal.run(cut_off[:-1])
+        wait_for("the backup to have all writes", lambda: terminal.run(cut_off[-1:]))
+        release.refuses(f"revision=999999; {cut_off[-1].text}", "does not have that state")
+        release.printed(stop, {"PARENT": "parent"})
+    everything = json.loads(release.run("helm get values app --all --output json"))
+    copied = everything["martlet"] | {"global": everything.get("global", {}), "fullnameOverride": "", "replicas": 1}
+    (release.folder / "db2.yaml").write_text(json.dumps(copied))
+    release.printed(restore + move, NEWEST)
+    release.name = release.set = "db2"
+    expect_writes(release, writer, "a planned restore")
+
+    release.printed(PAGE.commands("Go back")[:-1] + start, {"PARENT": "parent"})
+    release.name = release.set = "db"
+    check(release.expect_whole("gone back") == old, "it is the old cluster")
+    check(release.get("configmap application")["metadata"]["uid"] == application, "the application has stayed")
+
+
+def unplanned(release: Release) -> None:
+    """The newest state after a plain `helm uninstall`, from a release of chart 0.4.0 whose backup has strayed."""
+    pool, elsewhere = release.cluster.nodes[-1].name, release.node.name
+    values = f"image.repository={REPOSITORY},replicas=1,minReadySeconds=0,backup.enabled=true"
+    # Chart 0.4.0 lets the backup's volume be bound on any node. This claim names one outside the pool.
+    claim = {
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "backup-db-backup-0"},
+        "spec": {
+            "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "1Gi"}},
+            "volumeName": next(
+                volume["metadata"]["name"]
+                for volume in release.get("pv")["items"]
+                if volume["metadata"]["name"].startswith(elsewhere) and "claimRef" not in volume["spec"]
+            ),
+        },
+    }
+    release.cluster.run(f"kubectl create --namespace {release.namespace} -f -", json.dumps(claim))
+    (release.folder / "pool.json").write_text(json.dumps({"affinity": node_affinity(pool)}))
+    release.run(f"helm install db {ROOT}/Tests/Released/chart-0.4.0.tar.gz -f pool.json --set {values} --wait")
+    release.expect_whole("founded", 1)
+    release.run(f"{UPGRADE}; kubectl rollout status statefulset db-backup --timeout 5m")
+    release.backed_up("upgraded")
+    check(release.get("pod db-backup-0")["spec"]["nodeName"] == elsewhere, "a backup outside the pool keeps running")
+
+    _, stop, restore, move = PAGE.blocks("Restore")
+    with writing_to_the_end(release) as writer:
+        release.printed(stop)
+    # The alias of an earlier restore.
+    selector = "app.kubernetes.io/name=martlet,app.kubernetes.io/instance=db1"
+    alias = f"kubectl expose -f - --name db --labels alias-of=db1 --port 2379 --selector {selector}"
+    release.run(f"kubectl create service clusterip db1 --tcp 2379 --dry-run=client -o yaml | {alias}")
+    release.printed(restore + move, NEWEST | {"-f db2.yaml": "-f db2.yaml --set affinity=null"})
+    expect_writes(release, writer, "a restore after an uninstall", in_flight=1)
+
+
 def snapshot(release: Release) -> None:
     release.install("replicas=1,minReadySeconds=0")
     release.expect_whole("founded", 1)
     release.run("kubectl exec db-0 -c martlet -- martletctl snapshot save - >backup.db")
-    release.printed(PAGE.blocks("Restore")[0][1:])
+    release.printed(PAGE.blocks("Restore")[1][1:])
     (install,), send = PAGE.blocks("From a snapshot")
     job = release.terminal().start(install)
     release.printed(send)

@@ -88,6 +88,12 @@ def rollbacks(release: Release) -> None:
         release.run(f"{UPGRADE} --wait --timeout 9m --set {values}; kubectl rollout status statefulset db")
     ids = release.expect_whole("grown")
     release.refuses("helm rollback db 1", "authentication failed")
+    release.refuses(UPGRADE, "another operation")
+    history = json.loads(release.run("helm history db --output json"))
+    check(history[-1]["status"] == "pending-rollback", "the refusal leaves the state that the page names")
+    (deployed,) = (str(row["revision"]) for row in history if row["status"] == "deployed")
+    release.printed(PAGE.commands("After a refused rollback"), {"REVISION": deployed})
+    release.run(UPGRADE)
 
     # The hook's pod, with a name server that refuses it.
     former: Values = json.loads(release.run("helm get values db --revision 2 --output json"))

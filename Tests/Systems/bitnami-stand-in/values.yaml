@@ -8,3 +8,6 @@ auth:
   peer: {secureTransport: false}
 disasterRecovery: {enabled: false, pvc: {existingClaim: ""}}
 startFromSnapshot: {enabled: false, existingClaim: "", snapshotFilename: ""}
+# The hook of charts before 11, and the job of later ones.
+removeMemberOnContainerTermination: false
+preUpgradeJob: {enabled: true}

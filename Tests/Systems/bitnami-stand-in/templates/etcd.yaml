@@ -67,6 +67,9 @@ spec:
             {{- range .Values.extraEnvVars }}
             - {{ toJson . }}
             {{- end }}
+          {{- if .Values.removeMemberOnContainerTermination }}
+          lifecycle: {preStop: {exec: {command: [bash, /usr/local/bin/entrypoint, stop]}}}
+          {{- end }}
           readinessProbe: {httpGet: {path: /health, port: 2381}, periodSeconds: 2, timeoutSeconds: 10}
           volumeMounts:
             - {name: data, mountPath: /bitnami/etcd}
@@ -85,3 +88,20 @@ spec:
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 8Gi}}}
+{{- if .Values.preUpgradeJob.enabled }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: {name: {{ $name }}-pre-upgrade, annotations: {helm.sh/hook: pre-upgrade}}
+spec:
+  backoffLimit: 0
+  template:
+    spec:
+      restartPolicy: Never
+      securityContext: {runAsNonRoot: true, runAsUser: 1001, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: list
+          image: registry.example.com/etcd:1
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          command: [etcdctl, --endpoints, "{{ $name }}-0.{{ $domain }}:2379", --command-timeout, 20s, member, list]
+{{- end }}

@@ -75,6 +75,10 @@ extension EmbeddedMember.Configuration {
             throw ValueError("shutdownTimeout must be between 0 and a day")
         }
         guard !dataDirectory.isEmpty else { throw ValueError("dataDirectory is empty") }
+        // As from a variable that is not set: the port would admit everybody.
+        guard clientTLS?.trustedAuthoritiesFile != "", peerTLS?.trustedAuthoritiesFile != "" else {
+            throw ValueError("trustedAuthoritiesFile is empty; nil admits connections without a certificate")
+        }
         guard !clientAddresses.isEmpty, !peerAddresses.isEmpty, advertisedPeerAddresses?.isEmpty != true else {
             throw ValueError("a member needs a client address and a peer address")
         }

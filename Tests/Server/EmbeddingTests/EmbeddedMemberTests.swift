@@ -86,6 +86,13 @@ import Testing
                     (.configuration, "https", { $0.clientTLS = .init(certificateFile: "c", keyFile: "k") }),
                     (.configuration, "https", { $0.peerTLS = .init(certificateFile: "c", keyFile: "k") }),
                     (
+                        .configuration, "trustedAuthoritiesFile is empty",
+                        {
+                            $0.peerAddresses = ["https://127.0.0.1:0"]
+                            $0.peerTLS = .init(certificateFile: "c", keyFile: "k", trustedAuthoritiesFile: "")
+                        }
+                    ),
+                    (
                         .unreachable, "cluster info",
                         { $0.cluster = .joining(["default": "http://127.0.0.1:1", "b": "http://127.0.0.1:2"]) }
                     ),

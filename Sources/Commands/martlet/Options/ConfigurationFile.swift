@@ -17,6 +17,13 @@ package enum ConfigurationFile {
         func value(for flag: Flag, origin: String) throws(ValueError) -> (value: FlagValue, text: String)? {
             let text: String
             switch (node, flag.kind) {
+            // etcd takes a text for the lists whose default is `*`, and a sequence for the others. It refuses the other
+            // form, so an empty one of these must not pass for the default, which allows everything.
+            case (.scalar(_, ""), .allowList) where flag.defaultText == "*": return nil
+            case (.scalar(_, ""), .allowList):
+                throw ValueError("\(origin) is empty; name what is allowed, or remove the key")
+            case (.sequence(let items), .allowList) where items.isEmpty && flag.defaultText == "*":
+                throw ValueError("\(origin) is empty; name what is allowed, or remove the key")
             case (.scalar(_, ""), _) where flag.takesEmptyForDefault: return nil
             case (.scalar(.bool(let value), _), .bool): text = "\(value)"
             case (.scalar(.integer(let number), _), .unsigned), (.scalar(.integer(let number), _), .unsigned32),
@@ -30,7 +37,7 @@ package enum ConfigurationFile {
                 (.scalar(_, let written), .duration):
                 throw ValueError("\(origin) should be \(flag.kind.name), found \(written.debugDescription)")
             case (.scalar(_, let written), _): text = written
-            case (.sequence(let items), .list):
+            case (.sequence(let items), .list), (.sequence(let items), .allowList):
                 if items.isEmpty, flag.takesEmptyForDefault { return nil }
                 // An item stays whole: split at a comma, an allowed common name would admit two others.
                 let texts: [String] = try Self.texts(of: items, origin: origin)
@@ -100,7 +107,7 @@ extension Flag {
         switch kind {
         case .choice, .gates, .urls, .urlsOrNone: true
         case .text, .list: ["auto-compaction-retention", "log-format", "log-outputs"].contains(name)
-        case .bool, .unsigned, .unsigned32, .signed, .duration: false
+        case .bool, .unsigned, .unsigned32, .signed, .duration, .allowList: false
         }
     }
 }

@@ -68,7 +68,7 @@ package struct ConfigurationReader {
             // The default of --initial-cluster depends on other flags.
             if flag.name == "initial-cluster" { continue }
             do throws(ValueError) {
-                store(&configuration, try flag.kind.parse(flag.defaultText))
+                store(&configuration, try flag.kind.parseOrUnset(flag.defaultText))
             } catch {
                 preconditionFailure("default of --\(flag.name): \(error)")
             }
@@ -172,6 +172,11 @@ package struct ConfigurationReader {
     ) throws(ValueError) {
         let deprecation = FlagTable.deprecations[flag.name]
         if let deprecation { note(warning: true, deprecation, [:]) }
+        if flag.kind == .allowList, case .list(let names) = value, names.map(\.trimmingWhitespace) == [""] {
+            note(
+                warning: true, "this allow-list is empty, so it admits no name; remove it to admit all",
+                ["setting": origin])
+        }
         switch flag.support {
         case .active(let store):
             store(&configuration, value)

@@ -101,9 +101,10 @@ extension Flag {
     }
 
     static func list(
-        _ name: String, _ defaultText: String, _ path: any Path<[String]>, fileKey: String? = nil, _ summary: String
+        _ name: String, _ defaultText: String, _ path: any Path<[String]>, kind: FlagKind = .list,
+        fileKey: String? = nil, _ summary: String
     ) -> Flag {
-        active(.list, name, defaultText, summary, fileKey) {
+        active(kind, name, defaultText, summary, fileKey) {
             if case .list(let value) = $1 { $0[keyPath: path] = value }
         }
     }

@@ -5,9 +5,11 @@ extension FlagTable {
     static let security = FlagSection(title: "Security", flags: access + clientTLS + peerTLS + metricsTLS + allTLS)
 
     private static let access: [Flag] = [
-        .list("cors", "*", \.corsOrigins, "Allowed origins of browser requests (CORS); * allows all."),
         .list(
-            "host-whitelist", "*", \.hostWhitelist, "Accepted host names in HTTP requests without TLS; * accepts all."),
+            "cors", "*", \.corsOrigins, kind: .allowList, "Allowed origins of browser requests (CORS); * allows all."),
+        .list(
+            "host-whitelist", "*", \.hostWhitelist, kind: .allowList,
+            "Accepted host names in HTTP requests without TLS; * accepts all."),
     ]
 
     private static let clientTLS: [Flag] = [
@@ -32,7 +34,7 @@ extension FlagTable {
             "client-crl-file", "", \.clientSecurity.crlFile, fileKey: "",
             "Revocation list (DER or PEM) for client certificates."),
         .list(
-            "client-cert-allowed-hostname", "", \.clientSecurity.allowedHostnames,
+            "client-cert-allowed-hostname", "", \.clientSecurity.allowedHostnames, kind: .allowList,
             fileKey: "client-transport-security.allowed-hostname",
             "Accepted host names in client certificates."),
         .text(
@@ -66,10 +68,11 @@ extension FlagTable {
             fileKey: "peer-transport-security.trusted-ca-file",
             "Certificate authorities (PEM) for other members' certificates, on incoming and outgoing connections."),
         .list(
-            "peer-cert-allowed-cn", "", \.peerSecurity.allowedCNs, fileKey: "peer-transport-security.allowed-cn",
+            "peer-cert-allowed-cn", "", \.peerSecurity.allowedCNs, kind: .allowList,
+            fileKey: "peer-transport-security.allowed-cn",
             "Accepted common names in other members' certificates."),
         .list(
-            "peer-cert-allowed-hostname", "", \.peerSecurity.allowedHostnames,
+            "peer-cert-allowed-hostname", "", \.peerSecurity.allowedHostnames, kind: .allowList,
             fileKey: "peer-transport-security.allowed-hostname",
             "Accepted host names in other members' certificates."),
         .bool(
@@ -104,8 +107,8 @@ extension FlagTable {
             "self-signed-cert-validity", "1", \.selfSignedCertificateYears,
             "Validity of the certificates of --auto-tls and --peer-auto-tls, in years."),
         .list(
-            "cipher-suites", "", \.cipherSuites,
-            "TLS 1.2 cipher suites, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256; empty for the defaults."),
+            "cipher-suites", "", \.cipherSuites, kind: .allowList,
+            "TLS 1.2 cipher suites, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256; unset for the defaults."),
         .text("tls-min-version", "TLS1.2", \.tlsMinimumVersion, "Minimum TLS version: TLS1.2 or TLS1.3."),
         .text("tls-max-version", "", \.tlsMaximumVersion, "Maximum TLS version; empty for the newest."),
     ]

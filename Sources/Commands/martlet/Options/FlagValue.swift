@@ -11,6 +11,9 @@ package enum FlagKind: Sendable, Equatable {
     case text
     /// Comma separated.
     case list
+    /// Comma separated names of what is allowed. A text without any name is one blank name, as in etcd: an empty list
+    /// would allow everything.
+    case allowList
     /// Comma separated; as in etcd an empty text keeps the previous value.
     case urls
     /// Comma separated, or empty.
@@ -28,7 +31,7 @@ package enum FlagKind: Sendable, Equatable {
         case .signed: "int"
         case .duration: "duration"
         case .text: "string"
-        case .list: "list"
+        case .list, .allowList: "list"
         case .gates: "Name=bool list"
         case .urls, .urlsOrNone: "URL list"
         case .choice(let values): values.joined(separator: "|")
@@ -56,6 +59,10 @@ package enum FlagKind: Sendable, Equatable {
             return .text(text)
         case .list:
             return .list(text.isEmpty ? [] : text.split(separator: ",").map { String($0).trimmingWhitespace })
+        case .allowList:
+            let names: [String] = text.split(separator: ",").map { String($0).trimmingWhitespace }
+                .filter { !$0.isEmpty }
+            return .list(names.isEmpty ? [String(text.prefix { $0 != "," })] : names)
         case .gates:
             return .gates(try FeatureGates(text.isEmpty ? [] : text.split(separator: ",").map(String.init)))
         case .urls, .urlsOrNone:
@@ -68,6 +75,11 @@ package enum FlagKind: Sendable, Equatable {
             }
             return .text(value)
         }
+    }
+
+    /// Parses a text that is empty where nothing is set, as a default is.
+    package func parseOrUnset(_ text: String) throws(ValueError) -> FlagValue {
+        self == .allowList && text.isEmpty ? .list([]) : try parse(text)
     }
 }
 

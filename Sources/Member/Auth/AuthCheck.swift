@@ -27,12 +27,13 @@ extension AuthStore {
         guard rights(of: identity.user).isRoot else { throw .permissionDenied }
     }
 
-    /// Checks that the client has credentials. They may be older than a change of users and roles.
+    /// Checks that the client has credentials. They may be older than a change of users and roles. As in etcd, a
+    /// certificate without a common name counts: its identity has a revision, but no user and so no rights.
     public func checkUser(_ identity: ClientIdentity) throws(EtcdError) {
-        guard !isEnabled || !identity.user.isEmpty else { throw .userEmpty }
+        guard !isEnabled || identity != .anonymous else { throw .userEmpty }
     }
 
-    /// Checks that the identity names a user and that its auth revision is current.
+    /// Checks that the client has credentials and that their auth revision is current.
     public func checkIdentity(_ identity: ClientIdentity) throws(EtcdError) {
         guard isEnabled else { return }
         try checkUser(identity)

@@ -10,7 +10,7 @@ public enum ClientCredentials: Sendable, Equatable {
     case claims(ClientIdentity)
     /// A token that is expired, malformed or has an invalid signature.
     case invalidToken
-    /// The common name in a client certificate, which has been verified.
+    /// The common name in a client certificate, which has been verified; empty if it has none.
     case certificate(commonName: String)
 }
 

@@ -178,12 +178,13 @@ package enum TLSPeer {
             || (try? pipeline.handler(type: ClientHelloInspector.self)) != nil
     }
 
-    /// The common name in the client's certificate, which has been verified; nil without one, or without TLS.
+    /// The common name in the client's certificate, which has been verified. Empty if it has none; nil without a
+    /// certificate, or without TLS.
     package static func commonName(of channel: any Channel) -> String? {
         let handler = try? channel.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self)
         guard let certificate = handler?.peerCertificate, let names = try? CertificateNames(certificate) else {
             return nil
         }
-        return names.commonName.isEmpty ? nil : names.commonName
+        return names.commonName
     }
 }

@@ -228,6 +228,12 @@ import Testing
         #expect(((try? store.checkRead(identity, range)) != nil) == question.reads)
         #expect(((try? store.checkWrite(identity, range)) != nil) == question.writes)
         #expect(throws: EtcdError.userEmpty) { try store.checkRead(.anonymous, range) }
+        // A certificate without a common name.
+        let nameless = ClientIdentity(revision: store.revision)
+        #expect(throws: Never.self) { try store.checkUser(nameless) }
+        #expect(throws: EtcdError.permissionDenied) { try store.checkRead(nameless, range) }
+        #expect(throws: EtcdError.permissionDenied) { try store.checkWrite(nameless, range) }
+        #expect(throws: EtcdError.userEmpty) { try store.checkAdministrator(nameless) }
         let old = ClientIdentity(user: user, revision: store.revision - 1)
         #expect(throws: EtcdError.oldAuthRevision) { try store.checkRead(old, range) }
         let root = ClientIdentity(user: AuthStore.rootUser, revision: store.revision)

@@ -29,7 +29,7 @@ extension CallService {
         guard let observation else { return CallOrigin() }
         let user: CallOrigin.User =
             switch credentials.credentials {
-            case .none, .invalidToken: .none
+            case .none, .invalidToken, .certificate(""): .none
             case .claims(let identity): .bytes(identity.user)
             case .certificate(let name): .name(name)
             case .simpleToken(let token) where token.utf8.count > CallObservation.longestToken: .none

@@ -92,7 +92,16 @@ package final class ClientTLS: Sendable {
         return [files?.context.status(), files?.verifier?.status()].compactMap { $0 }
     }
 
-    /// Puts the handlers first in a channel that is about to connect. Blocks on the disk the first time, unless it is
+    /// The name that a handshake announces: no address and no final dot (RFC 6066 section 3). Go's servers end a
+    /// handshake that has the dot.
+    package static func serverNameIndication(for host: String) -> String? {
+        var name: Substring = host[...]
+        while name.hasSuffix(".") { name.removeLast() }
+        let withoutZone: String = String(name.prefix { $0 != "%" })
+        return name.isEmpty || CertificateNames.address(withoutZone) != nil ? nil : String(name)
+    }
+
+    /// Puts the handlers first in a channel that has sent nothing yet. Blocks on the disk the first time, unless it is
     /// `ready`.
     /// - Parameters:
     ///   - host: name or address for which the server's certificate must be valid, unless the settings say another one.
@@ -100,8 +109,7 @@ package final class ClientTLS: Sendable {
     package func install(on channel: any Channel, host: String, verified: EventLoopPromise<Void>? = nil) throws {
         let pipeline = channel.pipeline.syncOperations
         let host = serverName.isEmpty ? host : serverName
-        // An address is not sent as a name (RFC 6066 section 3).
-        let name = CertificateNames.address(host) == nil ? host : nil
+        let name = Self.serverNameIndication(for: host)
         var check = check
         let (context, trusted) = try files()
         let verifier: ChainVerifier? = trusted?.latest()

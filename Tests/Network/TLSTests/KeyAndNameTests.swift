@@ -35,6 +35,32 @@ import Testing
         }
     }
 
+    @Test func anEmptyAllowedNameAdmitsNoNamedCertificate() async throws {
+        try await TLSFiles.with("empty names") { files in
+            let named = try client(files.settings())
+            // openssl leaves out the empty name of the subject `/CN=/O=etcd`.
+            let nameless = try client(files.settings(try await files.authority.issue("own", commonName: "/O=etcd")))
+            let byName = try await echoServer(files.settings { $0.allowedCommonNames = [""] })
+            let byHost = try await echoServer(files.settings { $0.allowedHostNames = [""] })
+            #expect(try await talk(to: byName.port, nameless) == "hello")
+            #expect(byName.commonNames == [""])
+            for (server, client) in [(byName, named), (byHost, named), (byHost, nameless)] {
+                #expect((try? await talk(to: server.port, client)) == nil)
+            }
+            await byName.close()
+            await byHost.close()
+        }
+    }
+
+    @Test(
+        arguments: [
+            ("db.test", "db.test"), ("db.test.", "db.test"), ("db..", "db"), (".", nil), ("", nil), ("10.0.0.1", nil),
+            ("10.0.0.1.", nil), ("[::1]", nil), ("fe80::1%none", nil),
+        ] as [(String, String?)])
+    func aHandshakeAnnouncesNoAddressAndNoFinalDot(host: String, name: String?) {
+        #expect(ClientTLS.serverNameIndication(for: host) == name)
+    }
+
     @Test(arguments: ["ed25519", "P-256", "rsa:2048"], ["ED25519", "RSA", "EC"])
     func aKeyIsReadWhateverItsLabel(key: String, label: String) async throws {
         try await TLSFiles.with("labels of keys") { files in

@@ -59,8 +59,9 @@ extension EtcdClient.TLS {
                     logger.warning(
                         "cannot reload TLS files; the former ones stay in use", metadata: ["error": "\(error)"])
                 }
-                // Without a name, the certificate must have the socket's address.
-                let name = IPAddress.isValid(host) ? nil : host
+                // Without a name, the certificate must have the socket's address. Go's servers refuse a final dot.
+                let bare = host.hasSuffix(".") ? String(host.dropLast()) : host
+                let name = IPAddress.isValid(bare) ? nil : bare
                 try channel.pipeline.syncOperations.addHandler(
                     NIOSSLClientHandler(context: last.value.withLock { $0 }, serverHostname: name), position: .first)
             }

@@ -237,7 +237,7 @@ var targets: [Target] = [
         "MartletBackupStores", at: "Sources/Backup/BackupStores",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletStreams", "MartletOperations", "MartletBackupFormat",
-            "MartletConnections", "MartletTLS", crypto, nioCore, nioPosix, nioHTTP1, nioSSL,
+            "MartletConnections", "MartletTLS", crypto, nioCore, nioPosix, nioHTTP1, logging,
             .product(name: "AsyncHTTPClient", package: "async-http-client"),
         ]),
     layer(

@@ -1,6 +1,8 @@
 internal import AsyncHTTPClient
 internal import Dispatch
+internal import FoundationEssentials
 internal import Glibc
+internal import Logging
 internal import MartletConnections
 internal import MartletOperations
 internal import MartletPlatformLinux
@@ -8,7 +10,6 @@ internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
-internal import NIOSSL
 internal import Synchronization
 
 /// A request that has got no whole answer.
@@ -29,10 +30,13 @@ package final class HTTPTransport: Sendable {
         let client: HTTPClient
         let expiry: ContinuousClock.Instant = .now + .seconds(60)
 
-        init(for request: HTTPClient.Request, _ options: HTTPClient.Configuration) throws {
+        /// - Parameter tls: nil for a host without TLS.
+        init(for request: HTTPClient.Request, _ options: HTTPClient.Configuration, tls: ClientTLS?) throws {
             var options: HTTPClient.Configuration = options
             let (host, port): (String, Int) = (request.host.filter { !"[]".contains($0) }, request.port)
-            if request.useTLS, let proxy = ForwardProxy.ofProcess, try proxy.carries(.https, to: host, port: port) {
+            // The library sends no request on a connection before this has succeeded.
+            options.http1_1ConnectionDebugInitializer = { HTTPTransport.prepare($0, to: host, tls: tls) }
+            if tls != nil, let proxy = ForwardProxy.ofProcess, try proxy.carries(.https, to: host, port: port) {
                 options.proxy = .server(
                     host: try ClientBootstrap.address(of: proxy.host, accepting: proxy.port), port: proxy.port,
                     authorization: proxy.credentials.map { .basic(credentials: $0) })
@@ -46,36 +50,62 @@ package final class HTTPTransport: Sendable {
     }
 
     private let options: HTTPClient.Configuration
+    private let tls: ClientTLS
     private let routes: Mutex<[String: Route]> = Mutex([:])
 
     /// - Parameter usesTLS: without it, a machine needs no authorities.
     init(environment: [String: String], usesTLS: Bool) throws {
-        var tls: TLSConfiguration = .makeClientConfiguration()
-        if let path = environment["AWS_CA_BUNDLE"] {
-            do { tls.trustRoots = .certificates(try NIOSSLCertificate.fromPEMFile(path)) } catch {
-                throw OperationError("AWS_CA_BUNDLE: cannot read certificates from \(path): \(error)")
-            }
-        } else if usesTLS {
-            let found: [NIOSSLCertificate] = try SystemAuthorities(disk: LinuxDisk(), environment: environment)
-                .certificates()
-            guard !found.isEmpty else {
-                throw OperationError("the system has no CAs: install them, or set SSL_CERT_FILE or AWS_CA_BUNDLE")
-            }
-            tls.trustRoots = .certificates(found)
+        var settings: TLSSettings = TLSSettings()
+        settings.trustedCAFile = environment["AWS_CA_BUNDLE"] ?? ""
+        let system: SystemAuthorities = SystemAuthorities(disk: LinuxDisk(), environment: environment)
+        if usesTLS, settings.trustedCAFile.isEmpty, try system.certificates().isEmpty {
+            throw OperationError("the system has no CAs: install them, or set SSL_CERT_FILE or AWS_CA_BUNDLE")
+        }
+        let logger: Logger = Logger(label: "backup") { _ in SwiftLogNoOpLogHandler() }
+        do throws(TLSSetupError) {
+            tls = try ClientTLS(settings, offering: ["http/1.1"], disk: LinuxDisk(), system: system, logger: logger)
+        } catch {
+            let reason: String = error.description.replacing(" (--\(settings.flags.authorities))", with: "")
+            throw OperationError("AWS_CA_BUNDLE: cannot read certificates: \(reason)")
         }
         // A redirection would take the credentials' token to another host.
         var options: HTTPClient.Configuration = HTTPClient.Configuration(
-            tlsConfiguration: tls, redirectConfiguration: .disallow,
-            timeout: HTTPClient.Configuration.Timeout(connect: .seconds(10)))
+            redirectConfiguration: .disallow, timeout: HTTPClient.Configuration.Timeout(connect: .seconds(10)))
         options.connectionPool.retryConnectionEstablishment = false
         // AWS closes a connection after some 20 idle seconds. One of HTTP/2 would be kept although it is silent.
         (options.connectionPool.idleTimeout, options.httpVersion) = (.seconds(10), .http1Only)
-        // Otherwise the kernel takes megabytes at once, and a slow upload looks silent while it sends them.
-        options.http1_1ConnectionDebugInitializer = { channel in
-            let unsent: NIOBSDSocket.Option = NIOBSDSocket.Option(rawValue: TCP_NOTSENT_LOWAT)
-            return channel.setOption(.tcpOption(unsent), value: SocketOptionValue(Self.pieceBytes)).recover { _ in }
-        }
         self.options = options
+    }
+
+    /// Prepares a connection that the library has opened, directly or through a proxy's tunnel.
+    private static func prepare(_ channel: any Channel, to host: String, tls: ClientTLS?) -> EventLoopFuture<Void> {
+        // Otherwise the kernel takes megabytes at once, and a slow upload looks silent while it sends them.
+        let unsent: NIOBSDSocket.Option = NIOBSDSocket.Option(rawValue: TCP_NOTSENT_LOWAT)
+        let tuned: EventLoopFuture<Void> =
+            channel.setOption(.tcpOption(unsent), value: SocketOptionValue(pieceBytes)).recover { _ in }
+        guard let tls else { return tuned }
+        return tuned.flatMap { tls.ready(on: channel.eventLoop) }.flatMap {
+            let verified: EventLoopPromise<Void> = channel.eventLoop.makePromise()
+            channel.closeFuture.whenComplete { _ in verified.fail(ChannelError.eof) }
+            do { try tls.install(on: channel, host: host, verified: verified) } catch { verified.fail(error) }
+            return verified.futureResult
+        }.flatMapErrorThrowing { error in
+            channel.close(promise: nil)
+            throw error
+        }
+    }
+
+    /// The library's own TLS accepts a certificate for the socket's address under any name, and takes no verifier. So
+    /// the library gets an `https` URL as `http`, and ``prepare(_:to:tls:)`` puts ``ClientTLS`` below its connections.
+    private static func withoutTLS(_ request: HTTPClient.Request) throws -> HTTPClient.Request {
+        let rest: Substring = request.url.absoluteString.dropFirst("https://".count)
+        let authority: Substring = rest.prefix { !"/?#".contains($0) }
+        let port: String = request.url.port == nil ? ":\(request.port)" : ""
+        var headers: HTTPHeaders = request.headers
+        if !headers.contains(name: "host") { headers.add(name: "host", value: String(authority)) }
+        return try HTTPClient.Request(
+            url: "http://\(authority)\(port)\(rest[authority.endIndex...])", method: request.method, headers: headers,
+            body: request.body)
     }
 
     /// - Parameters:
@@ -93,11 +123,12 @@ package final class HTTPTransport: Sendable {
                 body: Self.body(body))
             let origin: String = "\(request.scheme)://\(request.host):\(request.port)"
             let known: Route? = routes.withLock { $0[origin] }.flatMap { $0.expiry > .now ? $0 : nil }
-            let route: Route = try known ?? Route(for: request, options)
+            let route: Route = try known ?? Route(for: request, options, tls: request.useTLS ? tls : nil)
             // After a failure the host is looked up again.
             defer { withExtendedLifetime(route) { routes.withLock { $0[origin] = exchange.hasHead ? route : nil } } }
             exchange.noteProgress()
-            let task: HTTPClient.Task<Void> = route.client.execute(request: request, delegate: exchange)
+            let task: HTTPClient.Task<Void> = route.client.execute(
+                request: request.useTLS ? try Self.withoutTLS(request) : request, delegate: exchange)
             let (start, ended): (ContinuousClock.Instant, DispatchSemaphore) = (.now, DispatchSemaphore(value: 0))
             task.futureResult.whenComplete { _ in ended.signal() }
             while ended.wait(timeout: .now() + .milliseconds(250)) == .timedOut {

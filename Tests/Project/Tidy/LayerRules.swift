@@ -132,7 +132,7 @@ enum LayerRules {
         ],
         "BackupStores": [
             "Base", "Platform", "PlatformLinux", "Streams", "Operations", "BackupFormat", "AsyncHTTPClient", "Crypto",
-            "Connections", "TLS", "NIOCore", "NIOPosix", "NIOHTTP1", "NIOSSL", "Dispatch", "Glibc",
+            "Connections", "TLS", "NIOCore", "NIOPosix", "NIOHTTP1", "Logging", "Dispatch", "Glibc",
             "FoundationEssentials", "Synchronization",
         ],
         "BackupRestoring": [

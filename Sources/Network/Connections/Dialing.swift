@@ -52,17 +52,25 @@ extension ClientBootstrap {
     }
 }
 
-/// One lookup has the addresses of both families.
+/// One lookup has the addresses of both families. NIO begins with the answer to its AAAA query and then alternates, so
+/// that answer has the family of the first address, which is the one that Go begins with.
 private struct FoundAddresses: Resolver, Sendable {
     let all: EventLoopFuture<[String]>
 
-    func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { addresses(.inet, port) }
-    func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { addresses(.inet6, port) }
+    func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> {
+        addresses(port: port, ofFirstFamily: false)
+    }
+
+    func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> {
+        addresses(port: port, ofFirstFamily: true)
+    }
+
     func cancelQueries() {}
 
-    private func addresses(_ family: NIOBSDSocket.ProtocolFamily, _ port: Int) -> EventLoopFuture<[SocketAddress]> {
-        all.flatMapThrowing {
-            try $0.map { try SocketAddress(ipAddress: $0, port: port) }.filter { $0.protocol == family }
+    private func addresses(port: Int, ofFirstFamily: Bool) -> EventLoopFuture<[SocketAddress]> {
+        all.flatMapThrowing { texts in
+            let found: [SocketAddress] = try texts.map { try SocketAddress(ipAddress: $0, port: port) }
+            return found.filter { ($0.protocol == found[0].protocol) == ofFirstFamily }
         }
     }
 }

@@ -6,52 +6,82 @@ internal import Synchronization
 /// Invariants:
 /// 1. No name waits for another while threads can be made. Those who ask for one name at a time share a lookup.
 /// 2. Everyone gets a reply by the deadline. The next one to ask then starts a new lookup.
-/// 3. An answer is kept for twice the time that it took: a quick one is never stale, and a slow one serves the next try
-///    of whoever gave up on it. Once would not do, since both ends of a connection need their answers at the same time.
+/// 3. An answer is kept for twice the time that it took, so that a slow one serves the next try of whoever gave up on
+///    it. Once would not do, since both ends of a connection need their answers at the same time.
+/// 4. A kept answer only stands in for a new lookup that is slow too, or fails. So one lost query does not hide a
+///    change of the record.
 package final class SharedLookups<Answer: Sendable>: Sendable {
     package typealias Reply = @Sendable (Result<Answer, NameServiceError>) -> Void
 
     private struct Entry {
         var waiting: [Reply] = []
-        /// Counts the lookups; `waiting` belongs to the last.
+        /// The number of the last lookup, to which `waiting` belongs.
         var attempt: Int = 0
+        /// When the last lookup began; nil once it has ended, or has passed its deadline.
+        var began: ContinuousClock.Instant?
         var running: Int = 0
         var kept: (answer: Answer, until: ContinuousClock.Instant)?
+
+        var keptAnswer: Answer? { kept.flatMap { $0.until > .now ? $0.answer : nil } }
     }
 
-    private enum Step { case wait, start(attempt: Int), reply(Result<Answer, NameServiceError>) }
+    private enum Step { case wait, start(attempt: Int, standIn: Answer?), reply(Result<Answer, NameServiceError>) }
 
     /// For one name, since a module of nsswitch.conf may never return.
     private static var mostThreads: Int { 4 }
 
     private let deadline: Duration
+    private let staleAfter: Duration
     private let lookUp: @Sendable (String) -> Result<Answer, NameServiceError>
     private let entries: Mutex<[String: Entry]> = Mutex([:])
+    /// Counts the lookups of all names, since a timer may outlast the entry that it was set for.
+    private let attempts: Atomic<Int> = Atomic(0)
     private let timers: DispatchQueue = DispatchQueue(label: "lookups")
 
+    /// - Parameter staleAfter: how long a lookup may take before a kept answer stands in. Far below a dial's timeout.
     package init(
-        deadline: Duration = .seconds(30), _ lookUp: @escaping @Sendable (String) -> Result<Answer, NameServiceError>
+        deadline: Duration = .seconds(30), staleAfter: Duration = .milliseconds(200),
+        _ lookUp: @escaping @Sendable (String) -> Result<Answer, NameServiceError>
     ) {
-        (self.deadline, self.lookUp) = (deadline, lookUp)
+        (self.deadline, self.staleAfter, self.lookUp) = (deadline, staleAfter, lookUp)
     }
 
     /// - Parameter reply: called once, on any thread.
     package func ask(_ name: String, _ reply: @escaping Reply) {
         let step: Step = entries.withLock { entries in
-            entries = entries.filter { $1.running > 0 || $1.kept.map { $0.until > .now } == true }
+            entries = entries.filter { $1.running > 0 || $1.keptAnswer != nil }
             var entry: Entry = entries[name] ?? Entry()
             defer { entries[name] = entry }
-            if let kept = entry.kept, kept.until > .now { return .reply(.success(kept.answer)) }
-            if entry.waiting.isEmpty, entry.running == Self.mostThreads { return .reply(.failure(.timeout(name))) }
+            let kept: Answer? = entry.keptAnswer
+            if let began = entry.began {
+                if let kept, began + staleAfter <= .now || entry.waiting.isEmpty { return .reply(.success(kept)) }
+                entry.waiting.append(reply)
+                return .wait
+            }
+            guard entry.running < Self.mostThreads else {
+                return .reply(kept.map { .success($0) } ?? .failure(.timeout(name)))
+            }
             entry.waiting.append(reply)
-            guard entry.waiting.count == 1 else { return .wait }
-            (entry.attempt, entry.running) = (entry.attempt + 1, entry.running + 1)
-            return .start(attempt: entry.attempt)
+            entry.attempt = attempts.add(1, ordering: .relaxed).newValue
+            (entry.running, entry.began) = (entry.running + 1, .now)
+            return .start(attempt: entry.attempt, standIn: kept)
         }
         switch step {
         case .wait: break
-        case .start(let attempt): start(name, attempt)
+        case .start(let attempt, let standIn):
+            if let standIn { replyIfSlow(name, attempt, with: standIn) }
+            start(name, attempt)
         case .reply(let result): reply(result)
+        }
+    }
+
+    private func replyIfSlow(_ name: String, _ attempt: Int, with kept: Answer) {
+        timers.asyncAfter(deadline: .now() + staleAfter / .seconds(1)) { [self] in
+            let waiting: [Reply] = entries.withLock { entries in
+                guard entries[name]?.attempt == attempt else { return [] }
+                return exchange(&entries[name, default: Entry()].waiting, with: [])
+            }
+            for reply in waiting { reply(.success(kept)) }
         }
     }
 
@@ -91,6 +121,7 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
             guard connection.endIfSilent() else { return }
             let overdue: [Reply] = entries.withLock { entries in
                 guard end <= .now, entries[name]?.attempt == attempt else { return [] }
+                entries[name]?.began = nil
                 return exchange(&entries[name, default: Entry()].waiting, with: [])
             }
             for reply in overdue { reply(.failure(.timeout(name))) }
@@ -101,16 +132,19 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
     private func finish(
         _ name: String, _ attempt: Int, _ result: Result<Answer, NameServiceError>, after time: Duration
     ) {
-        let waiting: [Reply] = entries.withLock { entries in
+        let (waiting, outcome): ([Reply], Result<Answer, NameServiceError>) = entries.withLock { entries in
             var entry: Entry = entries[name] ?? Entry()
             defer { entries[name] = entry }
             entry.running -= 1
+            if entry.attempt == attempt { entry.began = nil }
             switch result {
             case .success(let answer): entry.kept = (answer, .now + min(time, deadline) * 2)
-            case .failure: if entry.attempt != attempt { return [] }
+            case .failure where entry.attempt != attempt: return ([], result)
+            case .failure(let error): if error.isUnknownHost { entry.kept = nil }
             }
-            return exchange(&entry.waiting, with: [])
+            let kept: Answer? = entry.keptAnswer
+            return (exchange(&entry.waiting, with: []), kept.map { .success($0) } ?? result)
         }
-        for reply in waiting { reply(result) }
+        for reply in waiting { reply(outcome) }
     }
 }

@@ -6,6 +6,8 @@ internal import Platform
 package enum SystemLookups {
     typealias Found<Element> = Result<[Element], NameServiceError>
 
+    private typealias Texts = (all: [String], canonicalName: String)
+
     private static let unknown: String = NameServiceError.unknown
     private static let unanswered: String = "no answer from the name servers of /etc/resolv.conf"
     /// EAI_NODATA, which <netdb.h> declares only with GNU extensions.
@@ -13,7 +15,48 @@ package enum SystemLookups {
     /// The size of an SRV record's priority, weight and port, which precede its target.
     private static let serviceDataHead: Int = 6
 
-    static func addresses(of host: String) -> Found<String> { search(host) { texts(of: $0, flags: NI_NUMERICHOST) } }
+    /// In the order in which Go dials them.
+    static func addresses(of host: String) -> Found<String> {
+        if bytes(of: host) != nil { return texts(of: host, flags: NI_NUMERICHOST).map(\.all) }
+        // glibc finds a name in the file only if both have a final dot, or neither has.
+        let sources: [String] = hostSources(inSwitch: contents(of: "/etc/nsswitch.conf"))
+        let listed: [String] = sources.contains("files") ? addresses(of: host, inHosts: contents(of: "/etc/hosts")) : []
+        let found: Found<String> =
+            sources.first == "files" && !listed.isEmpty
+            ? .success(listed) : resolve(host).flatMapError { listed.isEmpty ? .failure($0) : .success(listed) }
+        return found.map(DestinationOrder.sorted)
+    }
+
+    /// glibc asks for both families at once, and keeps to a name server that has answered for one of them. Go asks the
+    /// next server for the other.
+    private static func resolve(_ host: String) -> Found<String> {
+        var isAnswered: Bool = false
+        var found: Found<String> = search(host) { name in
+            let both: Result<Texts, NameServiceError> = texts(of: name, flags: NI_NUMERICHOST)
+            if case .failure(let error) = both, error.isUnknownHost { isAnswered = true }
+            return both.map { $0.all + missingFamily(of: $0) }
+        }
+        for family in [AF_INET, AF_INET6] where isAnswered && hasSeveralServers {
+            found = found.flatMapError { error in
+                search(host) { texts(of: $0, family: family, flags: NI_NUMERICHOST).map(\.all) }
+                    .mapError { error.isUnknownHost ? $0 : error }
+            }
+        }
+        return found
+    }
+
+    /// Most names have only IPv4 addresses, so these cost a second query only if none of them has a route.
+    private static func missingFamily(of found: Texts) -> [String] {
+        let ipv6: Int = found.all.count { $0.contains(":") }
+        guard hasSeveralServers,
+            ipv6 == found.all.count || (ipv6 == 0 && found.all.allSatisfy { DestinationOrder.source(for: $0) == nil })
+        else { return [] }
+        // By the name that was found: another search could end at a host of another domain.
+        let name: String = found.canonicalName + (found.canonicalName.hasSuffix(".") ? "" : ".")
+        return (try? texts(of: name, family: ipv6 == 0 ? AF_INET6 : AF_INET, flags: NI_NUMERICHOST).get().all) ?? []
+    }
+
+    private static var hasSeveralServers: Bool { martlet_resolver_state().pointee.nscount > 1 }
 
     static func serviceRecords(of name: String) -> Found<ServiceRecord> {
         search(name) { query($0, records(in:), type: ns_t_srv) }
@@ -24,7 +67,7 @@ package enum SystemLookups {
         let listed: [String] = names(of: address, inHosts: contents(of: "/etc/hosts"))
         guard listed.isEmpty else { return .success(listed) }
         return query(reverseName(of: address) ?? ".", names(in:), type: ns_t_ptr)
-            .flatMapError { _ in texts(of: address, flags: NI_NAMEREQD) }
+            .flatMapError { _ in texts(of: address, flags: NI_NAMEREQD).map(\.all) }
     }
 
     /// glibc ends its search at a domain that is refused or gets no answer, and its error does not say so.
@@ -55,8 +98,11 @@ package enum SystemLookups {
     }
 
     /// - Parameter flags: how `getnameinfo` writes each of the host's addresses.
-    private static func texts(of host: String, flags: CInt) -> Found<String> {
+    private static func texts(
+        of host: String, family: CInt = AF_UNSPEC, flags: CInt
+    ) -> Result<Texts, NameServiceError> {
         var hints: addrinfo = addrinfo()
+        (hints.ai_family, hints.ai_flags) = (family, AI_CANONNAME)
         hints.ai_socktype = CInt(SOCK_STREAM.rawValue)
         // SAFETY: on success it is a linked list that stays valid until `freeaddrinfo`.
         var list: UnsafeMutablePointer<addrinfo>?
@@ -66,12 +112,17 @@ package enum SystemLookups {
             return .failure(NameServiceError(name: host, reason: reason ?? String(cString: gai_strerror(status))))
         }
         defer { freeaddrinfo(head) }
-        let found: [String] = sequence(first: head.pointee) { $0.ai_next?.pointee }.compactMap { entry in
-            var name: [CChar] = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-            let status: CInt = getnameinfo(entry.ai_addr, entry.ai_addrlen, &name, socklen_t(name.count), nil, 0, flags)
-            return status == 0 ? text(name) : nil
+        let found: [String] = sequence(first: head.pointee) { $0.ai_next?.pointee }.compactMap {
+            text(of: $0, flags: flags)
         }
-        return found.isEmpty ? .failure(NameServiceError(name: host, reason: unknown)) : .success(found)
+        guard !found.isEmpty else { return .failure(NameServiceError(name: host, reason: unknown)) }
+        return .success((found, head.pointee.ai_canonname.map { String(cString: $0) } ?? host))
+    }
+
+    static func text(of entry: addrinfo, flags: CInt) -> String? {
+        var name: [CChar] = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+        let status: CInt = getnameinfo(entry.ai_addr, entry.ai_addrlen, &name, socklen_t(name.count), nil, 0, flags)
+        return status == 0 ? text(name) : nil
     }
 
     private static func query<Element>(
@@ -133,11 +184,35 @@ package enum SystemLookups {
         return lines(of: file).filter { $0.first.flatMap(bytes(of:)) == wanted }.flatMap { $0.dropFirst() }
     }
 
-    /// The words of each line, without comments.
+    /// The addresses on all lines of a name, in the format of hosts(5). As in Go, the case of letters does not count,
+    /// nor does a final dot of a name that has several labels.
+    package static func addresses(of host: String, inHosts file: [UInt8]) -> [String] {
+        let dot: UInt8 = UInt8(ascii: ".")
+        func key(_ name: ArraySlice<UInt8>) -> some Sequence<UInt8> {
+            let bare: ArraySlice<UInt8> = name.last == dot && name.dropLast().contains(dot) ? name.dropLast() : name
+            return bare.lazy.map { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) ? $0 | 0x20 : $0 }
+        }
+        let wanted: [UInt8] = Array(key(ArraySlice(host.utf8)))
+        return words(of: file).filter { $0.dropFirst().contains { key($0).elementsEqual(wanted) } }
+            .map { String(decoding: $0[0], as: UTF8.self) }.filter { bytes(of: $0) != nil }
+    }
+
+    /// `files` and `dns` in the order of the line `hosts` of nsswitch.conf(5); both if there is no such line.
+    package static func hostSources(inSwitch file: [UInt8]) -> [String] {
+        let spaced: [UInt8] = file.map { ":[]".utf8.contains($0) ? UInt8(ascii: " ") : $0 }
+        let sources: [String] = ["files", "dns"]
+        guard let line = lines(of: spaced).last(where: { $0.first == "hosts" }), line.count > 1 else { return sources }
+        return line.filter(sources.contains)
+    }
+
     private static func lines(of file: [UInt8]) -> [[String]] {
+        words(of: file).map { $0.map { String(decoding: $0, as: UTF8.self) } }
+    }
+
+    /// The words of each line, without comments.
+    private static func words(of file: [UInt8]) -> [[ArraySlice<UInt8>]] {
         file.split(separator: UInt8(ascii: "\n")).map { line in
             line.prefix { $0 != UInt8(ascii: "#") }.split { $0 <= UInt8(ascii: " ") }
-                .map { String(decoding: $0, as: UTF8.self) }
         }
     }
 

@@ -45,6 +45,16 @@ import Testing
         }
     }
 
+    /// Nobody listens, so the failures show the order of the attempts.
+    @Test(arguments: [["127.0.0.1", "::1"], ["::1", "127.0.0.1"]])
+    func theFirstAddressIsDialledFirst(_ found: [String]) async throws {
+        let addresses = SharedLookups<[String]> { _ in .success(found) }
+        let error = await #expect(throws: NIOConnectionError.self) {
+            try await connect(NameService(addresses: addresses, names: addresses), "a.test", LoopbackPorts.next()).get()
+        }
+        #expect(error?.connectionErrors.map(\.target.ipAddress) == found)
+    }
+
     @Test func theSystemIsAsked() async throws {
         try await withPort { port in
             try await connect(.system, "localhost", port).get().close()

@@ -2,6 +2,7 @@ import Base
 import Dispatch
 import MartletPlatformLinux
 import Synchronization
+import TestSupport
 import Testing
 
 @Suite struct NameServiceTests {
@@ -92,5 +93,56 @@ import Testing
         #expect(await ask() == 1)
         #expect(await ask() == 1)
         end.signal()
+    }
+
+    /// The first lookup is slow, as after a lost query, so its answer is kept for at least two seconds.
+    @Test(arguments: [("", 2), ("server misbehaving", 1), ("no such host", nil)] as [(String, Int?)])
+    func aKeptAnswerYieldsToANewOne(failure: String, expected: Int?) async throws {
+        let started = Atomic(0)
+        let lookups = SharedLookups<Int>(staleAfter: patience) { name in
+            let number = started.add(1, ordering: .relaxed).newValue
+            if number == 1 { _ = DispatchSemaphore(value: 0).wait(timeout: .now() + 1) }
+            return number == 1 || failure.isEmpty ? .success(number) : .failure(.init(name: name, reason: failure))
+        }
+        func ask() async -> Int? {
+            await withCheckedContinuation { reply in lookups.ask("a") { reply.resume(returning: try? $0.get()) } }
+        }
+        let began = ContinuousClock.now
+        #expect(await ask() == 1)
+        let second = await ask()
+        // A machine that has stalled for so long may have dropped the kept answer.
+        #expect(second == expected || (second == nil && expected == 1 && .now - began > .seconds(3)))
+    }
+
+    @Test(arguments: [
+        ("db.test", "10.0.0.1 fd00::1"), ("DB.test.", "10.0.0.1 fd00::1"), ("db", "10.0.0.1"), ("db.", "10.0.0.3"),
+        ("db.test..", ""), ("test", ""), ("no.test", ""), ("10.0.0.1", ""), ("", ""),
+    ])
+    func aFinalDotDoesNotCountInHosts(name: String, addresses: String) {
+        let hosts = "10.0.0.1 db db.Test # no.test\nfd00::1\tdb.test.\r\n\n10.0.0.256 db.test\n10.0.0.3 db.\n10.0.0.4"
+        #expect(SystemLookups.addresses(of: name, inHosts: Array(hosts.utf8)).joined(separator: " ") == addresses)
+    }
+
+    @Test(arguments: [
+        ("", "files dns"), ("passwd: files\nhosts:dns files", "dns files"), ("hosts: dns # files", "dns"),
+        ("hosts: files mdns4_minimal [NOTFOUND=return] dns myhostname", "files dns"), ("#hosts: dns", "files dns"),
+    ])
+    func readsTheOrderOfSources(file: String, sources: String) {
+        #expect(SystemLookups.hostSources(inSwitch: Array(file.utf8)).joined(separator: " ") == sources)
+    }
+
+    /// Every address is found under its own names alone, however they are spelled.
+    @Test(arguments: 0..<50 as Range<UInt64>) func findsWhatHostsLists(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        func pick(_ texts: String...) -> String { texts.randomElement(using: &random) ?? "" }
+        func spelled(_ number: Int) -> String { pick("m", "M") + "\(number).test" + pick("", ".") }
+        let numbers = (0..<20).map { _ in Int.random(in: 0..<12, using: &random) }
+        let file = numbers.enumerated().map { line, number in
+            pick("", " ") + "10.0.0.\(line)" + pick(" ", "\t", " x ") + spelled(number) + pick("", "\r", "# m1.test")
+        }.joined(separator: "\n")
+        for wanted in 0..<12 {
+            let expected = numbers.indices.filter { numbers[$0] == wanted }.map { "10.0.0.\($0)" }
+            #expect(SystemLookups.addresses(of: spelled(wanted), inHosts: Array(file.utf8)) == expected)
+        }
     }
 }

@@ -2,13 +2,16 @@ import Glibc
 import NIOCore
 import NIOPosix
 
-/// A DNS server for one test: it knows some SRV and A records, and says of everything else that it does not exist.
+/// A DNS server for one test: it knows some SRV, A and AAAA records, and says that all other names do not exist.
 /// Port 53 of a loopback address of its own, so it takes the right to listen there.
 final class NameServer: Sendable {
     struct Records: Sendable {
         /// By lower-case name without the point at the end.
         var services: [String: [(target: String, port: Int)]] = [:]
+        /// 4 bytes for an A record, 16 for an AAAA record.
         var addresses: [String: [UInt8]] = [:]
+        /// Whether it answers every question for A records with SERVFAIL.
+        var failsForIPv4: Bool = false
     }
 
     let address: String
@@ -19,10 +22,11 @@ final class NameServer: Sendable {
         self.channel = channel
     }
 
+    /// - Parameter number: tells apart the servers that a process runs at a time.
     /// - Returns: nil when this process may not listen there.
-    static func start(_ records: Records) async throws -> NameServer? {
+    static func start(_ records: Records, number: Int = 0) async throws -> NameServer? {
         let pid = getpid()
-        let address = "127.53.\(pid >> 8 & 255).\(pid & 255)"
+        let address = "127.\(53 + number).\(pid >> 8 & 255).\(pid & 255)"
         let bootstrap = DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 try channel.pipeline.syncOperations.addHandler(Answering(records: records))
@@ -43,6 +47,8 @@ final class NameServer: Sendable {
 
         private static let address: UInt16 = 1
         private static let service: UInt16 = 33
+        private static let ipv6Address: UInt16 = 28
+        private static let serverFailure: UInt16 = 2
         private static let unknownName: UInt16 = 3
 
         let records: Records
@@ -75,13 +81,17 @@ final class NameServer: Sendable {
                     [0, 0, 0, 0, UInt8(record.port >> 8), UInt8(record.port & 255)]
                         + Self.encoded(record.target.split(separator: ".").map(String.init))
                 }
-            } else if type == Self.address, let address = records.addresses[name] {
+            } else if let address = records.addresses[name],
+                type == (address.count == 4 ? Self.address : Self.ipv6Address)
+            {
                 data = [address]
             }
             let exists = records.services[name] != nil || records.addresses[name] != nil
             var out = ByteBuffer()
             out.writeInteger(id)
-            out.writeInteger(0x8580 | (exists ? 0 : Self.unknownName))
+            let fails = records.failsForIPv4 && type == Self.address
+            if fails { data = [] }
+            out.writeInteger(0x8580 | (fails ? Self.serverFailure : exists ? 0 : Self.unknownName))
             out.writeMultipleIntegers(UInt16(1), UInt16(data.count), UInt16(0), UInt16(0))
             out.writeBytes(Self.encoded(labels))
             out.writeMultipleIntegers(type, UInt16(1))

@@ -36,7 +36,7 @@ extension Examination {
     package func findings(at now: Int) -> [Finding] {
         let found: [Finding] =
             quorum + agreement + subjects.flatMap(findings(of:)) + compaction(at: now) + releases
-            + quotaPolicy
+            + quotaPolicy + subjects.compactMap(v2API(of:))
             + certificates.compactMap { expiry(of: $0, at: now) }
         return Finding.Severity.allCases.flatMap { severity in found.filter { $0.severity == severity } }
     }
@@ -295,6 +295,15 @@ extension Examination {
                     + ": " + (mixed.isEmpty ? own : mixed).map(\.rawValue).joined(separator: "; "),
                 remedy: "Upgrade it, or keep the time short in which the cluster is mixed.")
         }
+    }
+
+    private func v2API(of subject: Subject) -> Finding? {
+        guard subject.servesV2 != false else { return nil }
+        return Finding(
+            severity: subject.servesV2 == nil ? .note : .warning, check: "v2", subject: subject.name,
+            text: (subject.servesV2 == nil ? "may serve the v2 API, which could not be checked" : "serves the v2 API")
+                + ": one write there, which needs no login of v3, stops all Martlet members",
+            remedy: "Move its v2 data to v3, and run it with --enable-v2=false, before Martlet joins the cluster.")
     }
 
     private func expiry(of certificate: Certificate, at now: Int) -> Finding? {

@@ -18,6 +18,8 @@ package struct Examination: Sendable {
         package var metrics: MetricSamples?
         /// Why it gives a status, but no linearizable read.
         package var readFailure: String?
+        /// Nil if its release has the v2 API, and its HTTP endpoints do not tell whether that is on.
+        package var servesV2: Bool? = false
 
         package init(name: String) { self.name = name }
 
@@ -106,7 +108,24 @@ package struct Examination: Sendable {
         if let page = try? await MemberHTTP(contact.endpoint, settings).get("/metrics"), page.status == 200 {
             subject.metrics = MetricSamples(String(decoding: page.body, as: UTF8.self))
         }
+        // Martlet names the release of the cluster, but has no v2 API under any.
+        let isMartlet: Bool = subject.metrics?["martlet_server_quarantined"] != nil
+        let version: String = contact.status?.version ?? ""
+        if !isMartlet, subject.knowsLeader != nil,
+            version.isEmpty || ["3.4.", "3.5."].contains(where: version.hasPrefix)
+        {
+            subject.servesV2 = await servesV2(contact.endpoint, settings)
+        }
         return subject
+    }
+
+    /// The statistics of the v2 store need no login. With `--experimental-enable-v2v3` they are empty, and writes of
+    /// the v2 API become harmless ones of v3.
+    private static func servesV2(_ endpoint: String, _ settings: EtcdClient.Configuration) async -> Bool? {
+        guard let page = try? await MemberHTTP(endpoint, settings).get("/v2/stats/store"),
+            [200, 404].contains(page.status)
+        else { return nil }
+        return page.body.firstRange(of: Array("setsSuccess".utf8)) != nil
     }
 
     /// All at once, so that members that are down cost one timeout together.

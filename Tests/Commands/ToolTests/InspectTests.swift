@@ -49,6 +49,16 @@ import Testing
         }
     }
 
+    /// `listsAndAddsUpLevels` has the same members without the API.
+    @Test(arguments: [("etcd 3.5", true), ("martlet", false)])
+    func doctorNamesAMemberThatServesV2(kind: String, serves: Bool) async throws {
+        try await RunningMember.with(kind, arguments: ["--enable-v2=true"]) { member in
+            let findings = try #require(try await member.json("doctor")["findings"]?.array)
+            let severities = findings.filter { $0["check"]?.string == "v2" }.map { $0["severity"]?.string }
+            #expect(severities == (serves ? ["warning"] : []))
+        }
+    }
+
     @Test func withoutTheGatewayThereAreNoEndpoints() async throws {
         try await RunningMember.with(arguments: ["--enable-grpc-gateway=false"]) { member in
             try await member.client.put("a", "1")
@@ -144,6 +154,13 @@ import Testing
                     ])
             ctl.security?.client = try await authority.issue("other", commonName: "other")
             for command in ["top", "du"] { #expect(try await ctl.run([command]).status == 1) }
+            // openssl leaves out the empty name of the subject `/CN=/O=monitor`.
+            ctl.security?.client = try await authority.issue("nameless", commonName: "/O=monitor")
+            for line in ["member list", "endpoint status", "alarm list", "lease grant 60", "lease list"] {
+                try await ctl.run(line.split(separator: " ").map(String.init)).succeeded()
+            }
+            #expect(try await ctl.run(["get", "a"]).errorText.contains("permission denied"))
+            #expect(try await ctl.run(["user", "list"]).errorText.contains("user name is empty"))
             await server.stop()
             let text = String(decoding: try contents(directory + "/audit"), as: UTF8.self)
             #expect(text.contains(/"user":"root".*"method":"Put"/) && text.contains(/"user":"other".*activity/))

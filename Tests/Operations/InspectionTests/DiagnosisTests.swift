@@ -37,6 +37,14 @@ import Testing
         #expect(examination.findings(at: now).map(\.check) == ["endpoints", "learner"])
     }
 
+    @Test func aV2APIThatCouldNotBeCheckedIsNoted() {
+        var examination = Examination()
+        examination.subjects = ["off", "unknown", "on"].map { .init(name: $0) }
+        (examination.subjects[1].servesV2, examination.subjects[2].servesV2) = (nil, true)
+        let found = examination.findings(at: now).filter { $0.check == "v2" }
+        #expect(found.map { "\($0.severity) \($0.subject)" } == ["warning on", "note unknown"])
+    }
+
     @Test func peersTellTheClockOfAMemberThatDoesNotAnswer() {
         var examination = Examination()
         examination.subjects = ["off", "up"].map { .init(name: $0) }

@@ -14,6 +14,10 @@ struct LeaseClock: Sendable {
         /// Seconds left at the last checkpoint; 0 without one.
         var checkpoint: Int64
         var end: Instant
+        /// Checkpoints that are in the leader's log and not yet applied.
+        var pendingCheckpoints: Int32 = 0
+        /// Whether the lease is older than this leadership, so that the former leader knows it.
+        var isInherited: Bool
     }
 
     private let settings: LessorSettings
@@ -27,11 +31,14 @@ struct LeaseClock: Sendable {
     /// By slot: when its next checkpoint is due.
     private var checkpoints = IndexedPriorityQueue<Instant>()
     private var nextPass: Instant
+    /// Until this time the former leader may still acknowledge renewals.
+    private let graceEnd: Instant
     /// Until this time leases expire late: see ``Lessor/renewalsAreDelayed(at:)``.
     var lenientUntil: Instant
 
-    init(_ settings: LessorSettings, at now: Instant) {
+    init(_ settings: LessorSettings, at now: Instant, grace: Duration) {
         self.settings = settings
+        graceEnd = now + grace
         nextPass = now
         lenientUntil = now
     }
@@ -57,10 +64,11 @@ struct LeaseClock: Sendable {
 
     // MARK: Changes
 
-    mutating func add(_ lease: LeaseRecord, endingAt end: Instant, at now: Instant) {
+    mutating func add(_ lease: LeaseRecord, endingAt end: Instant, isInherited: Bool, at now: Instant) {
         precondition(slotOfLease[lease.id] == nil, "lease \(lease.id) exists")
         let made = Slot(
-            id: lease.id, timeToLive: granted(lease.timeToLive), checkpoint: max(lease.remaining, 0), end: end)
+            id: lease.id, timeToLive: granted(lease.timeToLive), checkpoint: max(lease.remaining, 0), end: end,
+            isInherited: isInherited)
         let slot: Int
         if let free = freeSlots.popLast() {
             slot = free
@@ -82,8 +90,13 @@ struct LeaseClock: Sendable {
         freeSlots.append(slot)
     }
 
+    mutating func noteProposed(_ id: LeaseID) {
+        if let slot = slotOfLease[id] { slots[slot].pendingCheckpoints += 1 }
+    }
+
     mutating func note(_ checkpoint: LeaseCheckpoint, at now: Instant) {
         guard let slot = slotOfLease[checkpoint.id] else { return }
+        if checkpoint.remaining > 0, slots[slot].pendingCheckpoints > 0 { slots[slot].pendingCheckpoints -= 1 }
         // A reset is a renewal, which a former leader may have acknowledged.
         if checkpoint.remaining <= 0, slots[slot].checkpoint > 0, !revocations.contains(slot) { restart(slot, at: now) }
         slots[slot].checkpoint = max(checkpoint.remaining, 0)
@@ -115,8 +128,9 @@ struct LeaseClock: Sendable {
     mutating func renew(_ id: LeaseID, at now: Instant) -> Lessor.Renewal {
         guard let slot = slotOfLease[id] else { return .notFound }
         guard isAlive(slot, at: now) else { return .ended }
-        if settings.checkpointInterval != nil, slots[slot].checkpoint > 0 { return .checkpointed }
-        slots[slot].end = now + .seconds(slots[slot].timeToLive)
+        // A leader without checkpoints resets those of others, too: the next leader would start from them.
+        if slots[slot].checkpoint > 0 || slots[slot].pendingCheckpoints > 0 { return .checkpointed }
+        slots[slot].end = (slots[slot].isInherited ? max(now, graceEnd) : now) + .seconds(slots[slot].timeToLive)
         ends.set(slot, slots[slot].end)
         return .renewed(slots[slot].timeToLive)
     }

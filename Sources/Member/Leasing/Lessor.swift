@@ -29,16 +29,19 @@ public struct Lessor: Sendable {
     /// Makes this member's lessor primary. Each lease gets the time that remained at its last checkpoint, or its full
     /// time to live, plus the grace period. If there are many, their expiry is spread out, so that they need not all be
     /// revoked at the same time.
-    /// - Parameter leases: all existing leases.
-    public mutating func promote(_ leases: [LeaseRecord], at now: Instant) {
-        var clock = LeaseClock(settings, at: now)
-        var ends = leases.map { (record: $0, end: now + clock.timeLeft($0) + settings.grace) }
+    /// - Parameters:
+    ///   - leases: all existing leases.
+    ///   - grace: nil for that of the settings.
+    public mutating func promote(_ leases: [LeaseRecord], at now: Instant, grace: Duration? = nil) {
+        let grace = grace ?? settings.grace
+        var clock = LeaseClock(settings, at: now, grace: grace)
+        var ends = leases.map { (record: $0, end: now + clock.timeLeft($0) + grace) }
         ends.sort { $0.end == $1.end ? $0.record.id < $1.record.id : $0.end < $1.end }
         if ends.count >= LessorLimits.crowd {
             let distance = Duration.seconds(1) / LessorLimits.endsPerSecond
             for i in ends.indices.dropFirst() { ends[i].end = max(ends[i].end, ends[i - 1].end + distance) }
         }
-        for (record, end) in ends { clock.add(record, endingAt: end, at: now) }
+        for (record, end) in ends { clock.add(record, endingAt: end, isInherited: true, at: now) }
         primary = clock
     }
 
@@ -49,7 +52,7 @@ public struct Lessor: Sendable {
 
     public mutating func granted(_ lease: LeaseRecord, at now: Instant) {
         guard let left = primary?.timeLeft(lease) else { return }
-        primary?.add(lease, endingAt: now + left, at: now)
+        primary?.add(lease, endingAt: now + left, isInherited: false, at: now)
     }
 
     public mutating func revoked(_ id: LeaseID) { primary?.remove(id) }
@@ -66,7 +69,7 @@ public struct Lessor: Sendable {
         /// The lease has expired and will be revoked. The response must wait until that is done, or until this member
         /// loses leadership.
         case ended
-        /// The members have stored a checkpoint of the lease, which must be reset to 0 seconds first.
+        /// The log holds a checkpoint of the lease, which must be reset to 0 seconds first.
         case checkpointed
         /// The lease was renewed for this number of seconds.
         case renewed(Int64)
@@ -104,6 +107,9 @@ public struct Lessor: Sendable {
     /// Returns the revocations and checkpoints to propose, at most once in `LessorLimits.passInterval` and within the
     /// limits. A proposal that is not applied in time is returned again.
     public mutating func takeDue(at now: Instant) -> DueLeases { primary?.takeDue(at: now) ?? DueLeases() }
+
+    /// Raft has appended a checkpoint that was due. The next leader may start from it, although it is not applied yet.
+    public mutating func proposed(_ checkpoint: LeaseCheckpoint) { primary?.noteProposed(checkpoint.id) }
 
     /// O(n).
     public var isConsistent: Bool { primary?.isConsistent ?? true }

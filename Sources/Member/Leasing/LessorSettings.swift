@@ -1,7 +1,7 @@
 /// The settings of a lessor.
 public struct LessorSettings: Sendable {
-    /// The time that a new leader adds to every lease, because leases cannot be renewed during an election: the
-    /// election timeout.
+    /// The least time that a new leader adds to every lease, because the former one may still renew it: the election
+    /// timeout.
     public var grace: Duration
     /// The minimum duration of a lease in seconds. Shorter ones exist only in files written with other settings.
     public var minimumTTL: Int64

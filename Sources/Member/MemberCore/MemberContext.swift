@@ -33,6 +33,7 @@ final class MemberContext {
     var quarantine: Quarantine?
     var peers: PeerRecords
     var health = ClusterHealth()
+    var leaderLease: LeaderLease = LeaderLease()
     var proposals = Proposals()
 
     var responses = ResponseBuffer()

@@ -26,6 +26,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case revokeAsFormerLeader
     /// Extends a lease only when a read index has confirmed its renewal, and lets it expire meanwhile.
     case extendAfterReadIndex
+    /// Acknowledges renewals for its own election timeout, and adds only its own as a grace, though others differ.
+    case assumeEqualTimeouts
     /// Removes compacted history that an unfinished read needs.
     case compactPastReader
     /// Starts with the former database after a crash between the record of a leader's snapshot and its installation.

@@ -8,7 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses, delays, runaway, renewals
+    case sicknesses, delays, runaway, renewals, holders
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -19,6 +19,8 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .watches: "Watches that change their member: they receive every event once and in order."
         case .locks: "Locks held by leases: each has one holder, and becomes free when that is gone."
         case .renewals: "Leases are renewed at the leader shortly before they end: each lasts while that member leads."
+        case .holders:
+            "Leases are renewed at members with unequal election timeouts: each lasts as long as its holder was told."
         case .permissions: "A permission is granted and revoked: members accept and refuse changes accordingly."
         case .strangers: "Clients without credentials call every member: they get no key and change nothing."
         case .leaderMoves: "The leadership is moved; the number of clients has no meaning."
@@ -160,6 +162,11 @@ package struct Scenario: Codable, Sendable {
             configuration.logBacklogBytes = Sicknesses.backlogBounds[Int(seed % 2)]
             configuration.quotaBytes = Sicknesses.quota
         }
+        if workloads[.holders] != nil, settings != .defaults {
+            var random = SeededGenerator(seed: configuration.name.utf8.reduce(seed) { $0 &* 31 &+ UInt64($1) })
+            configuration.electionTimeout = Holders.electionTimeouts[random.next(below: Holders.electionTimeouts.count)]
+            configuration.leaseCheckpointInterval = .seconds(1 + random.next(below: 3))
+        }
         if workloads[.runaway] != nil {
             (configuration.quotaBytes, configuration.smallestReserve) = (Runaway.quota, Runaway.reserve)
             (configuration.hasReserve, configuration.shortestHistory) = (true, .seconds(3))
@@ -213,6 +220,7 @@ package struct Scenario: Codable, Sendable {
             case .watches: return Watches(group(), clients: clients)
             case .locks: return Locks(group(), clients: clients)
             case .renewals: return LateRenewals(group(), world, clients: clients)
+            case .holders: return Holders(group(), clients: clients)
             case .permissions: return Permissions(group(), clients: clients)
             case .strangers: return Strangers(group(.milliseconds(40)), world, clients: clients)
             case .leaderMoves: return LeaderMoves(group(.seconds(2)))

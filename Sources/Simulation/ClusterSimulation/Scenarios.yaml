@@ -99,6 +99,12 @@
   faults: {slowNetwork: 4, deaf: 3, mute: 3, pause: 3, slowDisk: 5, clockDrift: 5, kill: 15}
   faultLength: [0.3, 2]
 
+- name: holders
+  about: Leaders that have been replaced still get renewals, and members have unequal election timeouts.
+  workloads: {holders: 24, registers: 1, leaderMoves: 1}
+  faults: {isolate: 4, mute: 9, deaf: 9, cutLink: 6, pause: 5, slowNetwork: 7, kill: 12, clockDrift: 5}
+  faultLength: [0.5, 6]
+
 - name: permissions
   about: An administrator grants and revokes a permission, while members are behind.
   workloads: {permissions: 6, registers: 3}

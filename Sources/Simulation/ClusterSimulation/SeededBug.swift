@@ -40,6 +40,7 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
         case .member(.serveBeforeState): ["strangers"]
         case .member(.reuseRemovedID): ["replacements"]
         case .member(.forgetRenewals), .member(.revokeAsFormerLeader): ["leases"]
+        case .member(.assumeEqualTimeouts): ["holders"]
         case .member(.extendAfterReadIndex): ["renewals"]
         case .member(.compactPastReader), .member(.installHalfSnapshot): ["interruptions"]
         case .member(.recordOlderSnapshotLast), .member(.installOneSnapshotOnly): ["snapshots"]

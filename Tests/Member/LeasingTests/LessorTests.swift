@@ -81,9 +81,12 @@ extension Instant {
         #expect(lessor.timeToLive(of: LeaseID(1), at: .at(100))?.left == .seconds(11))
         #expect(lessor.timeToLive(of: LeaseID(2), at: .at(100))?.left == .seconds(5))
         #expect(lessor.timeToLive(of: LeaseID(2), at: .at(100))?.granted == 10)
-        // The grace is the new leader's alone.
-        #expect(lessor.renew(LeaseID(1), at: .at(100)) == .renewed(10))
-        #expect(lessor.timeToLive(of: LeaseID(1), at: .at(100))?.left == .seconds(10))
+        // The former leader may acknowledge a later renewal until the grace is over. It knows no newer lease.
+        lessor.granted(lease(3, 10), at: .at(100))
+        for (id, time, left): (Int64, Double, Int) in [(1, 100, 11), (3, 100, 10), (1, 102, 10)] {
+            #expect(lessor.renew(LeaseID(id), at: .at(time)) == .renewed(10))
+            #expect(lessor.timeToLive(of: LeaseID(id), at: .at(time))?.left == .seconds(left))
+        }
         #expect(ended(&lessor, at: 105) == [2])
     }
 
@@ -189,6 +192,9 @@ extension Instant {
     @Test func withoutTheFeatureThereAreNone() {
         var lessor = primary([lease(1, 3600, remaining: 1000)])
         #expect(lessor.takeDue(at: .at(900)).checkpoints == [])
+        // The next leader would start from the checkpoint that a former one has made.
+        #expect(lessor.renew(LeaseID(1), at: .at(900)) == .checkpointed)
+        lessor.checkpointed(LeaseCheckpoint(id: LeaseID(1), remaining: 0), at: .at(900))
         #expect(lessor.renew(LeaseID(1), at: .at(900)) == .renewed(3600))
     }
 }

@@ -11,6 +11,8 @@ import Testing
             var record: LeaseRecord
             /// nil while nobody leads.
             var end: Double?
+            /// Until when a former leader may renew it.
+            var graceEnd: Double = 0
         }
 
         var leases: [Int64: Lease] = [:]
@@ -18,7 +20,9 @@ import Testing
 
         mutating func promote(at now: Double) {
             isPrimary = true
-            leases = leases.mapValues { Lease(record: $0.record, end: now + 1 + Self.left($0.record)) }
+            leases = leases.mapValues {
+                Lease(record: $0.record, end: now + 1 + Self.left($0.record), graceEnd: now + 1)
+            }
         }
 
         private static func left(_ record: LeaseRecord) -> Double {
@@ -55,11 +59,11 @@ import Testing
                 } else if let lease {
                     if (lease.end ?? 0) <= now {
                         #expect(renewal == .ended)
-                    } else if lease.record.remaining > 0, lessor.settings.checkpointInterval != nil {
+                    } else if lease.record.remaining > 0 {
                         #expect(renewal == .checkpointed)
                     } else {
                         #expect(renewal == .renewed(lease.record.timeToLive))
-                        model.leases[id]?.end = now + Double(lease.record.timeToLive)
+                        model.leases[id]?.end = max(now, lease.graceEnd) + Double(lease.record.timeToLive)
                     }
                 } else {
                     #expect(renewal == .notFound)

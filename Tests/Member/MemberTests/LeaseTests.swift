@@ -124,34 +124,128 @@ import Testing
 
     @Test(arguments: [false, true], [false, true])
     func aRenewalCountsFromItsArrival(isForwarded: Bool, hasCheckpoints: Bool) throws {
-        let cluster = try started { ($0.checkpointsLeases, $0.leaseCheckpointInterval) = (hasCheckpoints, .seconds(1)) }
+        let cluster = try started {
+            ($0.checkpointsLeases, $0.leaseCheckpointInterval) = (hasCheckpoints, .seconds(1))
+            $0.electionTimeout = .seconds(3)
+        }
         let leader = try #require(cluster.leader)
         let term = cluster[leader].core.term
         for (id, key): (Int64, String) in [(1, "renewed"), (2, "left")] {
-            try put(key, lease: try grant(id, 3, at: leader, cluster), at: leader, cluster)
+            try put(key, lease: try grant(id, 5, at: leader, cluster), at: leader, cluster)
         }
-        try pass(.milliseconds(2_400), cluster)
+        try pass(.milliseconds(1_400), cluster)
         cluster.paused = Set(0..<3).subtracting([leader])
+        try pass(.milliseconds(3_050), cluster)
         let renewal = LeaseRequest(.keepAlive, of: LeaseID(1), isForwarded: isForwarded)
         cluster[leader].post([ClientRequest(callID: 9, body: .lease(renewal))])
         try pass(.milliseconds(1_200), cluster)
         #expect(cluster[leader].responses[9] == nil, "only a quorum confirms it")
         cluster.paused = []
         try pass(.seconds(1), cluster)
-        #expect(try cluster[leader].responses[9].map { try LeaseResponse($0.get(), to: renewal) } == .alive(3))
+        #expect(try cluster[leader].responses[9].map { try LeaseResponse($0.get(), to: renewal) } == .alive(5))
         #expect(try keys(at: leader, cluster) == ["renewed"])
         #expect(cluster[leader].core.term == term)
     }
 
+    /// Whether the member answers a renewal in the iteration in which it arrives.
+    private func renewsAtOnce(_ id: Int64, at i: Int, _ cluster: SimulatedCluster, callID: UInt64) -> Bool {
+        cluster[i].post([ClientRequest(callID: callID, body: .lease(LeaseRequest(.keepAlive, of: LeaseID(id))))])
+        cluster[i].iterate()
+        return cluster[i].responses[callID] != nil
+    }
+
+    /// Makes the first member the leader, with these election timeouts in milliseconds.
+    private func started(timeouts: [Int]) throws -> SimulatedCluster {
+        var rest = timeouts[...]
+        let cluster = try started { $0.electionTimeout = .milliseconds(rest.popFirst() ?? 0) }
+        let leader = try #require(cluster.leader)
+        if leader != 0 { cluster[leader].post([ClientRequest(callID: 8, body: .moveLeader(to: cluster.id(0)))]) }
+        try #require(try cluster.run { $0.leader == 0 })
+        try pass(.milliseconds(300), cluster)
+        return cluster
+    }
+
+    /// A member with a shorter timeout gives a shorter grace, but never less than a second.
+    @Test(arguments: [
+        ([1_000, 1_000, 1_000], 1_000), ([5_000, 5_000, 5_000], 5_000), ([5_000, 5_000, 2_000], 2_000),
+        ([5_000, 500, 500], 1_000), ([500, 5_000, 5_000], 500),
+    ]) func aConfirmedLeaderRenewsAtOnce(timeouts: [Int], window: Int) throws {
+        let cluster = try started(timeouts: timeouts)
+        let id = try grant(5, 60, at: 0, cluster)
+        cluster.paused = [1, 2]
+        #expect(!renewsAtOnce(6, at: 0, cluster, callID: 20), "the grant of an unknown lease may be committed")
+        try pass(.milliseconds(window - 150), cluster)
+        #expect(renewsAtOnce(id, at: 0, cluster, callID: 21))
+        try pass(.milliseconds(150), cluster)
+        #expect(cluster[0].core.isLeader && !renewsAtOnce(id, at: 0, cluster, callID: 22))
+    }
+
+    /// Operators give a far member a long timeout, so that it does not lead.
+    @Test func aLongTimeoutOfAnotherMemberDelaysNoExpiry() throws {
+        let cluster = try started(timeouts: [1_000, 1_000, 6_000])
+        let id = try grant(5, 10, at: 0, cluster)
+        cluster.crash(0, .loseUnsynced)
+        try #require(try cluster.run { $0.leader == 1 })
+        #expect((9...11).contains(try timeToLive(id, at: 1, cluster).ttl))
+    }
+
+    @Test func aConfirmationCountsFromItsHeartbeat() throws {
+        let cluster = try started(timeouts: [2_000, 2_000, 2_000])
+        let id = try grant(5, 60, at: 0, cluster)
+        var delayed: [Transmission] = []
+        cluster.transport = { if $0.to == 0 { delayed.append($0) } else { try $0.arrive() } }
+        try pass(.milliseconds(200), cluster)
+        cluster.transport = { _ in }
+        try pass(.milliseconds(2_050), cluster)
+        try #require(!delayed.isEmpty)
+        for transmission in delayed { try transmission.arrive() }
+        cluster[0].iterate()
+        #expect(cluster[0].core.isLeader && !renewsAtOnce(id, at: 0, cluster, callID: 20))
+    }
+
+    /// The successor is elected at once, and the former leader does not learn of it.
+    @Test func aSuccessorCoversWhatItsPredecessorAcknowledges() throws {
+        let cluster = try started(timeouts: [3_000, 3_000, 3_000])
+        try put("k", lease: try grant(5, 5, at: 0, cluster), at: 0, cluster)
+        try pass(.milliseconds(200), cluster)
+        cluster.transport = { if $0.to != 0 { try $0.arrive() } }
+        cluster[0].post([ClientRequest(callID: 19, body: .moveLeader(to: cluster.id(1)))])
+        try #require(try cluster.run { $0[1].core.isLeader })
+        #expect(try renew(5, at: 1, cluster) == 5)
+        try pass(.milliseconds(2_500), cluster)
+        try #require(renewsAtOnce(5, at: 0, cluster, callID: 20))
+        try pass(.milliseconds(4_950), cluster)
+        #expect(try keys(at: 1, cluster) == ["k"])
+    }
+
+    @Test func aRenewalWaitsForACheckpointThatIsNotCommittedYet() throws {
+        let cluster = try started { ($0.checkpointsLeases, $0.leaseCheckpointInterval) = (true, .seconds(14)) }
+        let leader = try #require(cluster.leader)
+        let id = try grant(5, 20, at: leader, cluster)
+        try pass(.milliseconds(13_900), cluster)
+        cluster.stalled = Set(0..<3).subtracting([leader])
+        try pass(.milliseconds(700), cluster)
+        #expect(!renewsAtOnce(id, at: leader, cluster, callID: 20))
+        cluster.stalled = []
+        try #require(try cluster.run { $0[leader].responses[20] != nil })
+        _ = try #require(cluster[leader].responses[20]).get()
+        cluster.crash(leader, .loseUnsynced)
+        try #require(try cluster.run { $0.leader != nil })
+        #expect(try timeToLive(id, at: try #require(cluster.leader), cluster).ttl >= 19)
+    }
+
     /// Beyond their limit the event loops read no renewals, and the member refuses other requests.
     @Test func aBacklogCostsNoLease() throws {
-        let cluster = try started { $0.maxWaitingRequests = ClientLimits.renewalsPerLoop }
+        let cluster = try started {
+            ($0.maxWaitingRequests, $0.electionTimeout) = (ClientLimits.renewalsPerLoop, .seconds(3))
+        }
         let leader = try #require(cluster.leader)
         for (id, key): (Int64, String) in [(1, "early"), (2, "unread"), (3, "left")] {
-            try put(key, lease: try grant(id, 3, at: leader, cluster), at: leader, cluster)
+            try put(key, lease: try grant(id, 5, at: leader, cluster), at: leader, cluster)
         }
-        try pass(.milliseconds(2_400), cluster)
+        try pass(.milliseconds(1_400), cluster)
         cluster.paused = Set(0..<3).subtracting([leader])
+        try pass(.milliseconds(3_050), cluster)
         let body: ClientRequest.Body = .lease(LeaseRequest(.keepAlive, of: LeaseID(1)))
         let calls = (0...ClientLimits.renewalsPerLoop).map { ClientRequest(callID: 100 + UInt64($0), body: body) }
         cluster[leader].post(calls)
@@ -159,8 +253,8 @@ import Testing
         #expect(cluster[leader].responses.isEmpty, "none is refused")
         cluster.paused = []
         #expect(try cluster.run { $0[leader].responses.count == calls.count })
-        #expect(try renew(2, at: leader, cluster) == 3)
-        try pass(.seconds(2), cluster)
+        #expect(try renew(2, at: leader, cluster) == 5)
+        try pass(.seconds(4), cluster)
         #expect(try keys(at: leader, cluster) == ["early", "unread"])
     }
 

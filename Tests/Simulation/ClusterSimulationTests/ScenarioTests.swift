@@ -36,6 +36,7 @@ import Testing
         "runaway": ["runaway refused", "early compactions"],
         "leases": ["locks taken", "leases renewed"],
         "renewals": ["renewals answered late"],
+        "holders": ["renewals acknowledged", "promises checked"],
         "permissions": ["permitted puts", "refused puts"],
         "replacements": [
             "members added", "learners promoted", "members removed", "additions repeated", "crashInMembershipChange",
@@ -89,6 +90,14 @@ import Testing
         let scenario = try #require(Scenario.standard.first { $0.name == "renewals" })
         let violation = (1...5).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
         #expect("\(try #require(violation))".contains("a renewal counts from its arrival"))
+    }
+
+    @Test(.enabled(if: SeededBug.areAvailable, "debug builds only")) func aBrokenPromiseToAHolderIsFound() throws {
+        var options = SimulationRun.Options()
+        options.bug = .member(.assumeEqualTimeouts)
+        let scenario = try #require(Scenario.standard.first { $0.name == "holders" })
+        let violation = (1...20).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
+        #expect("\(try #require(violation))".contains("from an acknowledged renewal"))
     }
 
     /// A candidate that times out during its own sync needs more runs, for which `martlet-sim bugs` has the time.

@@ -124,6 +124,7 @@ extension Member {
 
     private func forget(_ peer: MemberID) {
         context.peers.forget(peer)
+        context.leaderLease.forget(peer)
         integrity.settleDivergence(with: peer, context)
         snapshots.forget(peer)
     }

@@ -30,6 +30,7 @@ struct PeerMessages {
         if message.type == .heartbeat { checkHeartbeat(to: message.to, context) }
         var message = message
         context.health.stamp(&message)
+        context.leaderLease.stamp(&message, context)
         context.outgoing.messages.append(message)
     }
 
@@ -102,6 +103,7 @@ struct PeerMessages {
         }
         var message = message
         if let readable { message.entries = readable }
+        context.leaderLease.receive(&message, context)
         do throws(StepError) {
             try context.node.step(message)
             context.health.received(message, in: context.node.term, at: context.now)

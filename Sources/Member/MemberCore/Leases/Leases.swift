@@ -35,9 +35,7 @@ struct Leases {
         let keepsTime = context.node.isLeader && context.hasAppliedOwnTerm
         guard keepsTime != lessor.isPrimary else { return }
         if keepsTime {
-            let isForgetful = context.configuration.has(.forgetRenewals)
-            lessor.promote(
-                context.applier.store.leaseRecords, at: isForgetful ? context.now + .seconds(-2) : context.now)
+            promote(context)
         } else {
             if context.configuration.has(.revokeAsFormerLeader) { return }
             lessor.demote()
@@ -48,8 +46,13 @@ struct Leases {
 
     /// The store has been replaced: the leader starts over with its leases.
     mutating func storeReplaced(_ context: MemberContext) {
-        if lessor.isPrimary { lessor.promote(context.applier.store.leaseRecords, at: context.now) }
+        if lessor.isPrimary { promote(context) }
         assert(lessor.isConsistent, "a lease of the new store would expire at a wrong time")
+    }
+
+    private mutating func promote(_ context: MemberContext) {
+        let grace = context.configuration.has(.forgetRenewals) ? .seconds(-1.5) : context.leaderLease.grace(context)
+        lessor.promote(context.applier.store.leaseRecords, at: context.now, grace: grace)
     }
 
     // MARK: Applied entries
@@ -87,9 +90,10 @@ struct Leases {
             "the lessor has a lease that the store lacks")
         assert(due.checkpoints.allSatisfy { !$0.isEmpty }, "an entry without a checkpoint")
         context.metrics.leases.expired += UInt64(due.ended.count)
-        context.proposeAsLeader(
+        let numbers = context.proposeAsLeader(
             due.ended.map { (.leaseRevoke, InternalRequestEncoder.leaseRevoke($0)) }
                 + due.checkpoints.map { (.leaseCheckpoint, InternalRequestEncoder.leaseCheckpoint($0)) })
+        if numbers != nil { for checkpoint in due.checkpoints.joined() { lessor.proposed(checkpoint) } }
     }
 
     // MARK: Requests
@@ -125,11 +129,19 @@ struct Leases {
         forward(waiter, context)
     }
 
-    /// Extends the lease of a renewal that has reached the leader. Only the answer waits for a read index: expiry does
-    /// not wait for one. A deposed leader does no harm by this, because it can revoke nothing anyway.
-    mutating func arrived(_ request: LeaseRequest, _ context: MemberContext) {
-        guard request.kind == .keepAlive, !context.configuration.has(.extendAfterReadIndex) else { return }
-        lessor.extend(request.lease, at: context.now)
+    /// Takes a request that has reached the leader. A known lease is renewed at once while the leader's own lease
+    /// lasts. Otherwise the lease is extended, and only the answer waits: a deposed leader can revoke nothing anyway.
+    /// - Returns: false if the request has to wait for a read index.
+    mutating func arrived(_ waiter: LeaseWaiter, _ context: MemberContext) -> Bool {
+        guard waiter.request.kind == .keepAlive, !context.configuration.has(.extendAfterReadIndex) else { return false }
+        let id = waiter.request.lease
+        // The grant of an unknown lease may be committed and not yet applied.
+        guard context.leaderLease.isValid(context), lessor.timeToLive(of: id, at: context.now) != nil else {
+            lessor.extend(id, at: context.now)
+            return false
+        }
+        renew(waiter, context)
+        return true
     }
 
     /// Answers a request after the read index that confirms leadership has been applied.
@@ -148,9 +160,11 @@ struct Leases {
         case .notFound: answer(waiter, .notFound, context)
         case .ended: renewalsOfExpired.append(waiter)
         case .checkpointed:
+            lessor.extend(id, at: context.now)
             let message = InternalRequestEncoder.leaseCheckpoint([LeaseCheckpoint(id: id, remaining: 0)])
+            // Raft takes no proposal during a transfer. The renewal then goes to whichever member leads next.
             guard let number = context.proposeAsLeader([(.leaseCheckpoint, message)])?.first else {
-                return context.responses.refuse(waiter.address, .timeout)
+                return forward(waiter, context)
             }
             context.proposals.awaitingApply.insert(
                 number, .renewal(waiter), since: context.now, deadline: waiter.deadline)

@@ -107,14 +107,9 @@ extension Member {
         case .leaseRevoke(let id):
             try propose(.leaseRevoke, InternalRequestEncoder.leaseRevoke(id), request, address, deadline)
         case .lease(let lease):
-            // The leader answers when it has confirmed that it leads, and has applied what was committed before.
-            if context.node.isLeader {
-                leases.arrived(lease, context)
-                return awaitReadIndex(request, address, deadline)
-            }
-            try leases.accept(
-                LeaseWaiter(request: lease, address: address, deadline: deadline, identity: request.identity),
-                context)
+            let waiter = LeaseWaiter(request: lease, address: address, deadline: deadline, identity: request.identity)
+            guard context.node.isLeader else { return try leases.accept(waiter, context) }
+            if !leases.arrived(waiter, context) { awaitReadIndex(request, address, deadline) }
         case .auth(.change(let kind, let message)):
             try context.checkAuthChange(kind, message)
             try propose(kind, message, request, address, deadline)

@@ -411,7 +411,7 @@ var targets: [Target] = [
             "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletRaftProto", "MartletBackend",
             "MartletIntegrity",
             "MartletMembership", "MartletMemberCore", "MartletMemberRuntime", "MartletPeerTransport", "MartletTLS",
-            "MartletEtcdProto", "LoggingTestSupport",
+            "MartletConnections", "MartletEtcdProto", "LoggingTestSupport",
             "TestSupport", nioCore, nioPosix, nioEmbedded, nioHTTP1, logging,
         ]),
     tests(

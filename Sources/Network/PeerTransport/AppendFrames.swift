@@ -43,7 +43,7 @@ package struct AppendFrameEncoder {
     package mutating func append(_ message: Message, to out: inout ByteBuffer) {
         if message.isLinkHeartbeat {
             out.writeInteger(AppendFrame.heartbeat)
-        } else if position.isContinued(by: message) {
+        } else if !message.carriesCalls, position.isContinued(by: message) {
             appendEntries(message, to: &out)
             position.index = position.index + message.entries.count
         } else {
@@ -127,7 +127,9 @@ package struct AppendFrameDecoder {
         guard buffer.readableBytes >= 9 + Int(count) else { return nil }
         buffer.moveReaderIndex(forwardBy: 9)
         let message = try Message(reading: Int(count), from: &buffer)
-        guard message.type == .append || message.isLinkHeartbeat else { throw .unexpectedType(message.type) }
+        guard message.type == .append || message.isLinkHeartbeat || message.carriesCalls else {
+            throw .unexpectedType(message.type)
+        }
         position = AppendPosition(after: message)
         // Far below the largest number, so that counting up cannot overflow.
         guard position.index < Self.indexLimit else { throw .indexOutOfRange(position.index) }

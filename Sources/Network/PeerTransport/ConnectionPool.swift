@@ -1,45 +1,166 @@
 internal import NIOCore
+internal import NIOHTTP1
 
-/// Connections for requests that come often and many at a time. Used on its event loop only.
+/// The connections on which clients' calls are forwarded to one peer over HTTP. Used on its event loop only.
+///
+/// One connection is opened with the streams and kept by probes. A request takes the first connection that is free, and
+/// never waits for a particular dial: a new connection counts only once it has answered a probe.
 final class ConnectionPool {
-    /// A burst opens as many connections as it needs; so many are kept. Those of all followers must leave room at the
-    /// leader's listener.
-    private static let idleLimit: Int = 64
-    /// Too short for a firewall to forget a connection, which would cost a renewal its whole timeout.
+    /// Further idle connections are closed before the peer does that, which could cost a request.
     private static let idleTime: TimeAmount = .seconds(3)
 
-    private var idle: [PersistentConnection] = []
+    private let core: TransportCore
+    private let urls: () -> [String]
+    private let stream: () -> PeerTarget?
+    /// Selects what is dialled: the stream's address, or one of the URLs. A failed dial moves it on.
+    private var attempt: Int = 0
+    /// The one that was used last is at the end.
+    private var idle: [Link] = []
+    private var busy: [ObjectIdentifier: Link] = [:]
+    /// Those of `busy` that have not answered their first probe.
+    private var opening: Int = 0
+    private var waiting: CircularBuffer<Waiting> = CircularBuffer(initialCapacity: 0)
     private var isClosed: Bool = false
 
-    /// - Parameter finish: called once, on the event loop.
-    func send(
-        _ request: PeerRequest, to url: String, through connector: PeerConnector,
-        finish: @escaping (Result<ReceivedResponse, any Error>) -> Void
-    ) {
-        // The peer has closed these, or they lead to a former leader.
-        while let last = idle.last, !last.isReady(for: url) { idle.removeLast().close() }
-        let connection: PersistentConnection = idle.popLast() ?? PersistentConnection(connector)
-        connection.send(request, to: url) { [weak self] result in
-            if case .failure = result {
-                // The others have likely met the same fate, and each would cost a retry.
-                self?.closeIdle()
-            } else if let self, !isClosed, idle.count < Self.idleLimit {
-                idle.append(connection)
-                connection.close(unlessUsedWithin: Self.idleTime)
-            } else {
-                connection.close()
-            }
-            finish(result)
-        }
+    private struct Link {
+        var connection: PersistentConnection
+        var url: String
+        /// Where the stream reached the peer when this connection was opened.
+        var streamAddress: SocketAddress?
+        var idleSince: NIODeadline = .distantPast
     }
 
-    /// Closes the idle connections, and the others when their requests end.
+    private struct Waiting {
+        var request: PeerRequest
+        var deadline: NIODeadline
+        var finish: (Result<ReceivedResponse, any Error>) -> Void
+    }
+
+    /// - Parameter stream: where a stream reaches the peer now, if one does.
+    init(_ core: TransportCore, urls: @escaping () -> [String], stream: @escaping () -> PeerTarget?) {
+        self.core = core
+        self.urls = urls
+        self.stream = stream
+    }
+
+    /// - Parameter finish: called once, on the event loop.
+    func send(_ request: PeerRequest, finish: @escaping (Result<ReceivedResponse, any Error>) -> Void) {
+        guard !isClosed else { return finish(.failure(PeerFailure.closed)) }
+        waiting.append(Waiting(request: request, deadline: core.eventLoop.now + request.timeout, finish: finish))
+        dispatch()
+    }
+
+    /// Probes or opens the kept connection, and closes those that a burst has left. To be called more often than the
+    /// peer closes idle connections, while it can be reached.
+    func keepOne() {
+        guard !isClosed else { return }
+        while let first = waiting.first, first.deadline <= core.eventLoop.now {
+            waiting.removeFirst().finish(.failure(PeerFailure.timeout))
+        }
+        if let link = takeIdle() {
+            let isInUse = core.eventLoop.now - link.idleSince < .seconds(1)
+            if isInUse { idle.append(link) } else { use(link, for: probe) { _ in } }
+        } else if busy.isEmpty {
+            open()
+        }
+        let stale = idle.prefix { core.eventLoop.now - $0.idleSince >= Self.idleTime }.count
+        for link in idle.prefix(stale) { link.connection.close() }
+        idle.removeFirst(stale)
+    }
+
+    /// Closes all connections. Their requests are dropped, and the waiting ones fail.
     func close() {
         isClosed = true
         closeIdle()
+        for link in busy.values { link.connection.close() }
+        busy = [:]
+        failWaiting(PeerFailure.closed)
     }
 
     private func closeIdle() {
-        while let connection = idle.popLast() { connection.close() }
+        while let link = idle.popLast() { link.connection.close() }
     }
+
+    private var probe: PeerRequest { PeerRequest(method: .GET, path: "/raft/probing", timeout: core.requestTimeout) }
+
+    private func dispatch() {
+        while !waiting.isEmpty, let link = takeIdle() {
+            let next = waiting.removeFirst()
+            use(link, for: next.request, next.finish)
+        }
+        while opening < min(waiting.count, PeerLimits.forwardingDials), busy.count < PeerLimits.connections {
+            let before = opening
+            open()
+            // The dial has failed at once, and so would the next.
+            if opening <= before { return }
+        }
+    }
+
+    private func takeIdle() -> Link? {
+        while let link = idle.popLast() {
+            // When the peer has moved, another cluster may have got its address, and would not know our leases.
+            let hasMoved = stream()?.address.map { $0 != link.streamAddress } ?? false
+            if !hasMoved, link.connection.isReady(for: link.url) { return link }
+            link.connection.close()
+        }
+        return nil
+    }
+
+    private func open() {
+        let (stream, urls, used) = (stream(), urls(), attempt)
+        var targets = urls.map { PeerTarget(url: $0) }
+        if let stream, urls.contains(stream.url) { targets.insert(stream, at: 0) }
+        let target = targets.isEmpty ? PeerTarget(url: "") : targets[used % targets.count]
+        var connector = core.connector
+        connector.knownAddress = target.address
+        opening += 1
+        let link = Link(connection: PersistentConnection(connector), url: target.url, streamAddress: stream?.address)
+        use(link, for: probe, isFirst: true) { [self] result in
+            opening -= 1
+            if case .failure = result, attempt == used { attempt += 1 }
+        }
+    }
+
+    private func use(
+        _ link: Link, for request: PeerRequest, isFirst: Bool = false,
+        _ finish: @escaping (Result<ReceivedResponse, any Error>) -> Void
+    ) {
+        busy[ObjectIdentifier(link.connection)] = link
+        link.connection.send(request, to: link.url) { [self] result in
+            busy[ObjectIdentifier(link.connection)] = nil
+            switch result {
+            case .success:
+                // A proxy that keeps no connection would have the pool probe for ever.
+                if !link.connection.isReady(for: link.url), let next = waiting.popFirst() {
+                    use(link, for: next.request, next.finish)
+                } else {
+                    var link = link
+                    link.idleSince = core.eventLoop.now
+                    idle.append(link)
+                }
+                finish(result)
+                dispatch()
+            case .failure(let error):
+                // The others have likely met the same fate, and each would cost a timeout.
+                if case PeerFailure.timeout = error, request.method == .POST { closeIdle() }
+                finish(result)
+                // After a failed dial the next one waits for the next request.
+                if !isFirst { dispatch() }
+                if busy.isEmpty { failWaiting(error) }
+            }
+        }
+    }
+
+    private func failWaiting(_ error: any Error) {
+        let failed = waiting
+        waiting.removeAll()
+        for each in failed { each.finish(.failure(error)) }
+    }
+}
+
+/// Where to dial a peer.
+struct PeerTarget {
+    var url: String
+    /// The address at which a stream reaches that URL now; nil if its name has to be looked up.
+    var address: SocketAddress?
 }

@@ -39,7 +39,7 @@ extension PeerEndpoints {
 
 extension TransportCore {
     /// Sends the leader a request about a lease, by etcd's route.
-    func forward(_ forwarded: ForwardedLeaseRequest) {
+    func forwardOverHTTP(_ forwarded: ForwardedLeaseRequest) {
         guard let leader = peer(forwarded.leader) else { return retry([forwarded]) }
         leader.leaseRequests.append(forwarded)
         sendWaiting(of: forwarded.client, to: leader)
@@ -47,10 +47,12 @@ extension TransportCore {
 
     private func sendWaiting(of client: ClientKey?, to leader: Peer) {
         while !isStopped, let next = leader.leaseRequests.next(of: client, at: now()) {
-            post(next.request.message, to: next.request.path, at: leader.id) { [weak self] result in
+            post(next.request.message, to: next.request.path, at: leader) { [weak self] result in
                 guard let self else { return }
                 leader.leaseRequests.finish(client)
-                if let answer = LeaseResponse(result, to: next.request) {
+                if case .success(let response) = result,
+                    let answer = LeaseResponse(status: response.status, body: response.body, to: next.request)
+                {
                     report(.leasesAnswered([(next.number, answer)]))
                 } else {
                     // The member may know of another leader by now.
@@ -65,18 +67,14 @@ extension TransportCore {
     func retry(_ requests: [ForwardedLeaseRequest]) { report(.leasesAnswered(requests.map { ($0.number, nil) })) }
 
     func post(
-        _ message: [UInt8], to path: String, at leader: MemberID,
+        _ message: [UInt8], to path: String, at leader: Peer,
         finish: @escaping (Result<ReceivedResponse, any Error>) -> Void
     ) {
-        let peer = peer(leader)
         // The keys of a lease may fill the largest message that a client takes.
         let post = PeerRequest(
             method: .POST, path: path, headers: ["Content-Type": "application/protobuf"], body: message,
             timeout: requestTimeout, responseLimit: Int(Int32.max))
-        leaseConnections.send(post, to: peer?.urls.current ?? "", through: connector) { result in
-            if case .failure = result { peer?.urls.moveOn() }
-            finish(result)
-        }
+        leader.connections.send(post, finish: finish)
     }
 }
 
@@ -110,15 +108,13 @@ extension LeaseRequest {
 
 extension LeaseResponse {
     /// nil when the request must be repeated: the member does not lead, or could not be reached.
-    init?(_ result: Result<ReceivedResponse, any Error>, to request: LeaseRequest) {
-        guard case .success(let response) = result else { return nil }
-        switch response.status {
+    init?(status: Int, body: [UInt8], to request: LeaseRequest) {
+        switch status {
         case 200:
             do throws(WireError) {
-                self = try LeaseResponse(
-                    request.kind == .keepAlive ? response.body : Self.opened(response.body), to: request)
+                self = try LeaseResponse(request.kind == .keepAlive ? body : Self.opened(body), to: request)
             } catch { return nil }
-        case 404 where response.body.starts(with: Array("lease not found".utf8)): self = .notFound
+        case 404 where body.starts(with: "lease not found".utf8): self = .notFound
         default: return nil
         }
     }

@@ -31,6 +31,13 @@ final class MemberClient {
         submit(.lease(request), deadline: core.now() + Self.leaseTimeout, finish)
     }
 
+    /// Submits lease requests together.
+    /// - Parameter finish: called once for each, on the event loop, with its position.
+    func send(_ requests: [LeaseRequest], finish: @escaping (Int, Result<[UInt8], EtcdError>) -> Void) {
+        let deadline = core.now() + Self.leaseTimeout
+        submit(requests.enumerated().map { index, lease in request(.lease(lease), deadline) { finish(index, $0) } })
+    }
+
     /// Submits renewals together, so that they share a read index.
     /// - Parameter finish: called once, on the event loop, with the member's first responses. A renewal that waits for
     ///   an entry, such as its lease's revocation, has nil, and does not delay the others.

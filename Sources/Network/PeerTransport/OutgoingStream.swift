@@ -8,6 +8,8 @@ internal import RaftCore
 /// empty unless the socket is full.
 final class OutgoingStream {
     let kind: StreamKind
+    /// Whether the reader takes ``CallFrame``s.
+    let takesCalls: Bool
     private let channel: any Channel
     private let bodyEncoder: ChunkedBodyEncoder
     private var encoder: Encoder
@@ -26,8 +28,9 @@ final class OutgoingStream {
     /// - Parameters:
     ///   - channel: a response's head has been written to it.
     ///   - bodyEncoder: the channel's.
-    init(_ kind: StreamKind, channel: any Channel, bodyEncoder: ChunkedBodyEncoder) {
+    init(_ kind: StreamKind, takesCalls: Bool, channel: any Channel, bodyEncoder: ChunkedBodyEncoder) {
         self.kind = kind
+        self.takesCalls = takesCalls
         self.channel = channel
         self.bodyEncoder = bodyEncoder
         encoder =

@@ -36,12 +36,22 @@ final class Peer {
     var snapshots: [SnapshotSender] = []
     var leaseRequests: LeaseRequestQueue = LeaseRequestQueue()
     var renewalBatches: Int = 0
+    let tunnel: CallTunnel
+    /// For forwarded calls that the tunnel does not carry.
+    private(set) lazy var connections: ConnectionPool = ConnectionPool(
+        core, urls: { [weak self] in self?.urls.urls ?? [] },
+        stream: { [weak self] in self?.readers.lazy.compactMap(\.target).first })
+
+    /// Whether forwarded calls go through the tunnel.
+    var takesCalls: Bool { appendStream?.takesCalls ?? false }
+    var postsMessages: Bool { messageStream == nil }
 
     init(_ id: MemberID, urls: [String], core: TransportCore, record: PeerMetrics) {
         self.id = id
         self.core = core
         self.urls = PeerURLs(urls)
         self.record = record
+        tunnel = CallTunnel(core, to: id)
         pipeline = PostPipeline(core, to: id, urls: PeerURLs(urls))
         standbyConnections = StandbyConnections(core, urls: PeerURLs(urls))
     }
@@ -75,6 +85,8 @@ final class Peer {
         for stream in [appendStream, messageStream] { stream?.close() }
         pipeline.stop()
         standbyConnections.close()
+        connections.close()
+        tunnel.retryAll()
         for sender in snapshots { sender.cancel() }
         core.logger.info("stopped remote peer", metadata: ["remote-peer-id": "\(id)"])
     }
@@ -91,6 +103,7 @@ final class Peer {
             if replace(messageStream) { core.unreachable(id) }
             messageStream = stream
         }
+        tunnel.retryAll()
         succeeded()
         core.logger.info(
             "established TCP streaming connection with remote peer",
@@ -125,6 +138,7 @@ final class Peer {
         retire(stream)
         if appendStream === stream { appendStream = nil }
         if messageStream === stream { messageStream = nil }
+        tunnel.retryAll()
         if lostMessages { core.unreachable(id) }
         core.logger.warning(
             "lost TCP streaming connection with remote peer",
@@ -148,6 +162,8 @@ final class Peer {
             if message.type == .timeoutNow { standbyConnections.post(message) }
         }
     }
+
+    func queue(amongAppends message: Message) { appends.append(message) }
 
     /// Sends the batch: one write for each stream.
     func flush() {
@@ -175,6 +191,9 @@ final class Peer {
 
     // MARK: Activity
 
+    /// Whether a stream from or to the peer is open. A failed dial does not end the others.
+    var hasStream: Bool { appendStream != nil || messageStream != nil || readers.contains(where: \.isAttached) }
+
     func succeeded() {
         refusedURLs = []
         hasReportedEnd = false
@@ -194,9 +213,7 @@ final class Peer {
     /// refuse new connections while the old ones work.
     func refused(at url: String) {
         refusedURLs.insert(url)
-        guard !hasReportedEnd, urls.urls.allSatisfy(refusedURLs.contains), appendStream == nil, messageStream == nil,
-            !readers.contains(where: \.isAttached)
-        else { return }
+        guard !hasReportedEnd, urls.urls.allSatisfy(refusedURLs.contains), !hasStream else { return }
         hasReportedEnd = true
         core.report(.ended(id))
     }

@@ -30,6 +30,8 @@ struct PeerConnector: Sendable {
     let tls: ClientTLS?
     /// The local address of connections over TCP; nil: the system chooses.
     let source: SocketAddress?
+    /// Dialled in place of the URL's host, which is then not looked up. Not used with a forward proxy.
+    var knownAddress: SocketAddress?
 
     /// - Parameters:
     ///   - silence: a connection that receives nothing for so long is closed; nil for no limit.
@@ -68,11 +70,23 @@ struct PeerConnector: Sendable {
         let future: EventLoopFuture<any Channel> =
             switch address {
             case .tcp(let host, let port), .tls(let host, let port):
-                (source.map { bootstrap.bind(to: $0) } ?? bootstrap)
-                    .dial(host, port: port, on: eventLoop, for: address.isSecure ? .https : nil, prepare: prepare)
+                if let knownAddress, !address.needsProxy {
+                    (source.map { bootstrap.bind(to: $0) } ?? bootstrap).channelInitializer(prepare)
+                        .connect(to: knownAddress)
+                } else {
+                    (source.map { bootstrap.bind(to: $0) } ?? bootstrap)
+                        .dial(host, port: port, on: eventLoop, for: address.isSecure ? .https : nil, prepare: prepare)
+                }
             case .unix(let path): bootstrap.channelInitializer(prepare).connect(unixDomainSocketPath: path)
             }
         future.whenComplete { done.value($0) }
+    }
+}
+
+extension PeerAddress {
+    fileprivate var needsProxy: Bool {
+        guard case .tls(let host, let port) = self, let proxy = ForwardProxy.ofProcess else { return false }
+        return (try? proxy.carries(.https, to: host, port: port)) ?? true
     }
 }
 

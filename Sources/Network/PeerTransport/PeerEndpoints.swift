@@ -128,7 +128,7 @@ final class PeerEndpoints {
     }
 
     /// Promotes a learner for a client of another member. Only the leader does.
-    private func promote(_ text: String, _ respond: @escaping (PeerResponse) -> Void) {
+    func promote(_ text: String, _ respond: @escaping (PeerResponse) -> Void) {
         let clusterID = core.identity.clusterID
         let respond = { (response: PeerResponse) in
             var response = response
@@ -230,10 +230,9 @@ final class PeerEndpoints {
 
 /// The leader's response to a forwarded promotion.
 enum PromotionResponse {
-    static func error(of result: Result<ReceivedResponse, any Error>) -> EtcdError? {
-        guard case .success(let response) = result else { return .timeout }
-        let text = String(decoding: response.body, as: UTF8.self)
-        switch response.status {
+    static func error(status: Int, body: [UInt8]) -> EtcdError? {
+        let text = String(decoding: body, as: UTF8.self)
+        switch status {
         case 200: return nil
         case 404: return .memberNotFound
         case 408: return .timeout

@@ -54,6 +54,8 @@ enum PeerHeader {
     static let checksums = "X-Martlet-Effects"
     /// Martlet's own: a member's state beside its hash.
     static let state = "X-Martlet-State"
+    /// Martlet's own: the reader of a stream takes ``CallFrame``s.
+    static let calls: String = "X-Martlet-Calls"
 }
 
 /// Why a peer's request is not served, with etcd's status and text.

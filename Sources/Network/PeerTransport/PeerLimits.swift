@@ -40,6 +40,12 @@ package enum PeerLimits {
     package static let leaseRequests: Int = connections / 8
     /// Batches of renewals under way to a leader. Each takes a connection, for as long as the leader hangs.
     static let renewalBatches: Int = connections / 16
+    /// Connections for forwarded calls that are being opened to one peer at the same time.
+    static let forwardingDials: Int = 64
+    /// The longest answer to a forwarded call that travels among raft's messages; a longer one is fetched over HTTP.
+    package static let callAnswerBytes: Int = 1 << 10
+    /// Bytes of forwarded calls and answers at which a message is sent, and the next one begins.
+    static let callMessageBytes: Int = 16 << 10
     /// Renewals that a follower forwards in one request.
     static let renewalsPerRequest: Int = 512
     /// Databases that are sent at the same time to members that request them; each keeps pages of the file in use.
@@ -48,8 +54,8 @@ package enum PeerLimits {
     static let divergenceReports = 16
     /// Senders that get responses although they are not members yet.
     package static let remotes = 64
-    /// Connections from peers; a member needs two streams, a pipeline, two standby connections and a snapshot from
-    /// each.
+    /// Connections from peers; a member needs two streams, a pipeline, two standby connections, one for forwarded
+    /// calls and a snapshot from each.
     package static let connections = 1024
     /// Batches of the member's work that may wait for the event loop.
     static let queuedWork = 65_536
@@ -71,6 +77,8 @@ package enum PeerLimits {
     static let probeTimeout = TimeAmount.milliseconds(3900)
     /// A clock difference above this causes a warning.
     static let clockDifference = Duration.seconds(1)
+    /// A connection is closed when no request has followed its last response for so long, as in etcd.
+    static let idleTimeout: TimeAmount = .seconds(5)
     /// Timeout for receiving a complete request.
     static let requestTimeout = TimeAmount.minutes(5)
 }

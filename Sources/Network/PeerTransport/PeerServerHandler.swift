@@ -22,6 +22,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     private var state = State.idle
     /// Whether the peer may send more requests over this connection.
     private var keepsAlive = true
+    /// The requests that have begun on this connection.
+    private var requests: UInt64 = 0
 
     private enum State {
         case idle
@@ -49,7 +51,10 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch unwrapInboundIn(data) {
         case .head(let head):
+            requests += 1
+            core.idleConnections.isBusy(context.channel)
             do throws(PeerRefusal) { try begin(head, context) } catch { refuse(error, context) }
+            if case .request = state { core.idleConnections.awaitsRequest(context.channel) }
         case .body(var body): received(&body, context)
         case .end: ended(context)
         }
@@ -116,7 +121,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
             throw error
         }
         switch route {
-        case .stream(let kind, let from): try attach(kind, from, introduction, context)
+        case .stream(let kind, let from):
+            try attach(kind, from, introduction, takesCalls: head.headers.first(name: PeerHeader.calls) == "1", context)
         case .database: try beginDatabase(introduction)
         case .snapshot:
             core.remember(introduction)
@@ -128,7 +134,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     private func attach(
-        _ kind: StreamKind, _ from: MemberID, _ introduction: PeerIntroduction, _ context: ChannelHandlerContext
+        _ kind: StreamKind, _ from: MemberID, _ introduction: PeerIntroduction, takesCalls: Bool,
+        _ context: ChannelHandlerContext
     ) throws(PeerRefusal) {
         if core.removedMembers.contains(from) { throw .removedMember }
         guard let peer = core.peer(from) else {
@@ -145,7 +152,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         ])
         let head = HTTPResponseHead(version: .http1_1, status: .ok, headers: headers)
         context.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)
-        let stream = OutgoingStream(kind, channel: context.channel, bodyEncoder: bodyEncoder)
+        let stream = OutgoingStream(kind, takesCalls: takesCalls, channel: context.channel, bodyEncoder: bodyEncoder)
         state = .stream(stream, peer)
         peer.attach(stream)
     }
@@ -219,6 +226,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
             }
         case .request(let route, let head, let body):
             state = .idle
+            core.idleConnections.isBusy(context.channel)
             let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
             endpoints.serve(route, head, body: body) { [weak self] in self?.respond($0, bound.value) }
         }
@@ -276,11 +284,11 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         if !response.body.isEmpty {
             context.write(wrapOutboundOut(.body(.byteBuffer(ByteBuffer(bytes: response.body)))), promise: nil)
         }
-        let done = closes ? context.eventLoop.makePromise(of: Void.self) : nil
-        if let done {
-            let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
-            done.futureResult.whenComplete { _ in bound.value.close(promise: nil) }
+        let (channel, request) = (context.channel, requests)
+        context.writeAndFlush(wrapOutboundOut(.end(nil))).assumeIsolated().whenComplete { [weak self] _ in
+            if closes { return channel.close(promise: nil) }
+            // The next request may have begun meanwhile.
+            if let self, requests == request { core.idleConnections.answered(channel) }
         }
-        context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: done)
     }
 }

@@ -83,11 +83,6 @@ final class PersistentConnection {
         channel?.close(promise: nil)
     }
 
-    func close(unlessUsedWithin time: TimeAmount) {
-        precondition(!isBusy)
-        deadline = connector.eventLoop.assumeIsolated().scheduleTask(in: time) { self.close() }
-    }
-
     private func connect(to address: PeerAddress) {
         let connection = SingleConnection(to: address, of: self)
         self.connection = connection

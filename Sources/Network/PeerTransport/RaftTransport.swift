@@ -172,8 +172,10 @@ package final class RaftTransport: PeerNetwork {
             },
             accepted: { [self] channel in
                 guard let core = boxed.value, !core.isStopped else { throw PeerFailure.closed }
+                let divide = divider.withLock { $0 }
+                core.idleConnections.accepted(channel, servesGRPC: divide != nil)
                 try tls?.install(on: channel)
-                if let divide = divider.withLock({ $0 }) {
+                if let divide {
                     try divide(channel) { channel in
                         guard let core = boxed.value else { throw PeerFailure.closed }
                         try Self.installHTTP1(on: channel, core, servesDatabase: servesDatabase)

@@ -3,9 +3,9 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import NIOCore
 
-// Renewals that reach a follower together go to a Martlet leader in one request. By etcd's route each takes a
-// connection of its own, and an HTTP exchange that costs several times as much as the renewal. Format:
-// docs/formats/peer.md, "Leases".
+// Renewals that reach a follower together go in one request to a Martlet leader that has no ``CallTunnel``. By etcd's
+// route each takes a connection of its own, and an HTTP exchange that costs several times as much as the renewal.
+// Format: docs/formats/peer.md, "Leases".
 
 /// What the response to a batch has in place of a lease's TTL.
 private enum RenewalOutcome: Int64 {
@@ -36,8 +36,14 @@ extension PeerEndpoints {
 extension TransportCore {
     /// Sends the lease requests at the end of the event loop's iteration. None waits for a batch to fill.
     func forward(_ requests: [ForwardedLeaseRequest]) {
-        if leaseRequests.isEmpty, !requests.isEmpty { eventLoop.assumeIsolated().execute { self.sendLeaseRequests() } }
-        leaseRequests += requests
+        for request in requests {
+            if let leader = peer(request.leader), leader.takesCalls {
+                leader.tunnel.send(request)
+                continue
+            }
+            if leaseRequests.isEmpty { eventLoop.assumeIsolated().execute { self.sendLeaseRequests() } }
+            leaseRequests.append(request)
+        }
     }
 
     private func sendLeaseRequests() {
@@ -48,7 +54,7 @@ extension TransportCore {
         var batch: [ForwardedLeaseRequest] = []
         for next in requests {
             guard !isEtcd, next.leader == leader, next.request.kind == .keepAlive else {
-                forward(next)
+                forwardOverHTTP(next)
                 continue
             }
             batch.append(next)
@@ -59,13 +65,13 @@ extension TransportCore {
 
     private func renew(_ batch: [ForwardedLeaseRequest], at leader: MemberID) {
         guard let peer = peer(leader), peer.renewalBatches < PeerLimits.renewalBatches else {
-            for next in batch { forward(next) }
+            for next in batch { forwardOverHTTP(next) }
             return
         }
         peer.renewalBatches += 1
         var message: [UInt8] = []
         for next in batch { Wire.appendVarintField(1, UInt64(bitPattern: next.request.lease.rawValue), to: &message) }
-        post(message, to: "/martlet/renewals", at: leader) { [weak self] result in
+        post(message, to: "/martlet/renewals", at: peer) { [weak self] result in
             peer.renewalBatches -= 1
             guard let self, !isStopped else { return }
             guard case .success(let response) = result else { return retry(batch) }
@@ -73,7 +79,7 @@ extension TransportCore {
                 values.count == batch.count
             else {
                 // etcd and Martlet 0.3.0 lack the route, and a proxy between the members may not pass it.
-                for next in batch { forward(next) }
+                for next in batch { forwardOverHTTP(next) }
                 return
             }
             var answers: [(number: UInt64, answer: LeaseResponse?)] = []

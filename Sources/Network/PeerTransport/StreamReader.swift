@@ -27,6 +27,9 @@ final class StreamReader {
 
     var isAttached: Bool { dial.isAttached }
 
+    /// Where the stream reaches the peer; nil while it is not attached.
+    var target: PeerTarget? { isAttached ? connection?.target : nil }
+
     func start() { perform(dial.start()) }
 
     func stop() { perform(dial.stop()) }
@@ -50,7 +53,7 @@ final class StreamReader {
         guard let address = PeerAddress(url: url) else {
             return lost(attempt, PeerFailure.noAddress(url))
         }
-        let connection = Connection(attempt, self, host: address.host)
+        let connection = Connection(attempt, self, url: url, host: address.host)
         self.connection = connection
         core.connector.connect(
             to: address, receiver: connection, silence: PeerLimits.streamSilence,
@@ -70,6 +73,7 @@ final class StreamReader {
         connection = nil
         if wasAttached {
             core.logger.warning("lost TCP streaming connection with remote peer", metadata: fields(error: error))
+            if kind == .message { peer.tunnel.retryAll() }
         }
         peer.failed(
             "failed to \(wasAttached ? "read" : "dial") stream \(kind.rawValue): \(NetworkErrorText.text(error))")
@@ -97,6 +101,7 @@ final class StreamReader {
         dial.accepted(attempt)
         core.logger.info("established TCP streaming connection with remote peer", metadata: fields())
         peer?.succeeded()
+        if kind == .message { peer?.connections.keepOne() }
         return true
     }
 
@@ -122,6 +127,7 @@ final class StreamReader {
     private final class Connection: ResponseReceiver {
         private let attempt: Int
         private let reader: StreamReader
+        private let url: String
         private let host: String
         private var channel: (any Channel)?
         private weak var bodyDecoder: ChunkedBodyDecoder?
@@ -143,7 +149,10 @@ final class StreamReader {
         /// A buffer that has grown beyond this is freed when it has been read.
         private static let retainedBytes = 1 << 20
 
-        init(_ attempt: Int, _ reader: StreamReader, host: String) {
+        var target: PeerTarget { PeerTarget(url: url, address: channel?.remoteAddress) }
+
+        init(_ attempt: Int, _ reader: StreamReader, url: String, host: String) {
+            self.url = url
             self.attempt = attempt
             self.reader = reader
             self.host = host
@@ -167,6 +176,7 @@ final class StreamReader {
             let identity = reader.core.identity
             var headers = identity.headers(host: host)
             headers.add(name: PeerHeader.to, value: reader.record.value.id.description)
+            headers.add(name: PeerHeader.calls, value: "1")
             let head = HTTPRequestHead(
                 version: .http1_1, method: .GET, uri: "/raft/stream/\(reader.kind.rawValue)/\(identity.localID)",
                 headers: headers)

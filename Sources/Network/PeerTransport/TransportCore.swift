@@ -2,6 +2,7 @@ internal import Base
 internal import Logging
 internal import MartletBackend
 internal import MartletConnections
+internal import MartletEtcdProto
 internal import MartletIntegrity
 internal import MartletMemberCore
 internal import NIOCore
@@ -41,7 +42,7 @@ final class TransportCore {
     private let unknownSenders = PeerMetrics(.none)
     private var databaseSyncs = NetworkStatistics().databaseSyncs
     private(set) var probes: PeerProbes?
-    let leaseConnections = ConnectionPool()
+    let idleConnections: IdleConnections
     /// Those of this iteration of the event loop, which are not sent yet.
     var leaseRequests: [ForwardedLeaseRequest] = []
     private(set) lazy var survey: PeerSurvey = PeerSurvey(self)
@@ -60,6 +61,7 @@ final class TransportCore {
         self.eventLoop = eventLoop
         self.logger = logger
         clock = settings.clock
+        idleConnections = IdleConnections(limit: settings.connectionLimit.maximum, eventLoop: eventLoop)
         storage = SnapshotStorage(
             disk: settings.disk, clock: settings.clock, directory: settings.snapshotDirectory,
             check: settings.checkDatabase)
@@ -105,7 +107,7 @@ final class TransportCore {
         isStopped = true
         probes?.stop()
         probes = nil
-        leaseConnections.close()
+        idleConnections.stop()
         survey.close()
         for peer in peers { peer.stop() }
         peers = []
@@ -247,6 +249,7 @@ final class TransportCore {
             return
         }
         guard !removedMembers.contains(message.from) else { return }
+        if message.carriesCalls { return receiveCalls(message) }
         received.append(message)
         if received.count >= PeerLimits.messagesPerBatch { return deliver() }
         guard !deliversSoon else { return }
@@ -256,6 +259,12 @@ final class TransportCore {
             bound.value.deliversSoon = false
             bound.value.deliver()
         }
+    }
+
+    private func receiveCalls(_ message: Message) {
+        guard let peer = peer(message.from) else { return }
+        guard let frames = CallFrame.decode(message.context) else { return peer.metrics.receiveFailures += 1 }
+        peer.tunnel.receive(frames)
     }
 
     /// Receives a snapshot whose database is durable. Earlier messages are passed to the member first.
@@ -316,12 +325,21 @@ final class TransportCore {
 
     /// Sends the leader a request to promote a learner.
     private func forward(_ promotion: ForwardedPromotion) {
-        let url = peer(promotion.leader)?.urls.current ?? ""
-        SinglePeerRequest.send(
-            .POST, "/members/promote/\(promotion.learner.rawValue)", to: url, through: connector,
-            timeout: requestTimeout
-        ) { [weak self] result in
-            self?.report(.promoted(number: promotion.number, PromotionResponse.error(of: result)))
+        guard let leader = peer(promotion.leader) else {
+            report(.promoted(number: promotion.number, .timeout))
+            return
+        }
+        if leader.takesCalls { return leader.tunnel.send(promotion) }
+        var request = PeerRequest(
+            method: .POST, path: "/members/promote/\(promotion.learner.rawValue)", timeout: requestTimeout)
+        if let token = promotion.token { request.headers.add(name: "Authorization", value: token) }
+        leader.connections.send(request) { [weak self] result in
+            let error: EtcdError? =
+                switch result {
+                case .success(let response): PromotionResponse.error(status: response.status, body: response.body)
+                case .failure: .timeout
+                }
+            self?.report(.promoted(number: promotion.number, error))
         }
     }
 

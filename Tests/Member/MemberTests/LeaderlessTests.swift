@@ -214,10 +214,13 @@ import Testing
         #expect(try cluster.run(upTo: .seconds(4)) { !$0.promotionsForwarded.isEmpty || $0[i].responses[1] != nil })
         if let promotion = cluster.promotionsForwarded.first {
             #expect(promotion.learner == learner && promotion.leader == cluster.id(other))
+            // It is asked again if it could not be reached.
+            cluster[i].receive(.promoted(number: promotion.number, .timeout))
+            #expect(try cluster.run(upTo: .seconds(1)) { $0.promotionsForwarded == [promotion, promotion] })
             cluster[i].receive(.promoted(number: promotion.number, .memberNotFound))
             try cluster.step()
         }
-        #expect(cluster.promotionsForwarded.count == (cluster[i].core.isLeader ? 0 : 1))
+        #expect(cluster.promotionsForwarded.count == (cluster[i].core.isLeader ? 0 : 2))
         #expect(throws: EtcdError.memberNotFound) { try cluster[i].takeResponse(1)?.get() }
     }
 

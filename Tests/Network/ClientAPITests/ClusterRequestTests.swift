@@ -34,7 +34,7 @@ import Testing
             #"memberUpdate(1a, peerURLs: ["http://b:1", "http://a:1"])"#
         ),
         (.memberRemove, [0x08, 0x1A], "memberRemove(1a)"),
-        (.memberPromote, [0x08, 0x1A], "memberPromote(1a, forwarded: false)"),
+        (.memberPromote, [0x08, 0x1A], "memberPromote(1a, forwarded: false, token: nil)"),
         (.moveLeader, [0x08, 0x1A], "moveLeader(to: 1a)"),
         (.hashKV, [0x08, 7], "hashKV([8, 7])"),
         // An unknown field.

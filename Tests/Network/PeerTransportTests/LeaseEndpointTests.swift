@@ -39,9 +39,7 @@ import Testing
     }
 
     @Test func renewalsShareAConnection() async throws {
-        let (a, b) = (try await TestPeer(1), try await TestPeer(2))
-        a.know(b)
-        b.know(a)
+        let (a, b) = try await pair()
         // Closed connections stay in the kernel's table for a minute.
         func connections() throws -> Int { try Self.sockets(matching: ":%04X ", b.port) }
         let before = try connections()
@@ -58,9 +56,7 @@ import Testing
     }
 
     @Test func aBurstLeavesNoConnectionsAtTheLeader() async throws {
-        let (a, b) = (try await TestPeer(1), try await TestPeer(2))
-        a.know(b)
-        b.know(a)
+        let (a, b) = try await pair()
         let (port, before) = (b.port, try Self.sockets(matching: ":%04X ", b.port))
         var work = PeerWork()
         work.leaseRequests = (1...500).map {
@@ -76,10 +72,12 @@ import Testing
         await b.stop()
     }
 
-    @Test func theLeaderIsAsked() async throws {
-        let (a, b) = (try await TestPeer(1), try await TestPeer(2))
-        a.know(b)
-        b.know(a)
+    @Test(arguments: [false, true]) func theLeaderIsAsked(throughTunnel: Bool) async throws {
+        let (a, b) = try await pair()
+        if throughTunnel {
+            b.know(a)
+            #expect(await a.streams(to: b))
+        }
         func question(_ number: UInt64, _ kind: LeaseRequest.Kind, _ lease: Int64, of leader: UInt64 = 2)
             -> ForwardedLeaseRequest
         {
@@ -113,9 +111,15 @@ import Testing
         return follower.host.leaseAnswers
     }
 
+    /// The leader opens no stream, so the follower has no tunnel, as with etcd.
     private func pair() async throws -> (TestPeer, TestPeer) {
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
-        #expect(await TestPeer.meet(a, b))
+        a.know(b)
+        // The leader accepts the follower's streams, and dials a port on which nobody listens.
+        var work = PeerWork()
+        work.changes = [.add(a.id, peerURLs: ["http://127.0.0.1:\(LoopbackPorts.next())"])]
+        b.transport.send(work)
+        #expect(await b.streams(to: a))
         return (a, b)
     }
 
@@ -167,11 +171,17 @@ import Testing
     private static let alive = RoguePeer.Reaction.answer(
         Array("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n".utf8) + [0x10, 56, 0x18, 5], hangsUp: false)
 
+    @Sendable private static func olderMartlet(_ line: String) -> RoguePeer.Reaction {
+        if line.contains("/leases") { return alive }
+        let probed = Array("HTTP/1.1 200 OK\r\nX-Martlet-Effects: 1\r\nContent-Length: 0\r\n\r\n".utf8)
+        return line.contains("/raft/probing") ? .answer(probed, hangsUp: false) : .silence
+    }
+
     @Test func aLeaderWithoutBatchesIsAskedAsEtcdAsks() async throws {
         let missing = Array("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".utf8)
         let leader = try await RoguePeer { line in
             if line.contains("/martlet/renewals") { return .answer(missing, hangsUp: false) }
-            return line.contains("/leases") ? Self.alive : .silence
+            return Self.olderMartlet(line)
         }
         let follower = try await follower(of: leader)
         follower.transport.send(renewal(1))
@@ -182,7 +192,7 @@ import Testing
     }
 
     @Test func hangingBatchesAreBounded() async throws {
-        let leader = try await RoguePeer { $0.contains("/leases") ? Self.alive : .silence }
+        let leader = try await RoguePeer(Self.olderMartlet)
         let follower = try await follower(of: leader)
         for number in 1...100 as ClosedRange<UInt64> {
             follower.transport.send(renewal(number))

@@ -16,6 +16,7 @@ final class RoguePeer {
 
     private final class Requests: Sendable {
         let lines = Mutex<[String]>([])
+        let text = Mutex("")
     }
 
     /// - Parameter reaction: to a request, by its first line.
@@ -37,6 +38,9 @@ final class RoguePeer {
     /// How many requests there were with `text` in their first line.
     func count(_ text: String) -> Int { requests.lines.withLock { $0.count { $0.contains(text) } } }
 
+    /// All that it has received.
+    var text: String { requests.text.withLock { $0 } }
+
     private final class Handler: ChannelInboundHandler {
         typealias InboundIn = ByteBuffer
         typealias OutboundOut = ByteBuffer
@@ -49,7 +53,9 @@ final class RoguePeer {
         }
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-            let lines = String(buffer: unwrapInboundIn(data)).split(separator: "\r\n")
+            let text = String(buffer: unwrapInboundIn(data))
+            requests.text.withLock { $0 += text }
+            let lines = text.split(separator: "\r\n")
             for line in lines where line.hasSuffix(" HTTP/1.1") {
                 let line = String(line)
                 requests.lines.withLock { $0.append(line) }

@@ -4,6 +4,7 @@ import Glibc
 import Logging
 import LoggingTestSupport
 import MartletBackend
+import MartletConnections
 import MartletEtcdProto
 import MartletIntegrity
 import MartletMemberCore
@@ -25,6 +26,7 @@ final class FakeHost: PeerHost {
     private let reports = Mutex<[PeerReport]>([])
     private let takes = Mutex(true)
     let submissions = Atomic(0)
+    static let longKey = [UInt8](repeating: 107, count: 100_000)
     let members: [MemberStatistics.Member]
 
     init(members: [MemberStatistics.Member] = []) { self.members = members }
@@ -48,7 +50,7 @@ final class FakeHost: PeerHost {
         var batch = ResponseBatch()
         for request in requests {
             switch request.body {
-            case .memberPromote(let id, _):
+            case .memberPromote(let id, _, _):
                 let error: EtcdError? = id == MemberID(7) ? nil : .memberNotFound
                 batch.responses.append(.init(callID: request.callID, range: 0..<0, error: error))
             // Its revocation takes longer than the renewals beside it.
@@ -68,12 +70,12 @@ final class FakeHost: PeerHost {
         return true
     }
 
-    /// Knows leases 56 and 57, does not lead when asked for 55, and is too slow for 58.
+    /// Knows leases 56 and 57, and 60 with a long key; does not lead when asked for 55, and is too slow for 58.
     private func answer(_ question: LeaseRequest, _ callID: UInt64, _ batch: inout ResponseBatch) {
         let error: EtcdError? =
             switch question.lease.rawValue {
             case 55: .notPrimaryLessor
-            case 56, 57: nil
+            case 56, 57, 60: nil
             case 58: .timeout
             default: .leaseNotFound
             }
@@ -82,6 +84,7 @@ final class FakeHost: PeerHost {
             batch.bytes +=
                 question.kind == .keepAlive
                 ? [0x10, 56, 0x18, 5] : [0x0a, 0, 0x10, 57, 0x18, 4, 0x20, 5, 0x2a, 1, 107]
+            if question.lease == LeaseID(60) { Wire.appendBytesField(5, Self.longKey, to: &batch.bytes) }
         }
         batch.responses.append(.init(callID: callID, range: start..<batch.bytes.count, error: error))
     }
@@ -144,7 +147,8 @@ final class TestPeer {
         _ id: UInt64, clusterID: ClusterID = TestPeer.clusterID, version: String = "3.7.1",
         snapshotBytesPerSecond: UInt64 = 0, clock: any Clock = LinuxClock(), security: TLSSettings? = nil,
         dialling: ClientTLS? = nil, source: SocketAddress? = nil, servesDatabaseInsecurely: Bool = false,
-        snapshotSilence: Duration = patience, checkDatabase: @escaping DatabaseCheck = { _, _ in }
+        snapshotSilence: Duration = patience, connections: Int = PeerLimits.connections,
+        checkDatabase: @escaping DatabaseCheck = { _, _ in }
     ) async throws {
         scheme = security == nil ? "http" : "https"
         self.id = MemberID(id)
@@ -167,6 +171,7 @@ final class TestPeer {
             source: source,
             servesDatabaseInsecurely: servesDatabaseInsecurely)
         settings.snapshotSilence = snapshotSilence
+        settings.connectionLimit = ConnectionLimit(maximum: connections)
         transport = RaftTransport(settings, eventLoop: Self.group.next(), logger: logger)
         let identity = PeerIdentity(
             localID: self.id, clusterID: clusterID, peerURLs: ["\(scheme)://127.0.0.1:\(port)"],
@@ -280,6 +285,18 @@ final class RawSocket {
     func isClosed() -> Bool {
         var byte: UInt8 = 0
         return recv(descriptor, &byte, 1, 0) == 0
+    }
+
+    /// Whether these bytes arrive within `patience`.
+    func receives(_ wanted: [UInt8]) -> Bool {
+        var (bytes, chunk) = ([UInt8](), [UInt8](repeating: 0, count: 4096))
+        let end = ContinuousClock.now + patience
+        while bytes.firstRange(of: wanted) == nil {
+            let count = recv(descriptor, &chunk, chunk.count, 0)
+            if count <= 0 || ContinuousClock.now > end { return false }
+            bytes += chunk[..<count]
+        }
+        return true
     }
 
     /// The text that arrives until a response is whole, the other side closes, or it is silent for `patience`.

@@ -1,5 +1,6 @@
 internal import Base
 internal import MartletApply
+internal import MartletAuth
 internal import MartletBackend
 internal import MartletEtcdProto
 internal import MartletMembership
@@ -20,9 +21,11 @@ struct Reconfiguration {
     /// The change that was taken from `waiting` last. Raft drops a change that is proposed before it is applied.
     private var proposed: UInt64?
     /// Promotions to forward to the leader; their numbers are those of `forwarded`.
-    private var promotions: [(number: UInt64, learner: MemberID)] = []
+    private var promotions: [UInt64] = []
+    /// Promotions that have not reached a leader. As in etcd they are forwarded again, with the next tick.
+    private var failedPromotions: [UInt64] = []
     /// Clients whose promotions the leader decides on, by number.
-    private var forwarded: [UInt64: (address: RequestToken, deadline: Instant)] = [:]
+    private var forwarded: [UInt64: (address: RequestToken, deadline: Instant, learner: MemberID, token: String?)] = [:]
     /// This member is no longer part of the cluster.
     private(set) var isRemoved = false
 
@@ -50,9 +53,13 @@ struct Reconfiguration {
             try propose(
                 ConfChange(type: .updateNode, nodeID: id, context: Array(json.utf8)), .changed, address, deadline,
                 context)
-        case .memberPromote(let id, let forwarded):
-            do throws(EtcdError) { try promote(id, forwarded: forwarded, address, deadline, context) } catch {
-                if context.node.isLeader { countRefusedPromotion(error, context) }
+        case .memberPromote(let id, let isForwarded, let token):
+            guard context.node.isLeader else {
+                guard !isForwarded else { throw .notLeader }
+                return forwardPromotion(of: id, token: token, address, deadline, context)
+            }
+            do throws(EtcdError) { try promote(id, address, deadline, context) } catch {
+                countRefusedPromotion(error, context)
                 throw error
             }
         default: preconditionFailure("\(body) changes no membership")
@@ -76,19 +83,20 @@ struct Reconfiguration {
         try propose(change, .added(id), address, deadline, context)
     }
 
+    /// Only the leader tracks the learner's progress.
+    private mutating func forwardPromotion(
+        of id: MemberID, token: String?, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
+    ) {
+        let number = context.ids.next()
+        assert(forwarded[number] == nil, "the client of promotion \(number) would get no response")
+        // Only a token that this member has verified goes into a header.
+        forwarded[number] = (address, deadline, id, context.applier.auth.isEnabled ? token : nil)
+        promotions.append(number)
+    }
+
     private mutating func promote(
-        _ id: MemberID, forwarded isForwarded: Bool, _ address: RequestToken, _ deadline: Instant,
-        _ context: MemberContext
+        _ id: MemberID, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
-        guard context.node.isLeader else {
-            guard !isForwarded else { throw .notLeader }
-            // Only the leader tracks the learner's progress.
-            let number = context.ids.next()
-            assert(forwarded[number] == nil, "the client of promotion \(number) would get no response")
-            forwarded[number] = (address, deadline)
-            promotions.append((number, id))
-            return
-        }
         guard let member = context.applier.cluster[id] else { throw .memberNotFound }
         guard member.isLearner else { throw .memberNotLearner }
         let progress = context.node.status.progress
@@ -216,15 +224,15 @@ struct Reconfiguration {
     private mutating func submitPromotions(_ context: MemberContext) {
         let promotions = promotions
         self.promotions = []
-        for (number, learner) in promotions {
-            guard let (address, deadline) = forwarded[number] else { continue }
+        for number in promotions {
+            guard let (address, deadline, learner, token) = forwarded[number] else { continue }
             guard context.node.isLeader else {
                 context.outgoing.promotions.append(
-                    ForwardedPromotion(number: number, learner: learner, leader: context.node.leader))
+                    ForwardedPromotion(number: number, learner: learner, leader: context.node.leader, token: token))
                 continue
             }
             forwarded[number] = nil
-            do throws(EtcdError) { try promote(learner, forwarded: false, address, deadline, context) } catch {
+            do throws(EtcdError) { try promote(learner, address, deadline, context) } catch {
                 countRefusedPromotion(error, context)
                 context.responses.refuse(address, error)
             }
@@ -262,22 +270,23 @@ struct Reconfiguration {
     /// Ends what has expired. O(waiting).
     mutating func expire(_ context: MemberContext) {
         waiting.removeAll { !context.proposals.awaitingApply.contains($0.id) }
+        defer { promotions += exchange(&failedPromotions, with: []).filter { forwarded[$0] != nil } }
         guard forwarded.values.contains(where: { $0.deadline <= context.now }) else { return }
-        let unsent = Set(promotions.map(\.number))
+        let unsent = Set(context.hasLeader ? [] : promotions)
         for number in forwarded.keys.sorted() {
-            guard let (address, deadline) = forwarded[number], deadline <= context.now else { continue }
+            guard let (address, deadline, _, _) = forwarded[number], deadline <= context.now else { continue }
             forwarded[number] = nil
             context.responses.refuse(address, unsent.contains(number) ? .noLeader : .timeout)
         }
-        promotions.removeAll { forwarded[$0.number] == nil }
+        promotions.removeAll { forwarded[$0] == nil }
         checkInvariants()
     }
 
     private func checkInvariants() {
-        assert(promotions.allSatisfy { forwarded[$0.number] != nil }, "a promotion would be forwarded for no client")
+        assert(promotions.allSatisfy { forwarded[$0] != nil }, "a promotion would be forwarded for no client")
         assert(waiting.allSatisfy { $0.id != proposed }, "a change would be proposed twice")
         assert(Set(waitingIDs).count == waiting.count, "a change waits twice")
-        assert(Set(promotions.map(\.number)).count == promotions.count, "a promotion would be forwarded twice")
+        assert(Set(promotions).count == promotions.count, "a promotion would be forwarded twice")
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
@@ -413,8 +422,11 @@ struct Reconfiguration {
 
     /// The leader has decided on a forwarded promotion.
     mutating func forwardedAnswer(_ number: UInt64, _ error: EtcdError?, _ context: MemberContext) {
-        assert(promotions.allSatisfy { $0.number != number }, "promotion \(number) has not been forwarded yet")
-        guard let (address, _) = forwarded.removeValue(forKey: number) else { return }
+        assert(!promotions.contains(number), "promotion \(number) has not been forwarded yet")
+        if let error, error == .timeout || error == .notLeader || error.code == .unknown {
+            return failedPromotions.append(number)
+        }
+        guard let (address, _, _, _) = forwarded.removeValue(forKey: number) else { return }
         if let error { return context.responses.refuse(address, error) }
         respond(.changed, to: address, context)
     }

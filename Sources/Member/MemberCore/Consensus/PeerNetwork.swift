@@ -54,12 +54,15 @@ public struct ForwardedPromotion: Sendable, Equatable {
     public var number: UInt64
     public var learner: MemberID
     public var leader: MemberID
+    /// The client's token, if it has sent one.
+    public var token: String?
 
-    public init(number: UInt64, learner: MemberID, leader: MemberID) {
+    public init(number: UInt64, learner: MemberID, leader: MemberID, token: String? = nil) {
         assert(leader != .none, "only a leader knows whether \(learner) has caught up")
         self.number = number
         self.learner = learner
         self.leader = leader
+        self.token = token
     }
 }
 

@@ -47,7 +47,8 @@ public struct ClientRequest: Sendable {
         case memberUpdate(MemberID, peerURLs: [String])
         /// - forwarded: another member sends it. Only the leader can tell whether the learner is ready, and it is not
         ///   forwarded again.
-        case memberPromote(MemberID, forwarded: Bool)
+        /// - token: the client's, as it was sent. An etcd that leads checks it again.
+        case memberPromote(MemberID, forwarded: Bool, token: String? = nil)
         case moveLeader(to: MemberID)
         /// `DowngradeRequest`, encoded.
         case downgrade([UInt8])

@@ -215,7 +215,7 @@ extension CallService {
                 try serveHealth(call, method, on: connection)
                 return
             }
-            let body = try requestBody(method, call.message)
+            let body = try requestBody(method, call.message, call.metadata)
             var handed = Call(
                 connection: connection, stream: call.stream, method: method, requestBytes: requestBytes,
                 start: start, deadline: call.deadline)
@@ -315,7 +315,9 @@ extension CallService {
     }
 
     /// The validated request to the member.
-    func requestBody(_ method: Method, _ message: [UInt8]) throws(EtcdError) -> ClientRequest.Body {
+    func requestBody(
+        _ method: Method, _ message: [UInt8], _ metadata: CallMetadata? = nil
+    ) throws(EtcdError) -> ClientRequest.Body {
         readsMany = false
         do {
             switch method {
@@ -359,7 +361,7 @@ extension CallService {
             case .memberList, .memberAdd, .memberUpdate, .memberRemove, .memberPromote, .moveLeader, .hash, .hashKV,
                 .snapshot, .defragment, .status, .downgrade:
                 readsMany = method == .hashKV
-                return try clusterRequest(method, message)
+                return try clusterRequest(method, message, token: metadata?.token ?? metadata?.authorization)
             case .leaseGrant, .leaseRevoke, .leaseTimeToLive, .leaseLeases: return try leaseRequest(method, message)
             case .authEnable, .authDisable, .authStatus, .userGet, .userList, .userDelete, .userGrantRole,
                 .userRevokeRole, .roleAdd, .roleGet, .roleList, .roleDelete, .roleGrantPermission,

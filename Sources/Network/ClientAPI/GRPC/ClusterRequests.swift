@@ -5,7 +5,7 @@ internal import MartletMemberCore
 extension CallService {
     /// The request to the member for a unary call of `etcdserverpb.Cluster`, or of `etcdserverpb.Maintenance` except
     /// for alarms.
-    func clusterRequest(_ method: Method, _ message: [UInt8]) throws -> ClientRequest.Body {
+    func clusterRequest(_ method: Method, _ message: [UInt8], token: String?) throws -> ClientRequest.Body {
         let request = try WireMessage(message)
         switch method {
         case .memberList: return .memberList(linearizable: try request.bool(1))
@@ -19,7 +19,7 @@ extension CallService {
             let id = MemberID(try request.unsigned(1))
             return .memberUpdate(id, peerURLs: try peerURLs(request.contents(2), of: message))
         case .memberRemove: return .memberRemove(MemberID(try request.unsigned(1)))
-        case .memberPromote: return .memberPromote(MemberID(try request.unsigned(1)), forwarded: false)
+        case .memberPromote: return .memberPromote(MemberID(try request.unsigned(1)), forwarded: false, token: token)
         case .moveLeader: return .moveLeader(to: MemberID(try request.unsigned(1)))
         case .hash: return .hash
         case .hashKV:

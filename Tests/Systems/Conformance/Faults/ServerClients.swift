@@ -196,7 +196,7 @@ extension ClientRequest.Body {
                 "/etcdserverpb.Cluster/MemberAdd",
                 Etcdserverpb_MemberAddRequest.encoded { ($0.peerUrls, $0.isLearner) = (urls, isLearner) }
             )
-        case .memberPromote(let id, _):
+        case .memberPromote(let id, _, _):
             ("/etcdserverpb.Cluster/MemberPromote", Etcdserverpb_MemberPromoteRequest.encoded { $0.id = id.rawValue })
         case .memberRemove(let id):
             ("/etcdserverpb.Cluster/MemberRemove", Etcdserverpb_MemberRemoveRequest.encoded { $0.id = id.rawValue })

@@ -1,0 +1,163 @@
+internal import Base
+internal import MartletEtcdProto
+internal import MartletMemberCore
+internal import NIOCore
+internal import RaftCore
+
+/// Forwarded calls to and from one Martlet. They travel on raft's streams, so they need no connection of their own.
+/// Each takes the stream that is nearly empty in its direction: calls the append stream, since the other one carries a
+/// follower's proposals, and answers the general stream. Used on its event loop only.
+final class CallTunnel {
+    /// The leader answers a lease request within a second. One that has no answer a second later counts as lost.
+    private static let answerTimeout: TimeAmount = .seconds(2)
+    /// Answers gather for this time while each message takes a post, so that they do not crowd out raft's.
+    private static let postInterval: TimeAmount = .milliseconds(100)
+    /// The status of an answer that is too long for the tunnel.
+    private static let tooLarge: UInt16 = 413
+
+    private unowned let core: TransportCore
+    private let peer: MemberID
+    /// The frames that are not sent yet.
+    private var calls: [UInt8] = []
+    private var answers: [UInt8] = []
+    private var isFlushDue: Bool = false
+    /// Lease requests without an answer, by number. The member bounds them.
+    private var awaited: [UInt64: (request: ForwardedLeaseRequest, due: NIODeadline)] = [:]
+    /// The numbers of promotions without an answer.
+    private var promotions: Set<UInt64> = []
+    private var timer: Scheduled<Void>?
+
+    init(_ core: TransportCore, to peer: MemberID) {
+        self.core = core
+        self.peer = peer
+    }
+
+    // MARK: The follower
+
+    func send(_ forwarded: ForwardedLeaseRequest) {
+        awaited[forwarded.number] = (forwarded, core.eventLoop.now + Self.answerTimeout)
+        let lease = UInt64(bitPattern: forwarded.request.lease.rawValue)
+        queue(CallFrame(CallFrame.Kind(forwarded.request.kind), number: forwarded.number, .call(lease)))
+        if timer == nil { scheduleExpiry() }
+    }
+
+    func send(_ promotion: ForwardedPromotion) {
+        promotions.insert(promotion.number)
+        queue(CallFrame(.promotion, number: promotion.number, .call(promotion.learner.rawValue)))
+    }
+
+    /// A stream has ended, perhaps with calls or answers in it: the member sends its requests again.
+    func retryAll() {
+        retry(dueBy: .distantFuture)
+        for number in exchange(&promotions, with: []) { core.report(.promoted(number: number, .timeout)) }
+    }
+
+    private func retry(dueBy time: NIODeadline) {
+        let lost = awaited.values.filter { $0.due <= time }.map(\.request)
+        for request in lost { awaited[request.number] = nil }
+        if !lost.isEmpty { core.retry(lost) }
+    }
+
+    private func scheduleExpiry() {
+        timer = core.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(500)) { [weak self] in
+            guard let self else { return }
+            timer = nil
+            retry(dueBy: core.eventLoop.now)
+            if !awaited.isEmpty { scheduleExpiry() }
+        }
+    }
+
+    /// - Returns: what to report about a lease request, if anything.
+    private func answered(
+        _ frame: CallFrame, status: UInt16, body: [UInt8]
+    ) -> (number: UInt64, answer: LeaseResponse?)? {
+        guard let kind = frame.kind.leaseKind else {
+            guard promotions.remove(frame.number) != nil else { return nil }
+            core.report(.promoted(number: frame.number, PromotionResponse.error(status: Int(status), body: body)))
+            return nil
+        }
+        let request = awaited.removeValue(forKey: frame.number)?.request
+        if status == Self.tooLarge, let request {
+            core.forwardOverHTTP(request)
+            return nil
+        }
+        let answer = LeaseResponse(status: Int(status), body: body, to: LeaseRequest(kind, of: .none))
+        // A late answer still counts, or none would over a slow link. A late refusal has been reported as a loss.
+        return answer == nil && request == nil ? nil : (frame.number, answer)
+    }
+
+    // MARK: Both
+
+    func receive(_ frames: [CallFrame]) {
+        var calls: [(frame: CallFrame, request: LeaseRequest)] = []
+        var answers: [(number: UInt64, answer: LeaseResponse?)] = []
+        for frame in frames {
+            switch (frame.content, frame.kind.leaseKind) {
+            case (.answer(let status, let body), _):
+                if let answer = answered(frame, status: status, body: body) { answers.append(answer) }
+            case (.call(let id), let kind?):
+                calls.append((frame, LeaseRequest(kind, of: LeaseID(Int64(bitPattern: id)), isForwarded: true)))
+            case (.call(let id), nil):
+                core.endpoints.promote(String(id)) { [weak self] in
+                    // The follower does not read the list of members.
+                    self?.answer(frame, status: $0.status, body: $0.status == 200 ? [] : $0.body)
+                }
+            }
+        }
+        if !answers.isEmpty { core.report(.leasesAnswered(answers)) }
+        guard !calls.isEmpty else { return }
+        core.endpoints.memberClient.send(calls.map(\.request)) { [weak self, calls] index, result in
+            let response = PeerEndpoints.response(to: calls[index].request, result)
+            self?.answer(calls[index].frame, status: response.status, body: response.body)
+        }
+    }
+
+    private func answer(_ call: CallFrame, status: Int, body: [UInt8]) {
+        let fits = body.count <= PeerLimits.callAnswerBytes
+        let content = CallFrame.Content.answer(status: fits ? UInt16(status) : Self.tooLarge, body: fits ? body : [])
+        queue(CallFrame(call.kind, number: call.number, content))
+    }
+
+    private func queue(_ frame: CallFrame) {
+        if case .call = frame.content { frame.append(to: &calls) } else { frame.append(to: &answers) }
+        if calls.count + answers.count >= PeerLimits.callMessageBytes { return flush() }
+        guard !exchange(&isFlushDue, with: true) else { return }
+        let flush: () -> Void = { [weak self] in
+            self?.isFlushDue = false
+            self?.flush()
+        }
+        if !answers.isEmpty, core.peer(peer)?.postsMessages == true {
+            core.eventLoop.assumeIsolated().scheduleTask(in: Self.postInterval, flush)
+        } else {
+            core.eventLoop.assumeIsolated().execute(flush)
+        }
+    }
+
+    private func flush() {
+        let (calls, answers) = (exchange(&calls, with: []), exchange(&answers, with: []))
+        guard let peer = core.peer(peer) else { return }
+        let local = core.identity.localID
+        if !calls.isEmpty { peer.queue(amongAppends: Message(callFrames: calls, from: local, to: peer.id)) }
+        if !answers.isEmpty { peer.queue(Message(callFrames: answers, from: local, to: peer.id)) }
+        peer.flush()
+    }
+}
+
+extension CallFrame.Kind {
+    fileprivate init(_ kind: LeaseRequest.Kind) {
+        self =
+            switch kind {
+            case .keepAlive: .renewal
+            case .timeToLive(let keys): keys ? .timeToLiveWithKeys : .timeToLive
+            }
+    }
+
+    fileprivate var leaseKind: LeaseRequest.Kind? {
+        switch self {
+        case .renewal: .keepAlive
+        case .timeToLive: .timeToLive(keys: false)
+        case .timeToLiveWithKeys: .timeToLive(keys: true)
+        case .promotion: nil
+        }
+    }
+}

@@ -48,7 +48,10 @@ package struct TLSSettings: Sendable, Equatable {
                 "ClientKeyFile and ClientCertFile must both be present or both absent: "
                     + "key: \(clientKeyFile), cert: \(clientCertificateFile)]")
         }
-        if !allowedCommonNames.isEmpty && !allowedHostNames.isEmpty {
+        // As in etcd, only with a certificate: a template may set both to nothing for a member without TLS.
+        if !allowedCommonNames.isEmpty && !allowedHostNames.isEmpty
+            && (!isEmpty || allowedCommonNames + allowedHostNames != ["", ""])
+        {
             throw TLSSetupError(
                 "AllowedCN and AllowedHostname are mutually exclusive "
                     + "(cn=\"\(allowedCommonNames.joined(separator: ","))\", "

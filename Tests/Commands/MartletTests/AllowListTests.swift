@@ -25,8 +25,7 @@ import martlet
             flag: "client-cert-allowed-hostname", list: \.clientSecurity.allowedHostnames, emptyFlag: [""],
             emptySequence: []),
         Row(flag: "host-whitelist", list: \.hostWhitelist, emptyFlag: [""], emptyText: ["*"], unset: ["*"]),
-        Row(flag: "cors", list: \.corsOrigins, emptyText: ["*"], unset: ["*"]),
-        Row(flag: "cipher-suites", list: \.cipherSuites, emptySequence: []),
+        Row(flag: "cors", list: \.corsOrigins, emptyFlag: [""], emptyText: ["*"], unset: ["*"]),
     ]
 
     private func read(
@@ -58,6 +57,11 @@ import martlet
         #expect(byFile("''") == row.emptyText)
         #expect(byFile("[]") == row.emptySequence)
         #expect(byFile("['']") == row.emptyFlag)
+    }
+
+    @Test func aTemplateWithoutTLSStarts() {
+        let found = read(["--peer-cert-allowed-cn=", "--peer-cert-allowed-hostname=", "--cipher-suites="])
+        #expect(found?.configuration.cipherSuites == [])
     }
 
     /// No text allows everything, and a blank beside a name allows nothing more.

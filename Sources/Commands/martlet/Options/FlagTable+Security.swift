@@ -107,8 +107,8 @@ extension FlagTable {
             "self-signed-cert-validity", "1", \.selfSignedCertificateYears,
             "Validity of the certificates of --auto-tls and --peer-auto-tls, in years."),
         .list(
-            "cipher-suites", "", \.cipherSuites, kind: .allowList,
-            "TLS 1.2 cipher suites, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256; unset for the defaults."),
+            "cipher-suites", "", \.cipherSuites,
+            "TLS 1.2 cipher suites, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256; empty for the defaults."),
         .text("tls-min-version", "TLS1.2", \.tlsMinimumVersion, "Minimum TLS version: TLS1.2 or TLS1.3."),
         .text("tls-max-version", "", \.tlsMaximumVersion, "Maximum TLS version; empty for the newest."),
     ]

@@ -40,7 +40,7 @@ struct ProxyFlags {
         ("auto-tls", .bool, "false", "Makes a certificate for clients."),
         ("self-signed-cert-validity", .unsigned32, "1", "Its validity in years."),
         ("data-dir", .text, "default.proxy", "Where that certificate is kept."),
-        ("listen-cipher-suites", .allowList, "", "For clients."),
+        ("listen-cipher-suites", .list, "", "For clients."),
         ("tls-min-version", .text, "TLS1.2", "For clients."),
         ("tls-max-version", .text, "", "For clients."),
         ("max-send-bytes", .unsigned32, "2097152", "The largest request."),
@@ -84,7 +84,7 @@ struct ProxyFlags {
                 else {
                     throw ValueError("flag needs an argument: \(word)")
                 }
-                guard var value = try? row.kind.parseOrUnset(text) else {
+                guard var value = try? row.kind.parse(text) else {
                     throw ValueError("invalid argument \"\(text)\" for --\(row.name)")
                 }
                 if case .list(let earlier) = values[row.name], case .list(let more) = value {
@@ -101,7 +101,7 @@ struct ProxyFlags {
             throw ValueError("unknown command \(operands); there is: start")
         }
         if operands.isEmpty { wantsHelp = true }
-        for row in rows where values[row.name] == nil { values[row.name] = try row.kind.parseOrUnset(row.defaultText) }
+        for row in rows where values[row.name] == nil { values[row.name] = try row.kind.parse(row.defaultText) }
     }
 
     func text(_ name: String) -> String { if case .text(let text) = values[name] { text } else { "" } }

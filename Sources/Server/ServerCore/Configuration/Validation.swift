@@ -33,10 +33,6 @@ extension ServerConfiguration {
 
     /// The checks that do not read files.
     private func validateSecurity() throws(ValueError) {
-        if corsOrigins.map(\.trimmingWhitespace) == [""] {
-            throw ValueError("--cors is empty; name the allowed origins, or * for all")
-        }
-        if cipherSuites == [""] { throw ValueError("--cipher-suites is empty; remove it for the default suites") }
         do throws(TLSSetupError) {
             try clientTLS.validate()
             try peerTLS.validate()

@@ -68,8 +68,9 @@ private struct FoundAddresses: Resolver, Sendable {
     func cancelQueries() {}
 
     private func addresses(port: Int, ofFirstFamily: Bool) -> EventLoopFuture<[SocketAddress]> {
-        all.flatMapThrowing { texts in
-            let found: [SocketAddress] = try texts.map { try SocketAddress(ipAddress: $0, port: port) }
+        all.map { texts in
+            // A line of the hosts file may name a zone that this machine lacks.
+            let found: [SocketAddress] = texts.compactMap { try? SocketAddress(ipAddress: $0, port: port) }
             return found.filter { ($0.protocol == found[0].protocol) == ofFirstFamily }
         }
     }

@@ -55,6 +55,13 @@ import Testing
         #expect(error?.connectionErrors.map(\.target.ipAddress) == found)
     }
 
+    @Test func anAddressWithAnUnknownZoneLeavesTheOthers() async throws {
+        let addresses = SharedLookups<[String]> { _ in .success(["fe80::1%missing0", "127.0.0.1"]) }
+        try await withPort { port in
+            try await connect(NameService(addresses: addresses, names: addresses), "a.test", port).get().close()
+        }
+    }
+
     @Test func theSystemIsAsked() async throws {
         try await withPort { port in
             try await connect(.system, "localhost", port).get().close()

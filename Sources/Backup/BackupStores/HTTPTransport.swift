@@ -34,6 +34,8 @@ package final class HTTPTransport: Sendable {
         init(for request: HTTPClient.Request, _ options: HTTPClient.Configuration, tls: ClientTLS?) throws {
             var options: HTTPClient.Configuration = options
             let (host, port): (String, Int) = (request.host.filter { !"[]".contains($0) }, request.port)
+            // Now, since a connection that waited for the files would pass bytes without TLS to the HTTP decoder.
+            try tls?.ready(on: MultiThreadedEventLoopGroup.singleton.next()).wait()
             // The library sends no request on a connection before this has succeeded.
             options.http1_1ConnectionDebugInitializer = { HTTPTransport.prepare($0, to: host, tls: tls) }
             if tls != nil, let proxy = ForwardProxy.ofProcess, try proxy.carries(.https, to: host, port: port) {
@@ -84,12 +86,10 @@ package final class HTTPTransport: Sendable {
         let tuned: EventLoopFuture<Void> =
             channel.setOption(.tcpOption(unsent), value: SocketOptionValue(pieceBytes)).recover { _ in }
         guard let tls else { return tuned }
-        return tuned.flatMap { tls.ready(on: channel.eventLoop) }.flatMap {
-            let verified: EventLoopPromise<Void> = channel.eventLoop.makePromise()
-            channel.closeFuture.whenComplete { _ in verified.fail(ChannelError.eof) }
-            do { try tls.install(on: channel, host: host, verified: verified) } catch { verified.fail(error) }
-            return verified.futureResult
-        }.flatMapErrorThrowing { error in
+        let verified: EventLoopPromise<Void> = channel.eventLoop.makePromise()
+        channel.closeFuture.whenComplete { _ in verified.fail(ChannelError.eof) }
+        do { try tls.install(on: channel, host: host, verified: verified) } catch { verified.fail(error) }
+        return verified.futureResult.flatMapErrorThrowing { error in
             channel.close(promise: nil)
             throw error
         }

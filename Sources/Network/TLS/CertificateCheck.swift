@@ -43,7 +43,9 @@ struct CertificateCheck: Sendable {
             let found = try CertificateNames(certificate)
             if let host, !found.match(host) {
                 throw TLSHandshakeError(
-                    "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
+                    found.hosts.isEmpty
+                        ? "x509: certificate has no subject alternative name, but needs one for \(host)"
+                        : "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
             }
             guard allows(found) else { throw TLSHandshakeError("client certificate authentication failed") }
             for shown in [certificate] + chain.filter({ !authorities.contains($0) })

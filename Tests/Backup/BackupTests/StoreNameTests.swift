@@ -40,10 +40,7 @@ import Testing
             guard let authority = try await TestAuthority.make(in: directory, for: "TLS with S3") else { return }
             let names = ["DNS:store.test"] + (isTrusted ? [] : ["IP:127.0.0.1"])
             let pair = try await authority.issue("store", commonName: "store", names: names)
-            let context = try NIOSSLContext(
-                configuration: .makeServerConfiguration(
-                    certificateChain: NIOSSLCertificate.fromPEMFile(pair.certificate).map { .certificate($0) },
-                    privateKey: .privateKey(NIOSSLPrivateKey(file: pair.key, format: .pem))))
+            let context = try Self.context(pair.certificate, pair.key)
             let heard = Heard()
             let proxy = try await ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup)
                 .childChannelInitializer { channel in
@@ -68,6 +65,51 @@ import Testing
                 text.contains("signature=") == isTrusted && text.contains("host: \(host)\r\nx-amz") == isTrusted,
                 "\(text)")
         }
+    }
+
+    /// Somebody on the path begins an answer before the handshake, which the store's own answer would complete.
+    @Test func bytesBeforeTheHandshakeEndTheConnection() async throws {
+        try await withDirectory { directory in
+            guard let authority = try await TestAuthority.make(in: directory, for: "TLS with S3") else { return }
+            let pair = try await authority.issue("store", commonName: "store", names: ["IP:127.0.0.1"])
+            let (context, heard) = (try Self.context(pair.certificate, pair.key), Heard())
+            let store = try await ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup)
+                .childChannelInitializer { channel in
+                    channel.eventLoop.makeCompletedFuture {
+                        heard.text.withLock { $0 += "connected " }
+                        try channel.pipeline.syncOperations.addHandlers(
+                            Intruder(), NIOSSLServerHandler(context: context), ProxyAndStore(context, heard))
+                    }
+                }.bind(host: "127.0.0.1", port: 0).get()
+            defer { store.close(promise: nil) }
+            try await MockCloud.with { cloud throws in
+                let variables = [
+                    "SSL_CERT_FILE": authority.certificate,
+                    "AWS_ENDPOINT_URL_S3": "https://127.0.0.1:\(store.localAddress?.port ?? 0)",
+                ]
+                let bucket = try cloud.store(.webIdentity, variables, patience: .brief)
+                #expect(throws: OperationError.self) { try bucket.put([1], to: "history-1/a") }
+            }
+            let text = heard.text.withLock { $0 }
+            #expect(text.hasPrefix("connected") && !text.contains("PUT"), "\(text)")
+        }
+    }
+
+    private final class Intruder: ChannelInboundHandler {
+        typealias InboundIn = ByteBuffer
+        typealias OutboundOut = ByteBuffer
+
+        func channelActive(context: ChannelHandlerContext) {
+            context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: "HTTP/1.1 200 OK\r\nX: ")), promise: nil)
+            context.fireChannelActive()
+        }
+    }
+
+    private static func context(_ certificate: String, _ key: String) throws -> NIOSSLContext {
+        try NIOSSLContext(
+            configuration: .makeServerConfiguration(
+                certificateChain: NIOSSLCertificate.fromPEMFile(certificate).map { .certificate($0) },
+                privateKey: .privateKey(NIOSSLPrivateKey(file: key, format: .pem))))
     }
 
     private final class Heard: Sendable {

@@ -23,6 +23,8 @@ public struct AuthStore: Sendable {
     private var roles: [[UInt8]: RoleRecord] = [:]
     /// The permissions of each user, computed on first use.
     private var rights: [[UInt8]: Rights] = [:]
+    /// The revision at which each user was added or got its password; absent if that was before the start.
+    private var passwordRevisions: [[UInt8]: UInt64] = [:]
     /// Not stored.
     public internal(set) var tokens = SimpleTokens()
 
@@ -85,6 +87,19 @@ public struct AuthStore: Sendable {
         var kept = former.tokens
         kept.removeAll { name in users[name].map { $0.password == former.users[name]?.password } ?? false }
         tokens = kept
+        for (name, user) in users {
+            passwordRevisions[name] =
+                user.password == former.users[name]?.password ? former.passwordRevisions[name] : revision
+        }
+    }
+
+    /// The identity by which a request that has passed its check is checked again: at the current revision, so that
+    /// only its user's rights count. If the user has been deleted or has another password, the revision stays old.
+    package func renewed(_ identity: ClientIdentity) -> ClientIdentity {
+        guard identity.revision < revision, users[identity.user] != nil,
+            identity.revision >= passwordRevisions[identity.user] ?? 0
+        else { return identity }
+        return ClientIdentity(user: identity.user, revision: revision)
     }
 
     // MARK: Looking up
@@ -110,6 +125,7 @@ public struct AuthStore: Sendable {
     // MARK: Writing, for the changes
 
     mutating func store(_ user: UserRecord, in backend: BufferedBackend) {
+        if users[user.name]?.password != user.password { passwordRevisions[user.name] = revision + 1 }
         users[user.name] = user
         backend.put(user.name, user.encoded, in: .authUsers)
     }
@@ -121,6 +137,7 @@ public struct AuthStore: Sendable {
 
     mutating func removeUser(_ name: [UInt8], from backend: BufferedBackend) {
         users[name] = nil
+        passwordRevisions[name] = nil
         backend.delete(name, in: .authUsers)
     }
 

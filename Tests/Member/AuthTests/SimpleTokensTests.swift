@@ -81,6 +81,10 @@ import Testing
         store.inheritTokens(of: former)
         #expect(refusal(of: token, at: start) == .invalidAuthToken)
         #expect(refusal(of: root, at: start) == nil)
+        let revisions = [alice, AuthStore.rootUser].map {
+            store.renewed(ClientIdentity(user: $0, revision: former.revision)).revision
+        }
+        #expect(revisions == [former.revision, store.revision], "the same holds for requests that wait")
     }
 
     @Test("A token that is never used ends as well, and takes no memory then")

@@ -75,8 +75,9 @@ import Testing
         #expect(cluster[behind].responses[2] == nil, "it cannot know yet")
         cluster.resumeReading(behind)
         #expect(try cluster.run { $0[behind].responses[2] != nil })
-        // As with etcd: on this error clients try again.
-        #expect(cluster[behind].takeResponse(2) == .failure(.oldAuthRevision))
+        // As with etcd: a read's client is identified after the read index, and a change is to be tried again.
+        let response = try #require(cluster[behind].takeResponse(2))
+        if isChange { #expect(response == .failure(.oldAuthRevision)) } else { _ = try response.get() }
         _ = try ask(body, as: Self.alice, at: behind, cluster).get()
     }
 
@@ -122,7 +123,7 @@ import Testing
     @Test func readsThatMayNotBeStale() throws {
         var request = ClientRequest(callID: 2, body: try KV.get("k", serializable: true), credentials: Self.alice)
         request.maxStaleness = .zero
-        #expect(try askAsNewAdministrator(request) == .failure(.oldAuthRevision))
+        _ = try askAsNewAdministrator(request).get()
     }
 
     /// A client without rights asks a member that loses its leader before it has confirmed the rights. The next leader

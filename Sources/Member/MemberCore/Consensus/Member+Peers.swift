@@ -51,7 +51,8 @@ extension Member {
             integrity.handle(report, context)
             refuseClientsInQuarantine()
         case .promoted(let number, let error): reconfiguration.forwardedAnswer(number, error, context)
-        case .leasesAnswered(let all): for (number, answer) in all { leases.forwardedAnswer(number, answer, context) }
+        case .leasesAnswered(let all):
+            for (number, answer) in all { leases.forwardedAnswer(number, answer, &rounds, context) }
         case .removedFromCluster: reconfiguration.leave(context)
         }
     }

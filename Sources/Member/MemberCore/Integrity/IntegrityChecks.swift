@@ -230,10 +230,11 @@ extension IntegrityChecks {
     }
 
     mutating func acceptHash(
-        _ request: [UInt8], for address: RequestToken, until deadline: Instant, _ context: MemberContext
+        _ request: [UInt8], for address: RequestToken, of caller: Caller?, until deadline: Instant,
+        _ context: MemberContext
     ) throws(EtcdError) {
         assert(deadline > context.now, "a request that has expired waits for a hash")
-        guard hashes.accept(request, for: address, until: deadline, at: context.now) else {
+        guard hashes.accept(request, for: address, of: caller, until: deadline, at: context.now) else {
             throw context.refusal(.maintenance)
         }
     }
@@ -248,7 +249,9 @@ extension IntegrityChecks {
                     hashed(hash, context)
                     continue
                 }
-                context.responses.answer(address) { out in
+                context.responses.answer(address) { out throws(EtcdError) in
+                    // The hash is of the state at its turn, or after the last compaction.
+                    try context.authorizeAgain(.hashKV([]), for: completion.caller)
                     context.applier.store.append(hash, header: context.header, to: &out)
                 }
             case .failure(let error):

@@ -14,6 +14,7 @@ struct StoreHashes {
 
     struct Completion {
         var requester: Requester
+        var caller: Caller?
         /// Since the request.
         var duration: Duration
         var hash: Result<KeyValueHash, StoreError>
@@ -21,6 +22,7 @@ struct StoreHashes {
 
     private struct Waiting {
         var requester: Requester
+        var caller: Caller?
         /// `HashKVRequest`, encoded.
         var request: [UInt8]
         var begun: Instant
@@ -51,10 +53,12 @@ struct StoreHashes {
     /// - Parameter request: `HashKVRequest`, encoded.
     /// - Returns: false if too many are waiting.
     mutating func accept(
-        _ request: [UInt8], for client: RequestToken, until deadline: Instant, at now: Instant
+        _ request: [UInt8], for client: RequestToken, of caller: Caller?, until deadline: Instant, at now: Instant
     ) -> Bool {
         guard waiting.count < limit else { return false }
-        append(Waiting(requester: .client(client), request: request, begun: now, deadline: deadline), at: now)
+        append(
+            Waiting(requester: .client(client), caller: caller, request: request, begun: now, deadline: deadline),
+            at: now)
         return true
     }
 
@@ -96,7 +100,8 @@ struct StoreHashes {
             }
             waiting.removeFirst()
             assert(now >= first.begun, "a hash was complete before its request")
-            results.append(Completion(requester: first.requester, duration: now - first.begun, hash: hash))
+            results.append(
+                Completion(requester: first.requester, caller: first.caller, duration: now - first.begun, hash: hash))
         }
         return results
     }

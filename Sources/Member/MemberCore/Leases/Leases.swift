@@ -216,9 +216,12 @@ struct Leases {
 
     /// The leader's response to a forwarded request; nil when it could not be reached: then the request is sent again
     /// with the next tick.
-    mutating func forwardedAnswer(_ number: UInt64, _ answer: LeaseResponse?, _ context: MemberContext) {
+    mutating func forwardedAnswer(
+        _ number: UInt64, _ answer: LeaseResponse?, _ rounds: inout ReadRounds, _ context: MemberContext
+    ) {
         guard let answer else { return forwarded.markFailed(number) }
         guard let waiter = forwarded.remove(number) else { return }
+        if let read = context.pendingCheck(of: answer, for: waiter) { return rounds.enqueue(read) }
         self.answer(waiter, answer, context)
     }
 

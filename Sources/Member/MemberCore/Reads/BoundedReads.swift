@@ -48,6 +48,7 @@ package struct BoundedReads {
         package var address: RequestToken
         package var body: ClientRequest.Body
         package var identity: ClientIdentity
+        var credentials: ClientCredentials = .none
         /// The maximum age of the state.
         package var limit: Duration
         /// When the read is refused.

@@ -15,16 +15,29 @@ package struct LinearizableReads {
         /// For reading the keys then.
         package var readLimit: Instant
         package var identity: ClientIdentity
+        /// 0 for nil, which keeps a read within 128 bytes. Revisions count from 1.
+        private let authRevision: UInt64
+        var origin: Origin = .retry
+
+        enum Origin: Sendable {
+            case client(ClientCredentials)
+            /// A lease request that has passed its check, and did not reach a leader.
+            case retry
+            /// The leader's response to a lease request, which waits for the check of the client's rights.
+            indirect case leader(LeaseResponse)
+        }
+
         /// The revision of users and roles at which the client's permission was checked; nil if it must still be
         /// checked.
-        package var authorizedAt: UInt64?
+        package var authorizedAt: UInt64? { authRevision == 0 ? nil : authRevision }
+        var credentials: ClientCredentials? { if case .client(let credentials) = origin { credentials } else { nil } }
 
         package init(
             address: RequestToken, body: ClientRequest.Body, deadline: Instant, identity: ClientIdentity = .anonymous,
             authorizedAt: UInt64? = nil, readLimit: Instant? = nil
         ) {
             self.readLimit = readLimit ?? deadline
-            self.authorizedAt = authorizedAt
+            authRevision = authorizedAt ?? 0
             self.address = address
             self.body = body
             self.deadline = deadline

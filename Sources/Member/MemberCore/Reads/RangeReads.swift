@@ -45,24 +45,37 @@ struct RangeReads {
     // MARK: Requests
 
     /// Answers a read of keys from the applied state, or begins to.
-    /// - Parameter age: the bound on the state's age that the response has to keep.
+    /// - Parameters:
+    ///   - caller: its rights have been checked against that state.
+    ///   - age: the bound on the state's age that the response has to keep.
     mutating func answer(
-        _ body: ClientRequest.Body, to address: RequestToken, until deadline: Instant, _ age: StateAge?,
-        _ context: MemberContext
+        _ body: ClientRequest.Body, to address: RequestToken, of caller: Caller?, until deadline: Instant,
+        _ age: StateAge?, _ context: MemberContext
     ) {
-        func read() -> AwaitedRead { AwaitedRead(address: address, deadline: deadline, age: age, body: body) }
+        func read() -> AwaitedRead {
+            AwaitedRead(address: address, deadline: deadline, age: age, body: body, caller: caller)
+        }
         if budget.isSpent || cold.mustFetch(for: read(), context) { return append(read(), context) }
         begin(read(), context)
     }
 
     /// The same for a range that has been decoded.
     mutating func answerRange(
-        _ command: RangeCommand, in request: [UInt8], to address: RequestToken, until deadline: Instant,
-        _ age: StateAge?, _ context: MemberContext
+        _ command: RangeCommand, in request: [UInt8], to address: RequestToken, of caller: Caller?,
+        until deadline: Instant, _ context: MemberContext
     ) {
-        let read: AwaitedRead = AwaitedRead(address: address, deadline: deadline, age: age, body: .range(request))
+        let read: AwaitedRead = AwaitedRead(address: address, deadline: deadline, body: .range(request), caller: caller)
         if budget.isSpent || cold.mustFetch(for: read, context) { return append(read, context) }
         beginRange(read, command, in: request, context)
+    }
+
+    /// Begins a read that has waited. It shows the state as it is now, so the rights of that state count.
+    private mutating func beginQueued(_ read: AwaitedRead, _ context: MemberContext) {
+        guard let body = read.body else { preconditionFailure("the reads of a change begin with the change") }
+        do throws(EtcdError) { try context.authorizeAgain(body, for: read.caller) } catch {
+            return context.responses.refuse(read.address, error)
+        }
+        begin(read, context)
     }
 
     private mutating func begin(_ read: AwaitedRead, _ context: MemberContext) {
@@ -213,7 +226,7 @@ struct RangeReads {
             return queue.putBack(read)
         }
         read.rows = .unchecked
-        guard let run = read.run.take() else { return begin(read, context) }
+        guard let run = read.run.take() else { return beginQueued(read, context) }
         do throws(StoreError) {
             guard try step(run, context) else {
                 read.run = run

@@ -12,6 +12,8 @@ struct AwaitedRead {
     var age: StateAge?
     /// The request; nil for the reads of a change, which has been applied.
     var body: ClientRequest.Body?
+    /// Whose rights are checked whenever the request takes its revision; nil for the reads of a change.
+    var caller: Caller?
     /// Nil before the first slice.
     var run: ReadRun?
     /// Whether the request is inside another one in the log: see ``NestedTxn``.

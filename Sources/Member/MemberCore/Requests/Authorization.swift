@@ -1,8 +1,22 @@
+internal import Base
 internal import MartletApply
 internal import MartletAuth
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import MartletWatch
+internal import Platform
+
+/// The client of a request that waits after its rights were checked.
+struct Caller: Sendable {
+    var credentials: ClientCredentials
+    /// Anonymous if authentication was off at that check.
+    var identity: ClientIdentity
+}
+
+extension ClientRequest {
+    /// Nil for another member, which needs no rights.
+    var caller: Caller? { isFromPeer ? nil : Caller(credentials: credentials, identity: identity) }
+}
 
 // The rights of clients while authentication is on.
 extension MemberContext {
@@ -24,11 +38,61 @@ extension MemberContext {
         }
     }
 
-    /// Checks a read again that has waited, because rights may have changed. Those for a range depend on users and
-    /// roles alone, so their revision shows it.
-    func authorizeAgain(_ read: LinearizableReads.Read) throws(EtcdError) {
-        if case .range = read.body, applier.auth.isEnabled, read.authorizedAt == applier.auth.revision { return }
-        try authorize(read.body, read.identity)
+    /// Checks a read again that has waited for a read index, because rights may have changed. Those for a range depend
+    /// on users and roles alone, so their revision shows it.
+    /// - Returns: the client's identity now.
+    @discardableResult
+    func authorizeAgain(_ read: LinearizableReads.Read) throws(EtcdError) -> ClientIdentity {
+        guard applier.auth.isEnabled else { return read.identity }
+        if case .range = read.body, read.authorizedAt == applier.auth.revision { return read.identity }
+        var identity: ClientIdentity = read.identity
+        if let credentials = read.credentials {
+            // As in etcd, a change keeps the auth revision of its arrival.
+            if !read.body.isChange { identity = try identify(Caller(credentials: credentials, identity: identity)) }
+        } else {
+            identity = applier.auth.renewed(identity)
+        }
+        try authorize(read.body, identity)
+        return identity
+    }
+
+    /// Identifies a client again if users or roles have changed, as etcd does after the read index.
+    func identify(_ caller: Caller) throws(EtcdError) -> ClientIdentity {
+        guard applier.auth.isEnabled, caller.identity.revision != applier.auth.revision else { return caller.identity }
+        let recognition: ClientRecognition = try applier.auth.recognize(
+            caller.credentials, at: now, applied: appliedIndex.rawValue, timeToLive: configuration.tokenTimeToLive)
+        guard case .known(let identity) = recognition else { throw .invalidAuthToken }
+        return identity
+    }
+
+    /// Checks a request again that has waited in a queue, and is to show a newer state than that of its last check. A
+    /// change of other users does not fail it, not even with a signed token.
+    func authorizeAgain(_ body: ClientRequest.Body, for caller: Caller?) throws(EtcdError) {
+        guard applier.auth.isEnabled, let caller else { return }
+        let isIdentified: Bool = caller.identity != .anonymous
+        try authorize(body, isIdentified ? applier.auth.renewed(caller.identity) : try identify(caller))
+    }
+
+    /// The read that holds back the leader's list of a lease's keys; nil if the response may be sent now. The leader
+    /// checks no rights, and this member knows those of the leader's state only after a read index.
+    func pendingCheck(of response: LeaseResponse, for waiter: LeaseWaiter) -> LinearizableReads.Read? {
+        guard applier.auth.isEnabled, case .timeToLive(_, _, let keys) = response, !keys.isEmpty else { return nil }
+        var read: LinearizableReads.Read = LinearizableReads.Read(
+            address: waiter.address, body: .lease(waiter.request), deadline: waiter.deadline, identity: waiter.identity)
+        read.origin = .leader(response)
+        return read
+    }
+
+    /// Sends the response that ``pendingCheck(of:for:)`` has held back, if the client may read its keys.
+    func release(_ response: LeaseResponse, of read: LinearizableReads.Read) {
+        guard case .lease(let request) = read.body, case .timeToLive(_, _, let keys) = response else {
+            preconditionFailure("only the keys of a lease are held back")
+        }
+        let identity: ClientIdentity = applier.auth.renewed(read.identity)
+        responses.answer(read.address) { out throws(EtcdError) in
+            try applier.auth.checkRead(ofKeys: keys, identity)
+            try response.append(to: &out, for: request, header: currentHeader)
+        }
     }
 
     /// Checks a request against the rights as they are now. What goes through raft is checked once more at its place in

@@ -60,21 +60,22 @@ extension Member {
         case .range(let bytes):
             let command = try context.decode { () throws(WireError) in try RangeCommand(bytes) }
             if command.isSerializable {
-                ranges.answerRange(command, in: bytes, to: address, until: readLimit(request), nil, context)
+                ranges.answerRange(
+                    command, in: bytes, to: address, of: request.caller, until: readLimit(request), context)
             } else {
                 awaitReadIndex(request, address, deadline)
             }
         case .rangeStream(let bytes):
             if try context.decode({ () throws(WireError) in try RangeCommand(bytes) }).isSerializable {
-                answer(request.body, to: address, until: readLimit(request))
+                answer(request.body, to: address, of: request.caller, until: readLimit(request))
             } else {
                 awaitReadIndex(request, address, deadline)
             }
         case .probe(false):
             if request.requiresLeader { watches.reportLeaderLoss(to: address.sink) }
-            answer(request.body, to: address, until: deadline)
+            answer(request.body, to: address, of: request.caller, until: deadline)
         case .txn(_, .serializableRead), .rangePart, .memberList(false), .status, .leases:
-            answer(request.body, to: address, until: readLimit(request))
+            answer(request.body, to: address, of: request.caller, until: readLimit(request))
         case .txn(_, .linearizableRead), .memberList(true), .probe(true):
             awaitReadIndex(request, address, deadline)
         case .put(let bytes): try propose(.put, bytes, request, address, deadline)
@@ -88,13 +89,13 @@ extension Member {
             }
             try context.checkAlarm(bytes)
             try propose(.alarm, bytes, request, address, deadline)
-        case .snapshot: try commits.requestCopy(for: address, toHash: false, context)
-        case .hash: try commits.requestCopy(for: address, toHash: true, context)
+        case .snapshot: try commits.requestCopy(for: address, of: request.caller, toHash: false, context)
+        case .hash: try commits.requestCopy(for: address, of: request.caller, toHash: true, context)
         case .defragment: try defragmentation.accept(address, context)
         case .hashKV(let bytes):
             // A peer gives up after the limit for a request, and says nothing.
             let end: Instant = request.isFromPeer ? deadline : readLimit(request)
-            try integrity.acceptHash(bytes, for: address, until: end, context)
+            try integrity.acceptHash(bytes, for: address, of: request.caller, until: end, context)
         case .downgrade(let message):
             try VersionAgreement.checkDowngrade(message, context)
             awaitReadIndex(request, address, deadline)
@@ -115,7 +116,7 @@ extension Member {
             try propose(kind, message, request, address, deadline)
         case .auth(.authenticate(let command)):
             try propose(.authenticate, command.encoded, request, address, deadline)
-        case .auth(.localAdministrator): answer(request.body, to: address, until: deadline)
+        case .auth(.localAdministrator): answer(request.body, to: address, of: request.caller, until: deadline)
         case .auth(.userName): context.responses.answer(address, with: request.identity.user[...])
         case .auth: awaitReadIndex(request, address, deadline)
         case .watch, .cancel: preconditionFailure("handled before")
@@ -150,9 +151,11 @@ extension Member {
         _ request: ClientRequest, _ address: RequestToken, _ deadline: Instant, isAuthorized: Bool = true
     ) -> LinearizableReads.Read {
         let isChecked = isAuthorized && context.applier.auth.isEnabled
-        return LinearizableReads.Read(
+        var read: LinearizableReads.Read = LinearizableReads.Read(
             address: address, body: request.body, deadline: deadline, identity: request.identity,
             authorizedAt: isChecked ? context.applier.auth.revision : nil, readLimit: readLimit(request))
+        read.origin = .client(request.credentials)
+        return read
     }
 
     /// Answers a read from the state if that is new enough, or lets it wait for a confirmation.
@@ -160,11 +163,12 @@ extension Member {
     private func acceptBounded(
         _ request: ClientRequest, limit: Duration, _ address: RequestToken, _ deadline: Instant
     ) {
-        let read = BoundedReads.Read(
+        var read = BoundedReads.Read(
             address: address, body: request.body, identity: request.identity, limit: limit,
             deadline: min(deadline, context.now + limit))
+        read.credentials = request.credentials
         if let age = rounds.enqueue(read, context) {
-            answer(request.body, to: address, until: deadline, age)
+            answer(request.body, to: address, of: request.caller, until: deadline, age)
         }
     }
 
@@ -174,8 +178,12 @@ extension Member {
         let readable = rounds.takeReadable(applied: isEarly ? context.node.lastIndex : context.node.applied)
         if rounds.hasAppliedReadIndex { context.startup = .caughtUp }
         for read in readable + rounds.takeEarlyRenewals(context) {
+            if case .leader(let response) = read.origin {
+                context.release(response, of: read)
+                continue
+            }
             do throws(EtcdError) {
-                try context.authorizeAgain(read)
+                let identity: ClientIdentity = try context.authorizeAgain(read)
                 switch read.body {
                 case .lease(let lease): leases.answer(LeaseWaiter(lease, read), context)
                 case .downgrade(let message):
@@ -186,7 +194,9 @@ extension Member {
                     var request = ClientRequest(callID: read.address.callID, body: body)
                     request.identity = read.identity
                     try dispatch(request, read.address, read.deadline)
-                default: answer(read.body, to: read.address, until: read.readLimit)
+                default:
+                    let caller: Caller = Caller(credentials: read.credentials ?? .none, identity: identity)
+                    answer(read.body, to: read.address, of: caller, until: read.readLimit)
                 }
             } catch {
                 context.responses.refuse(read.address, error)
@@ -195,9 +205,11 @@ extension Member {
         for (read, age) in rounds.takeBounded(context) {
             do throws(EtcdError) {
                 // Rights may have changed while the read waited.
-                try context.authorize(read.body, read.identity)
+                var caller: Caller = Caller(credentials: read.credentials, identity: read.identity)
+                caller.identity = try context.identify(caller)
+                try context.authorize(read.body, caller.identity)
                 context.metrics.boundedReadsAfterRound += 1
-                answer(read.body, to: read.address, until: read.deadline, age)
+                answer(read.body, to: read.address, of: caller, until: read.deadline, age)
             } catch {
                 context.responses.refuse(read.address, error)
             }
@@ -207,11 +219,13 @@ extension Member {
     /// Answers a read from the applied state as it is now.
     /// - Parameter age: the bound on the state's age that the response has to keep.
     private func answer(
-        _ body: ClientRequest.Body, to address: RequestToken, until deadline: Instant, _ age: StateAge? = nil
+        _ body: ClientRequest.Body, to address: RequestToken, of caller: Caller?, until deadline: Instant,
+        _ age: StateAge? = nil
     ) {
         assert(age.map { $0.isKept(at: context.now) } ?? true, "the state is older than the client allows")
         switch body {
-        case .range, .rangeStream, .rangePart, .txn: ranges.answer(body, to: address, until: deadline, age, context)
+        case .range, .rangeStream, .rangePart, .txn:
+            ranges.answer(body, to: address, of: caller, until: deadline, age, context)
         case .status: answerStatus(to: address)
         case .memberList: answerMemberList(to: address)
         case .leases: leases.answerList(to: address, context)
@@ -261,7 +275,7 @@ extension ClientRequest {
 
 extension ClientRequest.Body {
     /// Whether it goes through raft, or changes the membership or the leader.
-    fileprivate var isChange: Bool {
+    var isChange: Bool {
         switch self {
         case .put, .deleteRange, .txn(_, .write), .compaction, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove,
             .memberUpdate, .memberPromote, .moveLeader, .auth(.change):

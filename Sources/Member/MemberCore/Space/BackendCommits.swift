@@ -17,6 +17,8 @@ package struct BackendCopyOrder: Sendable {
     package var isToHash = false
     /// From then on a full disk fails the request.
     var patience = Instant(nanoseconds: 0)
+    /// The file may get later changes too, so the caller's rights are checked again with the result.
+    var caller: Caller?
 }
 
 /// The backend thread has committed a batch.
@@ -156,14 +158,14 @@ struct BackendCommits {
 
     /// Requests a copy, or the hash, of a file that holds everything applied so far.
     mutating func requestCopy(
-        for address: RequestToken, toHash: Bool, _ context: MemberContext
+        for address: RequestToken, of caller: Caller?, toHash: Bool, _ context: MemberContext
     ) throws(EtcdError) {
         guard copies.count + copiesUnderWay < ClientLimits.awaitedCopies else { throw context.refusal(.maintenance) }
         copies.append(
             BackendCopyOrder(
                 address: address, index: context.applier.backend.consistentIndex,
                 storageVersion: context.storageVersion, isToHash: toHash,
-                patience: context.now + DiskSpace.retryInterval * 2))
+                patience: context.now + DiskSpace.retryInterval * 2, caller: caller))
     }
 
     /// Takes out the copies that the backend thread can make now, and answers requests for hashes. Refuses those whose
@@ -179,7 +181,7 @@ struct BackendCommits {
             if order.index > committed {
                 context.responses.refuse(order.address, .fileBehindOnFullDisk)
             } else if order.isToHash {
-                answerHash(to: order.address, context)
+                answerHash(order, context)
             } else {
                 ready.append(order)
             }
@@ -193,10 +195,13 @@ struct BackendCommits {
     }
 
     /// A large file takes seconds to hash: the receiver of the response does it on a thread of its own.
-    private func answerHash(to address: RequestToken, _ context: MemberContext) {
+    private func answerHash(_ order: BackendCopyOrder, _ context: MemberContext) {
+        do throws(EtcdError) { try context.authorizeAgain(.hash, for: order.caller) } catch {
+            return context.responses.refuse(order.address, error)
+        }
         let version = context.applier.backend.committedVersion
         let header = context.currentHeader
-        context.responses.answer(address) { () throws(EtcdError) in
+        context.responses.answer(order.address) { () throws(EtcdError) in
             do throws(BackendError) { return try version.hashResponse(header) } catch {
                 throw EtcdError(.internal, "martlet: cannot hash the backend: \(error)")
             }
@@ -211,6 +216,10 @@ struct BackendCommits {
         copiesUnderWay -= 1
         switch copy {
         case .success(let copy):
+            do throws(EtcdError) { try context.authorizeAgain(.snapshot, for: order.caller) } catch {
+                copy.close()
+                return context.responses.refuse(order.address, error)
+            }
             context.responses.answer(
                 order.address, with: BackendSnapshot(copy: copy, storageVersion: order.storageVersion))
         case .failure(let error):

@@ -5,31 +5,25 @@ internal import Base
 ///
 /// Invariants: rows ascend strictly by revision; no main revision between the first and the last is missing, because
 /// every revision of the store changes at least one key.
-struct RowBuffer: Sendable {
-    struct Row: Sendable {
-        var main: Int64
-        /// Where the row key starts; the row ends where the next one starts.
-        var start: UInt32
-        private var subAndFlags: UInt32
-
-        private static let tombstoneFlag: UInt32 = 1 << 31
-        private static let removedFlag: UInt32 = 1 << 30
-        private static let subMask: UInt32 = removedFlag - 1
-
-        init(_ key: RowKey, start: Int) {
-            precondition(key.revision.sub <= Int64(Row.subMask), "sub revision \(key.revision) is out of range")
-            main = key.revision.main
-            self.start = UInt32(start)
-            subAndFlags = UInt32(key.revision.sub) | (key.isTombstone ? Row.tombstoneFlag : 0)
-        }
-
-        var sub: Int64 { Int64(subAndFlags & Row.subMask) }
-        var isTombstone: Bool { subAndFlags & Row.tombstoneFlag != 0 }
+package struct RowBuffer: Sendable {
+    package struct Row: Sendable {
+        let main: Int64
+        /// Where the row key starts; the row ends where the next one starts. One deletion can exceed 4 GiB.
+        package let start: Int
+        private let narrowSub: UInt32
+        let isTombstone: Bool
         /// Removed by a compaction before it was written; it is never written to the file.
-        var isRemoved: Bool {
-            get { subAndFlags & Row.removedFlag != 0 }
-            set { subAndFlags = newValue ? subAndFlags | Row.removedFlag : subAndFlags & ~Row.removedFlag }
+        var isRemoved: Bool = false
+
+        package init(_ key: RowKey, start: Int) {
+            precondition(key.revision.sub < RowKey.subLimit, "sub revision \(key.revision) is out of range")
+            main = key.revision.main
+            self.start = start
+            narrowSub = UInt32(key.revision.sub)
+            isTombstone = key.isTombstone
         }
+
+        var sub: Int64 { Int64(narrowSub) }
         var revision: Revision { Revision(main: main, sub: sub) }
         var key: RowKey { RowKey(revision, isTombstone: isTombstone) }
         var keySize: Int { isTombstone ? RowKey.size + 1 : RowKey.size }
@@ -56,7 +50,6 @@ struct RowBuffer: Sendable {
     }
 
     private mutating func begin(_ key: RowKey) {
-        precondition(bytes.count <= Int(UInt32.max), "a batch of \(bytes.count) bytes is too large for its offsets")
         if let last = rows.last {
             precondition(last.revision < key.revision, "row \(key.revision) after \(last.revision)")
         }
@@ -65,18 +58,18 @@ struct RowBuffer: Sendable {
     }
 
     private func end(of position: Int) -> Int {
-        position + 1 < rows.count ? Int(rows[position + 1].start) : bytes.count
+        position + 1 < rows.count ? rows[position + 1].start : bytes.count
     }
 
     func keyRange(at position: Int) -> Range<Int> {
-        let start = Int(rows[position].start)
+        let start = rows[position].start
         assert(start + rows[position].keySize <= end(of: position), "row \(rows[position].revision) has no key")
         return start..<(start + rows[position].keySize)
     }
 
     func valueRange(at position: Int) -> Range<Int> {
         assert(!rows[position].isRemoved, "the value of row \(rows[position].revision), which was removed")
-        return (Int(rows[position].start) + rows[position].keySize)..<end(of: position)
+        return (rows[position].start + rows[position].keySize)..<end(of: position)
     }
 
     /// The first row that is not before `revision`. O(1) when every transaction changed one key, else O(log rows).

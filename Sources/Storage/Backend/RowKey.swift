@@ -10,8 +10,8 @@ public struct RowKey: Hashable, Comparable, Sendable {
 
     /// Upper bound of main revisions. No store reaches it, and it prevents integer overflow.
     package static let mainLimit: Int64 = 1 << 62
-    /// Maximum number of changes in a transaction, set by the encoding in the index and the row buffer.
-    static let subLimit: Int64 = 1 << 30
+    /// Maximum number of changes in a transaction, set by the encoding in the index. So many keys take over 100 GiB.
+    static let subLimit: Int64 = 1 << 31
 
     public var revision: Revision
     public var isTombstone: Bool

@@ -46,11 +46,13 @@ extension Database {
     private static func map(
         _ file: any DiskFile, size: Int, wanted: Int, pageSize: Int
     ) throws(BoltError) -> any DiskMapping {
-        var capacity = max(wanted, size + size / 2)
+        // One deletion can write every key again, and a restart must find the room to repeat it.
+        var capacity = max(wanted, size * 2 + size / 2)
+        let least: Int = max(size + size / 2, 1 << 30)
         while true {
             do throws(DiskError) { return try file.map(capacity: capacity / pageSize * pageSize) } catch {
-                guard case .system = error.reason, capacity / 2 >= max(2 * size, 1 << 30) else { throw .disk(error) }
-                capacity /= 2
+                guard case .system = error.reason, capacity > least else { throw .disk(error) }
+                capacity = max(capacity / 2, least)
             }
         }
     }

@@ -4,16 +4,16 @@ internal import Base
 struct KeyBlock: Sendable {
     private(set) var bytes: [UInt8] = []
     /// Where each key ends in `bytes`.
-    private var ends: [UInt32] = []
+    private var ends: KeyEnds
 
     var count: Int { ends.count }
     /// Allocated memory in bytes, without the allocator's overhead.
-    var allocatedBytes: Int { bytes.capacity + ends.capacity * 4 }
+    var allocatedBytes: Int { bytes.capacity + ends.allocatedBytes }
 
-    init(capacity: Int = 0) { ends.reserveCapacity(capacity) }
+    init(capacity: Int = 0) { ends = KeyEnds(capacity: capacity) }
 
     @inline(__always)
-    func range(at i: Int) -> Range<Int> { (i == 0 ? 0 : Int(ends[i - 1]))..<Int(ends[i]) }
+    func range(at i: Int) -> Range<Int> { ends.range(at: i) }
 
     func key(at i: Int) -> ArraySlice<UInt8> { bytes[range(at: i)] }
 
@@ -39,7 +39,6 @@ struct KeyBlock: Sendable {
 
     mutating func insert(_ key: RawSpan, at i: Int) {
         assert(i <= ends.count, "a key is inserted at \(i) of \(ends.count)")
-        let start = i == 0 ? 0 : Int(ends[i - 1])
         let size = key.byteCount
         if bytes.count + size > bytes.capacity {
             // Grows by a quarter instead of doubling, because these blocks are most of the index's memory.
@@ -48,16 +47,16 @@ struct KeyBlock: Sendable {
         if i == ends.count {
             bytes.append(copying: key)
         } else {
+            let start: Int = range(at: i).lowerBound
             bytes.insert(contentsOf: key.array, at: start)
-            for j in i..<ends.count { ends[j] &+= UInt32(size) }
         }
-        ends.insert(UInt32(start + size), at: i)
+        ends.insert(size: size, at: i)
     }
 
     mutating func append(_ key: ArraySlice<UInt8>) {
-        assert(ends.isEmpty || self.key(at: count - 1).lexicographicallyPrecedes(key), "keys do not ascend")
+        assert(count == 0 || self.key(at: count - 1).lexicographicallyPrecedes(key), "keys do not ascend")
         bytes.append(contentsOf: key)
-        ends.append(UInt32(bytes.count))
+        ends.insert(size: key.count, at: count)
     }
 
     mutating func remove(at i: Int) {
@@ -65,7 +64,6 @@ struct KeyBlock: Sendable {
         assert(range.upperBound <= bytes.count, "key \(i) ends after the keys' bytes")
         bytes.removeSubrange(range)
         ends.remove(at: i)
-        for j in i..<ends.count { ends[j] -= UInt32(range.count) }
     }
 
     /// Moves the keys from `i` on into a new block and releases the unused memory of this one.
@@ -85,8 +83,10 @@ struct KeyBlock: Sendable {
         let end = range(at: positions.upperBound - 1).upperBound
         block.bytes.reserveCapacity(end - start)
         block.bytes.append(contentsOf: bytes[start..<end])
-        for i in positions { block.ends.append(ends[i] - UInt32(start)) }
-        assert(Int(block.ends[block.count - 1]) == block.bytes.count, "the last key ends before the keys' bytes")
+        block.ends.append(positions, of: ends)
+        assert(
+            block.range(at: block.count - 1).upperBound == block.bytes.count, "the last key ends before the keys' bytes"
+        )
         return block
     }
 
@@ -94,8 +94,7 @@ struct KeyBlock: Sendable {
         assert(
             count == 0 || other.count == 0 || key(at: count - 1).lexicographicallyPrecedes(other.key(at: 0)),
             "the keys of a block are not before those appended to it")
-        let base = UInt32(bytes.count)
         bytes.append(contentsOf: other.bytes)
-        for end in other.ends { ends.append(end + base) }
+        ends.append(0..<other.count, of: other.ends)
     }
 }

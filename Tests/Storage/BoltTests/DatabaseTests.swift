@@ -97,6 +97,21 @@ import Testing
         #expect(try database.check() == [])
     }
 
+    /// The deletion of all keys writes each of them again, however small the quota is.
+    @Test func anOpenedFileCanDouble() throws {
+        let disk = SimDisk()
+        var options = smallOptions()
+        for key in 1...2 as ClosedRange<UInt8> {
+            let database = try Database.open("db", on: disk, options: options)
+            let tx = try database.beginWrite()
+            try tx.createBucket([key]).put([key], [UInt8](repeating: key, count: 400 * 4096))
+            try tx.commit()
+            try database.close()
+            options.mapCapacity = 40 * 4096
+        }
+        #expect(try Database.open("db", on: disk, options: options).statistics.bytesInUse > 800 * 4096)
+    }
+
     @Test func inlineBucketsGrowAndShrink() throws {
         let database = try Database.open("db", on: SimDisk(), options: smallOptions())
         func isInline() throws -> Bool? { try database.beginRead().bucket([1])?.isInline }

@@ -7,6 +7,7 @@ import MartletMemberRuntime
 import NIOCore
 import NIOEmbedded
 import StoreTestSupport
+import SwiftProtobuf
 import Synchronization
 import TestSupport
 import Testing
@@ -122,13 +123,27 @@ import Testing
         #expect(service.counters.finished(.range, .ok) == 1)
         #expect(service.counters.bytesSent == 3 && service.callsUnderWay == 0)
 
-        // Half of a message is no answer.
-        calls = [call(3, .range, request)]
-        service.receive(&calls, on: connection)
-        try answer(.success([1, 2]), next: rest)
-        service.drained(3, on: connection)
-        try answer(.failure(.compacted))
-        #expect(takeEvents().last == .fail(3, 11, EtcdError.compacted.message))
+        // The error follows when the client has a whole message, whether the member refuses or takes no request.
+        for error in [EtcdError.compacted, .tooManyRequests] {
+            calls = [call(3, .range, request)]
+            service.receive(&calls, on: connection)
+            try answer(.success([1, 2]), next: rest)
+            member.state.withLock { $0.isFull = error == .tooManyRequests }
+            service.drained(3, on: connection)
+            if error == .compacted { try answer(.failure(error)) }
+            #expect(takeEvents() == [.piece(3, [1, 2], left: left), .piece(3, RangePadding.piece(of: left), left: 0)])
+            service.drained(3, on: connection)
+            #expect(takeEvents() == [.fail(3, error.code.rawValue, error.message)])
+            #expect(service.counters.finished(.range, error.code) == 1 && service.callsUnderWay == 0)
+        }
+    }
+
+    @Test(arguments: Array(2...9) + [133, 134, 20_000] + (-1...8).map { 256 << 10 + $0 } + [1_000_000])
+    func paddingIsAValidMessageOfAnyLength(length: Int) throws {
+        var message: [UInt8] = []
+        while message.count < length { message += RangePadding.piece(of: length - message.count) }
+        let response = try Etcdserverpb_RangeResponse(serializedBytes: message)
+        #expect(message.count == length && response.more && response.kvs.isEmpty)
     }
 
     /// `etcdctl get --stream --sort-by=CREATE`: another order cannot be read in parts.

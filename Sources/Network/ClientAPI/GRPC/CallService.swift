@@ -43,6 +43,8 @@ package final class CallService<Connection: CallConnection> {
         var isSortedStream = false
         /// Bytes sent so far of a long response, which is sent in parts.
         var sentBytes = 0
+        /// The bytes of that response that have not been sent.
+        var missingBytes: Int = 0
         /// For the log, and to be read again.
         var message: [UInt8] = []
         var metadata: CallMetadata?
@@ -427,8 +429,7 @@ extension CallService {
                 // The member's timer may fire before that of the connection.
                 if error.isTimeout, let deadline = call.deadline, deadline <= now { error = .deadlineExceeded }
                 if isDraining, error == .canceled { error = .stopped }
-                call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
-                counters.finish(call.method, error.code, after: now - call.start)
+                fail(call, with: error, after: now - call.start)
             } else if postpone(call, firstBytes: response.range.count, left: response.next?.left ?? 0) {
                 return
             } else if let snapshot = response.snapshot {
@@ -492,8 +493,7 @@ extension CallService {
             observe(call.method, of: call.origin, request: call.message, .failure(error))
             call.connection.endWork(requestBytes: call.requestBytes)
             forgetCancellation(call)
-            call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
-            counters.finish(call.method, error.code)
+            fail(call, with: error)
         case .probe(let promise): promise.succeed(error)
         case .keepAlive(let stream, let number): renewed(stream, number, .failure(error))
         case .openedStream(let key): endStream(key, error)

@@ -14,9 +14,16 @@ extension CallService {
     /// A range between two of its parts.
     struct RangeStream {
         var call: Call
-        var next: RangeCursor
+        var next: Next
         /// The size of the last part.
         var partBytes: Int
+    }
+
+    /// What follows a part.
+    enum Next {
+        case part(RangeCursor)
+        /// The range has failed inside its message, which ``RangePadding`` completes first.
+        case failure(EtcdError)
     }
 
     /// Sends a message that the member has read.
@@ -27,7 +34,7 @@ extension CallService {
             counters.send(.rangeStream, bytes: message.count)
         }
         if let next {
-            continueRange(RangeStream(call: call, next: next, partBytes: message.count))
+            continueRange(RangeStream(call: call, next: .part(next), partBytes: message.count))
         } else {
             call.connection.end(call.stream)
             counters.finish(.rangeStream, .ok)
@@ -39,13 +46,29 @@ extension CallService {
     func sendPiece(_ piece: ArraySlice<UInt8>, next: RangeCursor?, to call: Call, _ now: NIODeadline) {
         var call = call
         call.sentBytes += piece.count
+        call.missingBytes = next?.left ?? 0
         if !piece.isEmpty { call.connection.send(call.stream, piece: piece, left: next?.left ?? 0) }
         if let next {
-            continueRange(RangeStream(call: call, next: next, partBytes: piece.count))
+            continueRange(RangeStream(call: call, next: .part(next), partBytes: piece.count))
         } else {
             call.connection.end(call.stream)
             counters.finish(.range, .ok, bytes: call.sentBytes, after: now - call.start)
         }
+    }
+
+    /// Ends a call with an error. The caller flushes.
+    func fail(_ call: Call, with error: EtcdError, after time: TimeAmount = .zero) {
+        // A server that shuts down does not wait for a slow client. No field has a single byte.
+        guard call.missingBytes > 1, call.sentBytes > 0, !Connection.collectsPieces, !isDraining else {
+            call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
+            return counters.finish(call.method, error.code, after: time)
+        }
+        var call: Call = call
+        let piece: [UInt8] = RangePadding.piece(of: call.missingBytes)
+        call.missingBytes -= piece.count
+        call.connection.send(call.stream, piece: piece[...], left: call.missingBytes)
+        // Also after the last piece: an error drops what has not been sent.
+        continueRange(RangeStream(call: call, next: .failure(error), partBytes: piece.count))
     }
 
     /// Requests the next part, once the client has read this one.
@@ -80,11 +103,15 @@ extension CallService {
 
     private func readPart(_ stream: RangeStream) {
         let call = stream.call
-        let request = ClientRequest(
-            callID: register(call), client: call.connection.client(of: call.stream), body: .rangePart(stream.next),
-            deadline: call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) })
-        if submit([request]) { return }
-        fail(request.callID, with: refusal(.mailbox))
+        switch stream.next {
+        case .part(let cursor):
+            let request = ClientRequest(
+                callID: register(call), client: call.connection.client(of: call.stream), body: .rangePart(cursor),
+                deadline: call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) })
+            if submit([request]) { return }
+            fail(request.callID, with: refusal(.mailbox))
+        case .failure(let error): fail(call, with: error, after: .now() - call.start)
+        }
         call.connection.flush()
     }
 

@@ -201,6 +201,8 @@ package final class Member {
         }
         integrity.expireHashes(context)
         ranges.expire(context)
+        ranges.releaseReplacedStore(
+            isUrgent: space.isDiskFull(at: context.now) || snapshots.isInstalling, at: context.now)
         expireHeld()
         expireTokens()
         rounds.expire(context)

@@ -21,6 +21,8 @@ struct RangeReads {
     private let plannedRows: Int?
     /// One for each plan that a sink has not finished with.
     private var plans: RevisionPins = RevisionPins()
+    /// The store that a snapshot has replaced, while ranges that began on it last. The new one may lack their history.
+    private var replaced: (store: KeyValueStore, pins: RevisionPins)?
     /// What may still be read in this iteration.
     private var budget = ReadBudget(units: 0)
     private var nextSlice: Instant
@@ -55,7 +57,9 @@ struct RangeReads {
         func read() -> AwaitedRead {
             AwaitedRead(address: address, deadline: deadline, age: age, body: body, caller: caller)
         }
-        if budget.isSpent || cold.mustFetch(for: read(), context) { return append(read(), context) }
+        if budget.isSpent || replacedStore(for: body) == nil && cold.mustFetch(for: read(), context) {
+            return append(read(), context)
+        }
         begin(read(), context)
     }
 
@@ -114,6 +118,12 @@ struct RangeReads {
         }
     }
 
+    /// Nil unless the request continues a range that began on the replaced store.
+    private func replacedStore(for body: ClientRequest.Body?) -> KeyValueStore? {
+        guard let replaced, case .rangePart(let cursor)? = body, replaced.pins.contains(cursor.pin) else { return nil }
+        return replaced.store
+    }
+
     /// A slice of one read.
     private func slice(at now: Instant) -> ReadBudget {
         ReadBudget(units: cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits)
@@ -126,8 +136,9 @@ struct RangeReads {
     ) -> Bool {
         var slice: ReadBudget = ReadBudget(units: sliceUnits)
         // The wait for a thread would count against a bound on the age.
-        guard let plannedRows, read.age == nil, !cold.isCold(at: context.now), plans.count < MemberLimits.rangePlans,
-            let plan = plan(plannedRows, &slice)
+        guard let plannedRows, read.age == nil, plans.count < MemberLimits.rangePlans,
+            // No fetch reads the replaced store's file.
+            !cold.isCold(at: context.now) || read.replacedStore != nil, let plan = plan(plannedRows, &slice)
         else { return false }
         budget.use(slice)
         plans.append(plan.pin, until: context.now + MemberLimits.pinDuration)
@@ -137,13 +148,16 @@ struct RangeReads {
 
     /// Answers with the next part of a stream or a long range: as much as one slice reads.
     private mutating func answerPart(_ read: AwaitedRead, from cursor: RangeCursor, _ context: MemberContext) {
+        var read: AwaitedRead = read
+        read.replacedStore = replacedStore(for: read.body)
+        let store: KeyValueStore = read.replacedStore ?? context.applier.store
+        let isHeld: Bool =
+            read.replacedStore != nil || (cursor.isBeginning ? plans : pinnedRevisions).contains(cursor.pin)
         if cursor.isBeginning {
-            let isHeld: Bool = plans.contains(cursor.pin)
-            return begin(read, context) { store, header, _, _ throws(StoreError) in
+            return begin(read, context) { _, header, _, _ throws(StoreError) in
                 try store.beginRange(at: cursor, isHeld: isHeld, header: header)
             }
         }
-        let (store, isHeld): (KeyValueStore, Bool) = (context.applier.store, pinnedRevisions.contains(cursor.pin))
         let isPlanned: Bool = answer(read, context) { _, slice in
             store.planPart(from: cursor, isHeld: isHeld, header: context.header, &slice)
         }
@@ -221,14 +235,16 @@ struct RangeReads {
     private mutating func step(_ read: inout AwaitedRead, _ context: MemberContext) {
         if queue.takeCancellation(of: read.address) { return context.responses.refuse(read.address, .canceled) }
         guard context.now < read.deadline else { return context.responses.refuse(read.address, .timeout) }
-        if read.rows != .fetched, cold.mustFetch(for: read, context) {
+        if read.rows != .fetched, (read.replacedStore ?? replacedStore(for: read.body)) == nil,
+            cold.mustFetch(for: read, context)
+        {
             read.rows = .missing
             return queue.putBack(read)
         }
         read.rows = .unchecked
         guard let run = read.run.take() else { return beginQueued(read, context) }
         do throws(StoreError) {
-            guard try step(run, context) else {
+            guard try step(run, in: read.replacedStore ?? context.applier.store, context) else {
                 read.run = run
                 return queue.putBack(read)
             }
@@ -238,7 +254,12 @@ struct RangeReads {
                 read.address, taking: read.isNested ? NestedTxn.innerResponse(of: response[...]) : response)
             if let rest = run.takeRest() {
                 context.responses.continueLast(of: read.address.sink, at: rest)
-                pinnedRevisions.append(rest.pin, until: context.now + MemberLimits.pinDuration)
+                let end: Instant = context.now + MemberLimits.pinDuration
+                if read.replacedStore == nil {
+                    pinnedRevisions.append(rest.pin, until: end)
+                } else if read.replacedStore === replaced?.store {
+                    replaced?.pins.append(rest.pin, until: end)
+                }
             }
             if let age = read.age { context.responses.bindLast(of: read.address.sink, to: age) }
         } catch {
@@ -247,8 +268,9 @@ struct RangeReads {
     }
 
     /// - Returns: whether the response is complete.
-    private mutating func step(_ run: ReadRun, _ context: MemberContext) throws(StoreError) -> Bool {
-        let store: KeyValueStore = context.applier.store
+    private mutating func step(
+        _ run: ReadRun, in store: KeyValueStore, _ context: MemberContext
+    ) throws(StoreError) -> Bool {
         guard cold.isCold(at: context.now) else {
             return try run.step(in: store, &budget, keeping: keptBytes)
         }
@@ -275,23 +297,33 @@ struct RangeReads {
         for read in queue.removeAll(where: { $0.deadline <= now }) { context.responses.refuse(read.address, .timeout) }
     }
 
-    /// The store has been replaced: reads start over with the new one. The reads of an applied transaction need the
-    /// same revision, which the new store has unless it has been compacted.
-    mutating func storeReplaced(_ context: MemberContext) {
+    /// Frees the replaced store's index and file when its ranges have ended. Called once a tick.
+    /// - Parameter isUrgent: whether the disk or the memory is needed. The ranges then continue on the current store,
+    ///   if that has their history.
+    mutating func releaseReplacedStore(isUrgent: Bool, at now: Instant) {
+        if isUrgent || replaced?.pins.isNeeded(before: .max, at: now) == false { replaced = nil }
+    }
+
+    /// A snapshot has replaced `former`. Reads that are bound to their revision continue on it: ranges in parts, and
+    /// the reads of an applied transaction. The others start over with the new store.
+    mutating func storeReplaced(_ former: KeyValueStore) {
+        pinnedRevisions.append(contentsOf: plans)
+        replaced = pinnedRevisions.count > 0 ? (former, pinnedRevisions) : nil
         pinnedRevisions = RevisionPins()
         plans = RevisionPins()
         for var read in queue.removeAll() {
             if read.body != nil {
-                read.run = nil
-            } else if let run = read.run, run.revision < context.applier.store.compactRevision {
-                context.responses.refuse(read.address, .timeout)
-                continue
+                (read.run, read.replacedStore) = (nil, nil)
+            } else if read.replacedStore == nil {
+                read.replacedStore = former
             }
             queue.append(read)
         }
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
+        // After a quarantine no range may continue on a store with wrong data.
+        (replaced, pinnedRevisions, plans) = (nil, RevisionPins(), RevisionPins())
         for read in queue.removeAll() { context.responses.refuse(read.address, error) }
         assert(queue.count == 0, "a read waits that was to be refused")
     }

@@ -16,6 +16,8 @@ struct AwaitedRead {
     var caller: Caller?
     /// Nil before the first slice.
     var run: ReadRun?
+    /// The store that `run` reads, if a snapshot has replaced it.
+    var replacedStore: KeyValueStore?
     /// Whether the request is inside another one in the log: see ``NestedTxn``.
     var isNested = false
     var rows: Rows = .unchecked
@@ -144,7 +146,9 @@ struct ReadQueue {
 
     /// Whether any read needs history from before `revision`.
     func needsHistory(before revision: Int64) -> Bool {
-        func isOlder(_ read: AwaitedRead) -> Bool { read.run.map { $0.revision < revision } ?? false }
+        func isOlder(_ read: AwaitedRead) -> Bool {
+            read.replacedStore == nil && read.run.map { $0.revision < revision } ?? false
+        }
         return active.contains(where: isOlder) || waiting.values.contains { $0.elements.contains(where: isOlder) }
     }
 
@@ -214,6 +218,8 @@ struct RevisionPins {
         entries.removeAll { $0.pin == nil }
         entries.append(Entry(pin: pin, end: end))
     }
+
+    mutating func append(contentsOf other: RevisionPins) { entries += other.entries }
 
     var count: Int { entries.count { $0.pin != nil } }
 

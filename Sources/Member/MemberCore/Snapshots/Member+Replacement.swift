@@ -31,11 +31,11 @@ extension Member {
             context.appliedIndex <= snapshot.metadata.index,
             "the snapshot at \(snapshot.metadata.index) undoes entries up to \(context.appliedIndex)")
         let former = context.applier.cluster
+        ranges.storeReplaced(context.applier.store)
         context.replaceApplier(by: installed.applier)
         context.applier.v2 = V2Usage(hasKeys: RaftCluster.hasClientKeys(inV2StoreSnapshot: snapshot.data))
         context.applier.v2.hasNewKeys = context.applier.v2.hasKeys
         context.confState = snapshot.metadata.confState
-        ranges.storeReplaced(context)
         entries.bytesSinceSnapshot = 0
         if context.applier.backend.consistentIndex <= snapshot.metadata.index {
             context.applier.backend.setConsistentIndex(snapshot.metadata.index, term: snapshot.metadata.term)

@@ -7,97 +7,9 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-// From raft's `Ready` to applied entries and answered clients.
+// From committed entries to applied ones and answered clients.
 extension Member {
-    /// Handles what raft has ready until there is nothing left in this iteration.
-    func runRaft(_ output: inout MemberOutput) {
-        entries.budget = ReadBudget(units: context.configuration.applySlice)
-        applyCommitted()
-        limitBacklog()
-        while context.failure == nil, let ready = context.node.next() {
-            if let softState = ready.softState { leadershipChanged(softState) }
-            for state in ready.readStates {
-                let id = RaftNode.readID(state)
-                rounds.confirm(id, at: state.index)
-                integrity.leadershipConfirmed(id, at: state.index)
-            }
-            send(ready.messages)
-            if let work = ready.log {
-                if case .received(_, let snapshot, _, _) = work { snapshots.expect(snapshot, context) }
-                output.log.append(work)
-            }
-            if let work = ready.committed {
-                precondition(!snapshots.isInstalling, "entries are applied to a store that is about to be replaced")
-                assert(
-                    work.entries.allSatisfy { $0.index <= context.node.committed }, "an entry that is not committed")
-                entries.timeline.committed(through: context.node.committed, at: context.now)
-                entries.append(work)
-                applyCommitted()
-            }
-        }
-    }
-
-    private func leadershipChanged(_ state: SoftState) {
-        let former = context.leader
-        guard former.id != state.leader else { return }
-        let (id, term) = (context.localID, context.node.term)
-        assert(term >= context.leader.term, "the term fell from \(context.leader.term) to \(term)")
-        if former.id == .none {
-            context.log(.info, "raft.node: \(id) elected leader \(state.leader) at term \(term)")
-        } else if state.leader == .none {
-            context.log(.info, "raft.node: \(id) lost leader \(former.id) at term \(term)")
-        } else {
-            context.log(.info, "raft.node: \(id) changed leader from \(former.id) to \(state.leader) at term \(term)")
-        }
-        context.leader.id = state.leader
-        context.leader.term = term
-        messages.leaderChanged()
-        admission.window.leaderChanged()
-        context.health.leaderChanged()
-        leases.leadershipChanged(context)
-        if state.leader != .none {
-            context.metrics.leaderChanges += 1
-            context.leader.knownSince = context.now
-        }
-        let hasSteppedDown = former.id == id && state.leader == .none && former.term == term
-        context.leader.expectedUntil =
-            hasSteppedDown ? context.now : context.now + context.configuration.electionTimeout
-        // A read index from the former leader will not arrive.
-        guard former.id != .none else { return }
-        if state.leader == .none { context.leader.lostAt = context.now }
-        for read in rounds.takeUnconfirmed() {
-            guard case .lease(let lease) = read.body else {
-                rounds.enqueue(read)
-                continue
-            }
-            // The next leader answers it, and does not check the client's rights: this member has to know them.
-            do throws(EtcdError) {
-                try context.authorizeAgain(read)
-                try leases.accept(LeaseWaiter(lease, read), context)
-            } catch {
-                context.responses.refuse(read.address, .leaderChanged)
-            }
-        }
-    }
-
-    /// The WAL thread has made work durable.
-    func logged(_ completion: WALCompletion) {
-        precondition(completion.snapshot == nil || completion.received == nil, "an own snapshot is also a leader's")
-        log.finished(completion, context)
-        if let seconds = completion.syncSeconds { health.delays.note(.seconds(seconds), at: context.now) }
-        entries.timeline.synced(through: completion.sequence, at: context.now)
-        send(context.node.appended(through: completion.sequence))
-        rounds.logged(through: completion.sequence)
-        if let snapshot = completion.snapshot {
-            snapshots.saved(snapshot, v2Entry: versions.v2Entry, context)
-            versions.snapshotSaved(context)
-        }
-        if let snapshot = completion.received { snapshots.received(snapshot, context) }
-    }
-
-    // MARK: - Entries
-
-    private func applyCommitted(isBounded: Bool = true) {
+    func applyCommitted(isBounded: Bool = true) {
         while context.failure == nil, let entry = entries.next, !(isBounded && isBackendAtBound) {
             precondition(
                 entry.index == context.appliedIndex.next(),

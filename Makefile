@@ -272,11 +272,9 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 # Rows are begun as long as they fit into so many seconds.
 DRILL_SECONDS ?= 1380
 .PHONY: drill
-drill: programs peers testbuild ## Release programs through faults that last (under 30 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN
+drill: programs peers testbuild ## Release programs through faults that last (under 30 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN, DRILL_SURROUNDINGS=WORDS
 	@for tool in ip:iproute2 curl openssl strace; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
-	Tests/Systems/name-servers $(PROGRAMS)/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" "$${DRILL_ONLY-}"
-	[[ $${DRILL_ONLY-} == *"name server"* && $$DRILL_ONLY != *"|"* ]] || \
-	    MARTLET_BINARY=$(CURDIR)/$(PROGRAMS)/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
+	MARTLET_BINARY=$(CURDIR)/$(PROGRAMS)/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
 	    .build/debug/martletPackageTests.xctest --testing-library swift-testing --filter '^Conformance\.DrillTests/'
 
 .PHONY: powercuts

@@ -10,6 +10,10 @@ extension Drill {
         var figures: DrillComparison.Figures
         var hasRestarted: Bool
         var lastErrors: [String]
+        var leases: LeaseVerdict
+        var period: Range<ContinuousClock.Instant>
+        /// Known only for Martlet's side.
+        var hasElected: Bool = false
     }
 
     /// Lets the fault begin in both clusters together.
@@ -47,14 +51,24 @@ extension Drill {
         let results = await [first, second]
         let (martlet, etcd) = (try results[0].get(), try results[1].get())
         let comparison = DrillComparison(
-            martlet: martlet.figures, etcd: etcd.figures, delay: row.delay,
+            martlet: martlet.figures, etcd: etcd.figures, delay: row.delay + row.surroundings.roundTrip,
             precision: row.hasFewPuts ? .seconds(DrillProbe.fewPutsSeconds) : .zero)
-        var figures = comparison.figures
+        var figures = "\(comparison.figures); Martlet: \(martlet.leases.figures); etcd: \(etcd.leases.figures)"
+        // An etcd that has paused as the leader can revoke leases that its successor has renewed.
+        let hasSickEtcd = row.etcdMember.map { row.sick.contains($0) || row.sweepsPauses } ?? false
+        if !hasSickEtcd, let broken = martlet.leases.brokenPromise {
+            throw Failed(description: "\(broken): \(figures)")
+        }
+        let loss = martlet.leases.wrongLoss { member in
+            let silence = etcd.leases.longestSilence(at: row.members(like: member), during: etcd.period)
+            guard martlet.hasElected else { return silence + DrillHolder.interval }
+            return silence + comparison.noise + (member == row.etcdMember ? LeaseVerdict.etcdForwardingTimeout : .zero)
+        }
         if row.restart == .nextIfReady {
             figures += "; restarted: Martlet \(martlet.hasRestarted), etcd \(etcd.hasRestarted)"
         }
         if comparison.objection != nil { figures += "; Martlet's last errors: \(martlet.lastErrors)" }
-        return (comparison.objection, figures)
+        return (comparison.objection ?? loss, figures)
     }
 
     private static func side(_ row: DrillRow, isEtcd: Bool, _ line: StartingLine) async -> Result<Side, Failed> {
@@ -71,6 +85,22 @@ extension Drill {
     private func measure(from line: StartingLine) async throws -> Side {
         try await awaitRecovery()
         try await cluster.moveLeadership(to: row.leader)
+        let term = try await cluster.status(of: row.leader).raftTerm
+        var side = try await DrillHolders.with(cluster, in: faulty.network) {
+            try await measure(from: line, beside: $0)
+        }
+        if let ended = cluster.members.first(where: { $0.server?.isRunning != true }) {
+            throw Failed(description: "\(ended) has ended")
+        }
+        if !row.isEtcd {
+            try await awaitRecovery()
+            try await cluster.expectEqualHashes()
+            side.hasElected = try await cluster.status(of: cluster.leader()).raftTerm > term
+        }
+        return side
+    }
+
+    private func measure(from line: StartingLine, beside holders: DrillHolders) async throws -> Side {
         let probes = try cluster.members.map {
             DrillProbe(try #require($0.server), load: .light, hasFewPuts: row.hasFewPuts)
         }
@@ -83,28 +113,24 @@ extension Drill {
             try await cluster.wait("calls at all members") {
                 probes.allSatisfy { $0.record.calls.count { $0.outcome == .served } >= 10 }
             }
+            try await holders.awaitRenewals()
             try await line.arriveAndWait()
             let start = ContinuousClock.now
             try await begin()
             hasRestarted = try await operate()
-            if [.pausing, .pausingLinks].contains(row.fault) { elections = try await sweepPauses() }
+            if row.sweepsPauses { elections = try await sweepPauses() }
             try await persist(until: start + .seconds(row.seconds))
             try await heal()
             // A pause may outlast its cause.
             try await Task.sleep(for: .seconds(2))
             period = start..<ContinuousClock.now
         }
-        if let ended = cluster.members.first(where: { $0.server?.isRunning != true }) {
-            throw Failed(description: "\(ended) has ended")
-        }
-        if !row.isEtcd {
-            try await awaitRecovery()
-            try await cluster.expectEqualHashes()
-        }
         let records = probes.map(\.record)
         var figures = DrillComparison.Figures(records.flatMap(\.calls), during: period, delay: row.delay)
         figures.elections = elections
-        return Side(figures: figures, hasRestarted: hasRestarted, lastErrors: records.map(\.lastError))
+        return Side(
+            figures: figures, hasRestarted: hasRestarted, lastErrors: records.map(\.lastError), leases: holders.verdict,
+            period: period)
     }
 
     /// Pauses whichever members have the row's part at that moment.
@@ -141,7 +167,7 @@ extension Drill {
             try await persist(until: .now + .seconds(2))
             try await restart(row.leader, kills: true, after: Self.downtime)
         case .followers:
-            for member in cluster.members.indices where member != row.leader {
+            for member in row.restarted {
                 // After a clean stop etcd needs a new segment to start, and finds no room for it.
                 try await restart(member, kills: true, after: .zero)
                 try await persist(until: .now + .seconds(4))
@@ -151,18 +177,19 @@ extension Drill {
             for case let server? in cluster.members.map(\.server) {
                 guard try await DrillProbe.isReady(server) else { return false }
             }
-            try await restart(cluster.members.count - 1, kills: false, after: Self.downtime)
+            try await restart(row.restarted[0], kills: false, after: Self.downtime)
         }
         return true
     }
 
     /// A sick member is sick again from its start.
     private func restart(_ member: Int, kills: Bool, after downtime: Duration) async throws {
+        try await announceNextAddress(of: member)
         // strace would delay the end of the process.
         try await tracedStall.end(servers([member]))
         if kills { await cluster.crash(member) } else { await cluster.stop(member) }
         try await persist(until: .now + downtime)
-        try cluster.launch(member) { _ in }
+        try await relaunch(member)
         if row.fault == .slowDisk, row.sick.contains(member) {
             try await tracedStall.begin(servers([member]), delay: row.delay)
         }

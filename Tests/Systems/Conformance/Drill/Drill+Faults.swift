@@ -73,7 +73,7 @@ extension Drill {
     /// `martletctl` as root, beside a member that is not sick.
     func ctl(_ arguments: [String], at members: [Int] = [0, 1, 2]) -> [String] {
         let endpoints = members.map { cluster.members[$0].options }.map { "https://\($0.host):\($0.clientPort)" }
-        return faulty.network.wrapper(Self.victim + 1) + [
+        return peers.wrapper(Self.victim + 1) + [
             "\(tools)/martletctl", "--endpoints", endpoints.joined(separator: ","),
         ]
             + security.clientArguments + arguments
@@ -105,7 +105,7 @@ extension Drill {
         case .steppingClock: "clock drift"
         case .replacedCertificates: "reloaded TLS files"
         case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .pausing, .pausingLinks, .unevenDisk, .unevenLinks,
-            .nearlyFullDisk, .restored, .slowClients:
+            .nearlyFullDisk, .restored, .slowClients, .nameServers:
             nil
         }
     }
@@ -123,6 +123,7 @@ extension Drill {
         case .slowDisk: try #require(faulty.stall).begin(sick.options, milliseconds: Int(row.delay / .milliseconds(1)))
         case .hangingDisk: try #require(faulty.stall).begin(sick.options)
         case .nearlyFullDisk: for member in row.sick { try await leaveLittleSpace(at: member) }
+        case .nameServers: if row.nameService.fails { try peers.silenceNameServers() }
         case .pausing, .pausingLinks, .unevenDisk, .unevenLinks, .slowClients: break
         case .pausingDisk, .fullDisk, .fullDataDisk, .starved, .steppingClock, .replacedCertificates, .restored: break
         }
@@ -162,7 +163,7 @@ extension Drill {
         case .slowClients: try await sendSlowly()
         case .replacedCertificates: try await replaceCertificates(round)
         case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .pausing, .pausingLinks,
-            .nearlyFullDisk, .restored:
+            .nearlyFullDisk, .restored, .nameServers:
             break
         }
         try await Task.sleep(for: .milliseconds(500))
@@ -180,6 +181,7 @@ extension Drill {
         case .fullDisk, .fullDataDisk: try disk.free()
         case .nearlyFullDisk: for member in row.sick { try await resizeDisk(of: member, toLeave: 256 << 20) }
         case .steppingClock: try clock.set(sick.options, ahead: 0)
+        case .nameServers: try peers.publishNames()
         case .starved, .pausing, .pausingLinks, .unevenLinks, .replacedCertificates, .restored, .slowClients: break
         }
     }
@@ -210,8 +212,8 @@ extension Drill {
             try Data(sources.map { try Data(contentsOf: URL(fileURLWithPath: $0)) }.joined())
                 .write(to: URL(fileURLWithPath: path), options: .atomic)
         }
-        let member = round % 3
-        let next = try await authority.issue("next", commonName: "member", names: Self.names)
+        let member = row.isEtcd ? Self.victim : row.martlets[round % row.martlets.count]
+        let next = try await authority.issue("next", commonName: "member", names: DrillNetwork.certifiedNames(in: row))
         try replace(security.server.certificate, by: next.certificate)
         // etcd serves no new connection between the two, and reads one list.
         if !row.isEtcd { try await cluster.put("between", "the files", at: member) }
@@ -235,14 +237,15 @@ extension Drill {
     /// All members are lost, and come back from a snapshot.
     func restore(under programs: DrillClients) async throws {
         func run(_ tool: String, _ arguments: [String]) async throws {
-            let command = faulty.network.wrapper(0) + ["\(tools)/\(tool)"] + arguments
+            let command = peers.wrapper(0) + ["\(tools)/\(tool)"] + arguments
             let result = try await Subprocess.run(command[0], Array(command.dropFirst()))
             guard result.status == 0 else { throw Failed(description: "\(tool): \(result.errorText)") }
         }
         let snapshot = disk.directory + "/snapshot"
         // Without a bump, a backup knows a restore only if the snapshot has more revisions than the clients' logins and
         // grants take raft entries afterwards; see `AncestryTests.aRestoreShowsByItsRaftIndex`.
-        for _ in 1...300 { try await cluster.put("restored", "kept", at: 0) }
+        try await cluster.fill(300, bytes: 1, at: 0)
+        try await cluster.put("restored", "kept", at: 0)
         try await run(
             "martletctl", ["--endpoints", sick.endpoint] + security.clientArguments + ["snapshot", "save", snapshot])
         try await cluster.put("restored", "lost", at: 0)
@@ -252,13 +255,15 @@ extension Drill {
         // As the manual demands: a holder that the snapshot does not know gives up within its time to live.
         try await Task.sleep(for: DrillClients.timeToLive)
         programs.forgetTicks()
-        for options in cluster.members.map(\.options) {
+        for (member, options) in cluster.members.map(\.options).enumerated() {
+            if row.surroundings.hasNewAddresses { try await peers.move(member) }
             try FileManager.default.removeItem(atPath: options.dataDirectory)
             try await run(
                 "martletutl",
                 [
                     "snapshot", "restore", snapshot, "--data-dir", options.dataDirectory, "--name", options.name,
-                    "--initial-cluster", options.initialCluster ?? "", "--initial-advertise-peer-urls", options.peerURL,
+                    "--initial-cluster", options.initialCluster ?? "",
+                    "--initial-advertise-peer-urls", peers.peerURL(of: member),
                 ])
         }
         try await cluster.startAll()

@@ -14,9 +14,12 @@ struct Drill {
     static let victim = 0
     /// In each member's own network namespace.
     static let metricsURL = "http://127.0.0.1:2381"
+    /// How long a restore can keep a holder waiting: the members stay down for 5 s, and are then restored and started.
+    private static let restoreOutage: Duration = .seconds(30)
 
     let row: DrillRow
     let faulty: FaultyCluster
+    let peers: DrillNetwork
     let authority: TestAuthority
     let security: TestSecurity
     let revocationList: String
@@ -34,30 +37,42 @@ struct Drill {
     /// - Returns: the figures of the run.
     static func run(_ row: DrillRow, seed: UInt64) async throws -> String {
         if row.isCompared { return try await compare(row) }
-        return try await with(row) { try await $0.run(seed: seed) }
+        if row.fault == .nameServers { return try await runWithSickNameServers(row) }
+        return try await with(row) { drill in
+            try await DrillHolders.with(drill.cluster, in: drill.faulty.network) {
+                try await drill.run(seed: seed, beside: $0)
+            }
+        }
     }
 
     /// Runs `body` with a new cluster in which authentication is on.
     static func with<Figures>(_ row: DrillRow, _ body: (Drill) async throws -> Figures) async throws -> Figures {
         let directory = try PackageFiles.temporaryDirectory("drill")
         defer { try? FileManager.default.removeItem(atPath: directory) }
-        guard let martlet = Programs.martlet(for: "the drill"), let program = row.isEtcd ? etcd : martlet,
+        guard let martlet = Programs.martlet(for: "the drill"), let other = row.martlets.count < 3 ? etcd : martlet,
             let authority = try await TestAuthority.make(in: directory, for: "the drill"),
             let clock = try await ClockStep.make(in: directory, for: "the drill")
         else { throw Failed(description: "a program is missing") }
+        let names = DrillNetwork.certifiedNames(in: row)
         let security = TestSecurity(
             authority: authority.certificate,
             server: try await authority.issue("member", commonName: "member", names: names),
             client: try await authority.issue("root", commonName: "root"))
         let list = try await authority.revoke([], file: "revoked")
-        let arguments =
-            ["--listen-metrics-urls", metricsURL, "--bcrypt-cost", "4"]
-            + (row.isEtcd ? [] : ["--client-crl-file", list])
+        let programs = (0..<3).map { row.martlets.contains($0) ? martlet : other }
+        let arguments = ["--listen-metrics-urls", metricsURL, "--bcrypt-cost", "4"]
         let budget: [String] = row.fault == .slowClients ? ["--client-memory-bytes=\(128 << 20)"] : []
         var figures: Figures?
         try await withDisks(row.isCompared ? 3 : 1) { disks in
-            try await FaultyCluster.with([program, program, program], arguments + budget, security: security) {
-                members in
+            var peers: DrillNetwork?
+            try await FaultyCluster.with(programs, arguments, security: security) { members in
+                peers = try await DrillNetwork(row, &members, directory: directory)
+                for i in row.martlets { members[i].arguments += ["--client-crl-file", list] + budget }
+                if let i = row.etcdMember {
+                    // etcd would serve no new connection while a row replaces the common certificate and its key.
+                    members[i].security?.server = try await authority.issue("etcd", commonName: "member", names: names)
+                }
+                for i in members.indices where row.fault == .nameServers { members[i].readyWithin = formationLimit }
                 if row.fault == .fullDataDisk { members[victim].arguments += ["--wal-dir", directory + "/wal"] }
                 if row.isCompared || [.fullDisk, .fullDataDisk].contains(row.fault) {
                     for i in disks.indices { members[i].dataDirectory = disks[i].directory + "/data" }
@@ -65,12 +80,14 @@ struct Drill {
                 if row.fault == .steppingClock { clock.install(in: &members[victim]) }
             } _: { faulty in
                 let drill = Drill(
-                    row: row, faulty: faulty, authority: authority, security: security, revocationList: list,
+                    row: row, faulty: faulty, peers: try #require(peers), authority: authority, security: security,
+                    revocationList: list,
                     disks: disks, clock: clock,
                     tools: URL(fileURLWithPath: martlet.path).deletingLastPathComponent().path,
                     directory: directory, tracedStall: TracedStall(directory: directory)
                 )
                 try await drill.enableAuthentication()
+                try await drill.expectDistance()
                 figures = try await body(drill)
             }
         }
@@ -91,8 +108,6 @@ struct Drill {
         return hasReference ? Programs.etcd37(for: "the drill") : Programs.etcd35(for: "the drill")
     }
 
-    static var names: [String] { ((0..<3).map(TestNetwork.host) + [TestNetwork.clientHost]).map { "IP:\($0)" } }
-
     private func enableAuthentication() async throws {
         let root = try await AuthClient.connect(to: try #require(cluster.members[0].server))
         try await root.addUser("root", "root", roles: ["root"])
@@ -102,7 +117,12 @@ struct Drill {
         try await faulty.waitUntilWhole()
     }
 
-    private func run(seed: UInt64) async throws -> String {
+    private func expectDistance() async throws {
+        let took = try await ContinuousClock().measure { try await cluster.put("distance", "", at: Self.victim) }
+        guard took >= row.surroundings.roundTrip else { throw Failed(description: "a put has taken only \(took)") }
+    }
+
+    private func run(seed: UInt64, beside holders: DrillHolders) async throws -> String {
         let fronts: DrillFronts? = row.isEtcd ? nil : try await DrillFronts(self)
         let programs = try await DrillClients(
             row, endpoints: cluster.members.compactMap(\.server?.endpoint), security,
@@ -113,7 +133,13 @@ struct Drill {
             defer { group.cancelAll() }
             try await cluster.wait("the Swift clients to begin") { programs.areMirrorsCurrent }
             try fronts?.openOtherMembers()
-            if row.fault == .restored { try await restore(under: programs) }
+            try await holders.awaitRenewals()
+            if row.fault == .restored {
+                try await restore(under: programs)
+                try await holders.awaitRenewals(since: .now)
+                try holders.verdict.judge(row) { _ in Self.restoreOutage }
+                holders.forgetLosses()
+            }
             try await cluster.moveLeadership(to: row.leader)
             try await backups?.awaitHealth()
             if let backups { group.addTask { await backups.run() } }
@@ -124,7 +150,10 @@ struct Drill {
             try await backups?.writeDue()
             try fronts?.judge()
             let isCutOff = [.frozen, .silent].contains(row.fault) || row.isEtcd && row.fault == .hangingDisk
-            return figures + (try programs.judge(during: start..<start + .seconds(row.seconds), isCutOff: isCutOff))
+            let leases = holders.verdict
+            try leases.judge(row, outage: row.outage(at:))
+            return "\(figures)\(leases.figures); "
+                + (try programs.judge(during: start..<start + .seconds(row.seconds), isCutOff: isCutOff))
         }
         guard let backups else { return figures }
         try await cluster.expectEqualHashes()
@@ -135,12 +164,18 @@ struct Drill {
         try await suffer(for: .seconds(row.seconds))
         try await heal()
         // A full disk ends it.
-        if cluster.members[Self.victim].server?.isRunning == false { try await cluster.restart(Self.victim) }
+        if cluster.members[Self.victim].server?.isRunning == false {
+            try await announceNextAddress(of: Self.victim)
+            try await relaunch(Self.victim)
+            try await faulty.waitUntilWhole()
+        }
         return ""
     }
 
     private func runUnderLoad(seed: UInt64) async throws -> String {
         let clients = WorkloadClients.ofKeys(cluster, .martlet, seed: seed, pause: .milliseconds(100))
+        // etcd 3.5.1's watches would fail the checkers. The probes and the holders call a member of etcd, too.
+        clients.use(row.martlets)
         clients.add("compactions", pause: .seconds(1)) { Compactions($0) }
         var figures = ""
         try await clients.work {

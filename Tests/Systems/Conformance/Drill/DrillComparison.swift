@@ -25,7 +25,7 @@ struct DrillComparison {
 
     var martlet: Figures
     var etcd: Figures
-    /// What the fault adds to each step of an election.
+    /// What the fault and the distance add to each step of an election.
     var delay: Duration
     /// The time between two puts, if they are few: a pause is known only to that precision.
     var precision: Duration = .zero

@@ -17,6 +17,8 @@ struct DrillRow {
         case nearlyFullDisk = "nearly full disk"
         case slowClients = "slow clients"
         case starved, steppingClock = "stepping clock", replacedCertificates = "replaced certificates", restored
+        /// ``DrillRow/nameService`` is sick.
+        case nameServers
     }
 
     /// What the clients of the sick member get. Those of the others are always served.
@@ -51,8 +53,35 @@ struct DrillRow {
     /// A put only every 3 s, so that followers catch up between them: only then can a slow leader hand over.
     var hasFewPuts: Bool = false
 
+    var nameService: DrillNameService = DrillNameService()
+    var surroundings: DrillSurroundings = DrillSurroundings()
+
+    /// The row in the surroundings of a run, as far as it can have them.
+    func placed(in surroundings: DrillSurroundings) -> DrillRow {
+        var row = self
+        row.surroundings = surroundings
+        if fault == .nameServers { row.surroundings.hasNames = true }
+        // These rows demand a handover, and what follows it. Beside etcd a starved leader stays, and under an etcd
+        // leader a sick disk has other outcomes: docs/operating/degraded-members.md.
+        if part == .leader, !isCompared, [.starved, .hangingDisk, .fullDataDisk].contains(fault) {
+            row.surroundings.hasEtcd = false
+        }
+        // Other peer URLs would give the restored cluster another ID, and its backups would have to start anew.
+        if fault == .restored, !surroundings.hasNames { row.surroundings.hasNewAddresses = false }
+        return row
+    }
+
+    /// The member of etcd among Martlet's. Only a fault of the whole cluster makes it sick.
+    var etcdMember: Int? { surroundings.hasEtcd && !isEtcd ? Drill.victim + 2 : nil }
+
+    var martlets: [Int] { isEtcd ? [] : [0, 1, 2].filter { $0 != etcdMember } }
+
+    /// The fault pauses whichever members have the row's part at that moment.
+    var sweepsPauses: Bool { [.pausing, .pausingLinks].contains(fault) }
+
     var name: String {
-        (isCompared ? "compared, " : isEtcd ? "etcd's " : "") + "\(part.rawValue), \(fault.rawValue)"
+        guard fault != .nameServers else { return nameService.name }
+        return (isCompared ? "compared, " : isEtcd ? "etcd's " : "") + "\(part.rawValue), \(fault.rawValue)"
             + (isHeavy ? ", heavy" : "") + (hasFewPuts ? ", few puts" : "") + (restart.map { ", \($0.rawValue)" } ?? "")
     }
 
@@ -69,8 +98,27 @@ struct DrillRow {
     var leader: Int {
         switch part {
         case .leader, .leaderAndFollower: Drill.victim
-        case .follower, .cluster: Drill.victim + 1
+        case .follower: Drill.victim + 1
+        // In these rows no member is degraded, so etcd can lead.
+        case .cluster: (isCompared ? nil : etcdMember) ?? Drill.victim + 1
         case .followers: Drill.victim + 2
+        }
+    }
+
+    /// The members that are restarted during the fault.
+    var restarted: [Int] {
+        switch restart {
+        case nil: []
+        case .leaderKilled: [leader]
+        case .followers: [0, 1, 2].filter { $0 != leader }
+        case .nextIfReady: [Drill.victim + 2]
+        }
+    }
+
+    /// The members to which the same happens as to this one.
+    func members(like member: Int) -> [Int] {
+        [0, 1, 2].filter { other in
+            sweepsPauses || [sick, restarted].allSatisfy { $0.contains(other) == $0.contains(member) }
         }
     }
 
@@ -129,6 +177,11 @@ struct DrillRow {
             !rows.contains(where: { ($0.part, $0.fault) == (row.part, row.fault) })
         else { return }
         rows.append(DrillRow(part: row.part, fault: row.fault, outcome: .nothing, seconds: 30, isEtcd: true))
+    }
+
+    /// A holder needs 11 s to give up a lease of 10.
+    static let ofNameServers: [DrillRow] = DrillNameService.sick.map {
+        DrillRow(part: .follower, fault: .nameServers, outcome: .served, seconds: 12, nameService: $0)
     }
 
     static let all: [DrillRow] = [

@@ -24,7 +24,8 @@ struct DrillVerdict {
                 if outcome == .refused { try demand(.refused, of: records[i], in: last(0.25)) }
                 if outcome != .nothing { try checkTruth(records[i]) }
                 if i == Drill.victim, row.fault == .hangingDisk { try demandUnready(records[i]) }
-                try checkMemory(records[i])
+                // etcd keeps its log in memory.
+                if i != row.etcdMember { try checkMemory(records[i]) }
             } catch {
                 throw Failed(description: "m\(i + 1): \(error)")
             }

@@ -33,7 +33,7 @@ final class FaultyCluster {
     /// Runs `body` with a fresh cluster unless the machine cannot; everything is gone afterwards.
     static func with(
         _ programs: [ServerProgram], _ arguments: [String], security: TestSecurity? = nil,
-        prepare change: @escaping (inout [TestServer.Options]) -> Void = { _ in },
+        prepare change: @escaping (inout [TestServer.Options]) async throws -> Void = { _ in },
         _ body: (FaultyCluster) async throws -> Void
     ) async throws {
         let purpose = "faults in a cluster of \(programs.count)"
@@ -50,7 +50,7 @@ final class FaultyCluster {
                 }
                 let list = members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
                 for i in members.indices { members[i].initialCluster = list }
-                change(&members)
+                try await change(&members)
             }
             try await ClusterUnderTest.with(programs, arguments: arguments, security: security, prepare: prepare) {
                 cluster in

@@ -36,6 +36,9 @@ final class WorkloadClients: @unchecked Sendable {
         progress += counts
     }
 
+    /// The clients call only these members.
+    func use(_ members: [Int]) { host.use(members.map { cluster.members[$0] }) }
+
     /// Lets the clients work during and after the faults, and judges their responses.
     func work(during faults: () async throws -> Void) async throws {
         do {

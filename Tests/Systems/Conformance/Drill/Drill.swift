@@ -81,8 +81,7 @@ struct Drill {
             } _: { faulty in
                 let drill = Drill(
                     row: row, faulty: faulty, peers: try #require(peers), authority: authority, security: security,
-                    revocationList: list,
-                    disks: disks, clock: clock,
+                    revocationList: list, disks: disks, clock: clock,
                     tools: URL(fileURLWithPath: martlet.path).deletingLastPathComponent().path,
                     directory: directory, tracedStall: TracedStall(directory: directory)
                 )
@@ -175,7 +174,7 @@ struct Drill {
     private func runUnderLoad(seed: UInt64) async throws -> String {
         let clients = WorkloadClients.ofKeys(cluster, .martlet, seed: seed, pause: .milliseconds(100))
         // etcd 3.5.1's watches would fail the checkers. The probes and the holders call a member of etcd, too.
-        clients.use(row.martlets)
+        clients.use(row.martlets, roundTrip: row.surroundings.roundTrip)
         clients.add("compactions", pause: .seconds(1)) { Compactions($0) }
         var figures = ""
         try await clients.work {

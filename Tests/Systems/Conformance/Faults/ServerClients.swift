@@ -27,6 +27,9 @@ final class ServerClients: ClientHost, @unchecked Sendable {
     private var violation: (any Error)?
     private var isClosed = false
     var compactedRevision: Int64 = 0
+    /// Added to each timeout, since a call that times out closes the connection that all calls share. Set it before
+    /// the workloads start.
+    var extraTimeout: Duration = .zero
 
     init(_ cluster: ClusterUnderTest) {
         servers = Mutex(cluster.members.map { (MemberID($0.id), $0.options) })
@@ -76,8 +79,9 @@ final class ServerClients: ClientHost, @unchecked Sendable {
     ) {
         nonisolated(unsafe) let done = done
         let user = if case .certificate(let name)? = credentials { name } else { "root" }
+        let limit = TimeAmount(timeout + extraTimeout)
         Task { [self] in
-            let result = await answer(to: body, of: user, at: member, timeout: .nanoseconds(timeout.inNanoseconds))
+            let result = await answer(to: body, of: user, at: member, timeout: limit)
             queue.async { [self] in run { try done(result) } }
         }
     }
@@ -160,7 +164,8 @@ final class ServerClients: ClientHost, @unchecked Sendable {
 
     /// The next call opens a new connection.
     private func lost(_ member: Int, _ connection: UnaryClient) async -> CallResult {
-        connections.withLock { $0[member] = nil }
+        // The other calls of a closed connection fail, too, and must not drop its successor.
+        connections.withLock { if $0[member]?.isSame(as: connection) == true { $0[member] = nil } }
         await connection.close()
         return .failure(.lost)
     }

@@ -36,8 +36,12 @@ final class WorkloadClients: @unchecked Sendable {
         progress += counts
     }
 
-    /// The clients call only these members.
-    func use(_ members: [Int]) { host.use(members.map { cluster.members[$0] }) }
+    /// The clients call only these members. Call it before they work.
+    /// - Parameter roundTrip: between the members. The workloads' shortest timeouts assume that it takes no time.
+    func use(_ members: [Int], roundTrip: Duration) {
+        host.use(members.map { cluster.members[$0] })
+        host.extraTimeout = roundTrip * 4
+    }
 
     /// Lets the clients work during and after the faults, and judges their responses.
     func work(during faults: () async throws -> Void) async throws {

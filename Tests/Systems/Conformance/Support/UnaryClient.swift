@@ -117,5 +117,7 @@ struct UnaryClient: Sendable {
         try await KVAnswer(call(request.path, request.bytes()), to: request)
     }
 
+    func isSame(as other: UnaryClient) -> Bool { connection === other.connection }
+
     func close() async { try? await connection.close().get() }
 }

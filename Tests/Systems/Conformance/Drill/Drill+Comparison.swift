@@ -54,11 +54,7 @@ extension Drill {
             martlet: martlet.figures, etcd: etcd.figures, delay: row.delay + row.surroundings.roundTrip,
             precision: row.hasFewPuts ? .seconds(DrillProbe.fewPutsSeconds) : .zero)
         var figures = "\(comparison.figures); Martlet: \(martlet.leases.figures); etcd: \(etcd.leases.figures)"
-        // An etcd that has paused as the leader can revoke leases that its successor has renewed.
-        let hasSickEtcd = row.etcdMember.map { row.sick.contains($0) || row.sweepsPauses } ?? false
-        if !hasSickEtcd, let broken = martlet.leases.brokenPromise {
-            throw Failed(description: "\(broken): \(figures)")
-        }
+        if let broken = martlet.leases.brokenPromise { throw Failed(description: "\(broken): \(figures)") }
         let loss = martlet.leases.wrongLoss { member in
             let silence = etcd.leases.longestSilence(at: row.members(like: member), during: etcd.period)
             guard martlet.hasElected else { return silence + DrillHolder.interval }

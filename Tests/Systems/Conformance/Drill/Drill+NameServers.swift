@@ -1,3 +1,4 @@
+import Foundation
 import TestSupport
 
 // A row with sick name servers: a cluster has to form, its holders have to keep their leases, and a killed member has
@@ -39,6 +40,20 @@ extension Drill {
         "\((ContinuousClock.now - start).components.seconds) s"
     }
 
+    /// Until Martlet's followers have both kinds of stream to and from the leader. A cluster already serves while some
+    /// are being dialled, and etcd loses short leases during that time, too.
+    private func awaitStreams() async throws {
+        let leader = String(cluster.members[row.leader].id, radix: 16)
+        for server in servers(row.martlets.filter { $0 != row.leader }) {
+            try await cluster.wait("the streams of \(server.options.name)", atMost: Self.formationLimit) {
+                let lines = server.log.split(separator: "\n").filter {
+                    $0.contains("TCP streaming") && $0.contains(leader)
+                }
+                return lines.count { $0.contains("established TCP") } - lines.count { $0.contains("lost TCP") } >= 4
+            }
+        }
+    }
+
     private func withstandNameServers(since start: ContinuousClock.Instant) async throws -> String {
         let formed = Self.seconds(since: start)
         // A transfer can time out while some members still dial each other.
@@ -46,6 +61,7 @@ extension Drill {
             (try? await cluster.moveLeadership(to: row.leader)) != nil
         }
         try await faulty.waitUntilWhole()
+        try await awaitStreams()
         try await begin()
         return try await DrillHolders.with(cluster, in: faulty.network) { holders in
             try await persist(until: .now + .seconds(row.seconds))

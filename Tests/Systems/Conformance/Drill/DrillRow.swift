@@ -63,15 +63,17 @@ struct DrillRow {
         if fault == .nameServers { row.surroundings.hasNames = true }
         // These rows demand a handover, and what follows it. Beside etcd a starved leader stays, and under an etcd
         // leader a sick disk has other outcomes: docs/operating/degraded-members.md.
-        if part == .leader, !isCompared, [.starved, .hangingDisk, .fullDataDisk].contains(fault) {
+        if part == .leader, [.starved, .hangingDisk, .fullDataDisk].contains(fault) {
             row.surroundings.hasEtcd = false
         }
+        // The figures of a sick etcd differ by more than an election from run to run, and would count as Martlet's.
+        if isCompared, sweepsPauses || part == .cluster && fault != .nearlyFullDisk { row.surroundings.hasEtcd = false }
         // Other peer URLs would give the restored cluster another ID, and its backups would have to start anew.
         if fault == .restored, !surroundings.hasNames { row.surroundings.hasNewAddresses = false }
         return row
     }
 
-    /// The member of etcd among Martlet's. Only a fault of the whole cluster makes it sick.
+    /// The member of etcd among Martlet's.
     var etcdMember: Int? { surroundings.hasEtcd && !isEtcd ? Drill.victim + 2 : nil }
 
     var martlets: [Int] { isEtcd ? [] : [0, 1, 2].filter { $0 != etcdMember } }

@@ -26,7 +26,7 @@ import Testing
         let words = Self.environment["DRILL_SURROUNDINGS"] ?? ""
         let surroundings = try DrillSurroundings(seed: seed, overriddenBy: words)
         var random = SeededGenerator(seed: seed)
-        let known = [DrillRow.all, DrillRow.ofEtcd + DrillRow.compared, DrillRow.ofNameServers]
+        let known = [DrillRow.ofNameServers, DrillRow.all, DrillRow.compared, DrillRow.ofEtcd]
         let tables = known.map { table in
             table.filter { $0.name.contains(pattern) }.shuffled(using: &random).map { $0.placed(in: surroundings) }
         }
@@ -35,12 +35,10 @@ import Testing
         let variables = "DRILL_SEED=\(seed) DRILL_SURROUNDINGS=\(surroundings)"
         report(variables)
         let start = ContinuousClock.now
-        // The rows with sick name servers mostly wait, so all run at once.
-        var results = await run(
-            tables[2].map { [Queue([$0])] }, seed: seed, variables, until: start + .seconds(seconds))
-        // The rows with etcd have little load. They run beside the others, and two at a time after those.
-        let (loaded, light) = (Queue(tables[0]), Queue(tables[1]))
-        results += await run([[loaded, light], [light]], seed: seed, variables, until: .now + .seconds(seconds))
+        let (named, loaded, compared, ofEtcd) = (Queue(tables[0]), Queue(tables[1]), Queue(tables[2]), Queue(tables[3]))
+        // The other rows have little load, and run beside the loaded ones. Two lanes share the rows of etcd.
+        let lanes = [[named], [loaded, ofEtcd], [compared, ofEtcd]]
+        let results = await run(lanes, seed: seed, variables, until: start + .seconds(seconds))
         let (wall, failed) = ((ContinuousClock.now - start).components.seconds, results.compactMap(\.self))
         report(
             "rows=\(results.count) of \(names.count) failed=\(failed.count) wall=\(wall)s seed=\(seed)"

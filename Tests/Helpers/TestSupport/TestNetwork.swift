@@ -30,7 +30,7 @@ package final class TestNetwork: Sendable {
     /// Creates the namespaces; returns nil if that is not possible, and prints the reason.
     package static func make(members: Int, for purpose: String) async throws -> TestNetwork? {
         guard program("ip") != nil else {
-            print("skipped: \(purpose) (no `ip`; Debian's package is iproute2)")
+            Skip.test("\(purpose) (no `ip`; Debian's package is iproute2)")
             return nil
         }
         await removeLeftovers()
@@ -42,7 +42,7 @@ package final class TestNetwork: Sendable {
         do {
             try await run(["netns", "add", network.namespace(hub)])
         } catch {
-            print("skipped: \(purpose) (\(error))")
+            Skip.test("\(purpose) (\(error))")
             return nil
         }
         do { try await network.build() } catch {

@@ -13,7 +13,7 @@ import Testing
         var running: [NameServer] = []
         for (number, records) in servers.enumerated() {
             guard let server = try await NameServer.start(records, number: number) else {
-                return print("skipped: names that Go finds (may not listen on port 53)")
+                return Skip.test("names that Go finds (may not listen on port 53)")
             }
             running.append(server)
         }
@@ -29,7 +29,7 @@ import Testing
                 "/usr/bin/unshare", wrapper + tool + arguments + ["put", "a", "1"], environment: ["NO_PROXY": "*"])
             #expect(result.text == "OK\n", "\(result.errorText)")
         } else {
-            print("skipped: names that Go finds (may not mount a file)")
+            Skip.test("names that Go finds (may not mount a file)")
         }
         for server in running { await server.stop() }
     }

@@ -10,7 +10,7 @@ internal import RaftCore
 final class CallTunnel {
     /// The leader answers a lease request within a second. One that has no answer a second later counts as lost.
     private static let answerTimeout: TimeAmount = .seconds(2)
-    /// Answers gather for this time while each message takes a post, so that they do not crowd out raft's.
+    /// Frames gather for this time while each message takes a post, so that they do not crowd out raft's.
     private static let postInterval: TimeAmount = .milliseconds(100)
     /// The status of an answer that is too long for the tunnel.
     private static let tooLarge: UInt16 = 413
@@ -126,7 +126,7 @@ final class CallTunnel {
             self?.isFlushDue = false
             self?.flush()
         }
-        if !answers.isEmpty, core.peer(peer)?.postsMessages == true {
+        if core.peer(peer)?.postsMessages == true {
             core.eventLoop.assumeIsolated().scheduleTask(in: Self.postInterval, flush)
         } else {
             core.eventLoop.assumeIsolated().execute(flush)

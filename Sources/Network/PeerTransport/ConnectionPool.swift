@@ -43,6 +43,9 @@ final class ConnectionPool {
         self.stream = stream
     }
 
+    /// Whether a request would need no dial.
+    var hasConnection: Bool { busy.count > opening || idle.contains { $0.connection.isReady(for: $0.url) } }
+
     /// - Parameter finish: called once, on the event loop.
     func send(_ request: PeerRequest, finish: @escaping (Result<ReceivedResponse, any Error>) -> Void) {
         guard !isClosed else { return finish(.failure(PeerFailure.closed)) }

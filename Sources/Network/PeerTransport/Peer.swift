@@ -42,8 +42,12 @@ final class Peer {
         core, urls: { [weak self] in self?.urls.urls ?? [] },
         stream: { [weak self] in self?.readers.lazy.compactMap(\.target).first })
 
-    /// Whether forwarded calls go through the tunnel.
-    var takesCalls: Bool { appendStream?.takesCalls ?? false }
+    /// Whether forwarded calls go through the tunnel. Until the peer has dialled, that may mean posts, which are slower
+    /// than a connection of the pool.
+    var takesCalls: Bool {
+        appendStream?.takesCalls ?? messageStream?.takesCalls
+            ?? (!connections.hasConnection && readers.contains(where: \.takesCalls))
+    }
     var postsMessages: Bool { messageStream == nil }
 
     init(_ id: MemberID, urls: [String], core: TransportCore, record: PeerMetrics) {

@@ -54,7 +54,7 @@ enum PeerHeader {
     static let checksums = "X-Martlet-Effects"
     /// Martlet's own: a member's state beside its hash.
     static let state = "X-Martlet-State"
-    /// Martlet's own: the reader of a stream takes ``CallFrame``s.
+    /// Martlet's own: this end of a stream takes ``CallFrame``s.
     static let calls: String = "X-Martlet-Calls"
 }
 

@@ -149,6 +149,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         let headers = HTTPHeaders([
             (PeerHeader.version, core.identity.version.description),
             (PeerHeader.clusterID, core.identity.clusterID.description), ("Transfer-Encoding", "chunked"),
+            (PeerHeader.calls, "1"),
         ])
         let head = HTTPResponseHead(version: .http1_1, status: .ok, headers: headers)
         context.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)

@@ -27,6 +27,9 @@ final class StreamReader {
 
     var isAttached: Bool { dial.isAttached }
 
+    /// Whether the stream is attached, and the peer has said that it takes ``CallFrame``s.
+    var takesCalls: Bool { isAttached && connection?.takesCalls == true }
+
     /// Where the stream reaches the peer; nil while it is not attached.
     var target: PeerTarget? { isAttached ? connection?.target : nil }
 
@@ -149,6 +152,7 @@ final class StreamReader {
         /// A buffer that has grown beyond this is freed when it has been read.
         private static let retainedBytes = 1 << 20
 
+        var takesCalls: Bool { head?.headers.first(name: PeerHeader.calls) == "1" }
         var target: PeerTarget { PeerTarget(url: url, address: channel?.remoteAddress) }
 
         init(_ attempt: Int, _ reader: StreamReader, url: String, host: String) {

@@ -131,6 +131,21 @@ import Testing
         await follower.stop()
     }
 
+    /// The leader has not dialled, and answers nothing on a new connection but raft's posts.
+    @Test func callsArePostedWhileRaftsMessagesAre() async throws {
+        let leader = try await RoguePeer { line in
+            let head = "X-Etcd-Cluster-ID: \(TestPeer.clusterID)\r\nX-Server-Version: 3.7.1\r\nX-Martlet-Calls: 1\r\n"
+            let stream = Array("HTTP/1.1 200 OK\r\n\(head)Transfer-Encoding: chunked\r\n\r\n".utf8)
+            return line.contains("/raft/stream/") ? .answer(stream, hangsUp: false) : .silence
+        }
+        let follower = try await follower(dialling: leader.port)
+        try #require(await becomesTrue { !follower.log.lines(with: "established TCP streaming").isEmpty })
+        follower.transport.send(work([(.keepAlive, 56)]))
+        #expect(await becomesTrue { leader.count("POST /raft ") == 1 })
+        await follower.stop()
+        try await leader.stop()
+    }
+
     @Test func aProxyThatKeepsNoConnectionPassesRenewals() async throws {
         let leader = try await etcd(closes: true)
         let follower = try await follower(dialling: leader.port)

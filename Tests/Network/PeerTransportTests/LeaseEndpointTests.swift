@@ -111,15 +111,10 @@ import Testing
         return follower.host.leaseAnswers
     }
 
-    /// The leader opens no stream, so the follower has no tunnel, as with etcd.
+    /// The leader does not know the follower and refuses its streams, so the follower has no tunnel, as with etcd.
     private func pair() async throws -> (TestPeer, TestPeer) {
         let (a, b) = (try await TestPeer(1), try await TestPeer(2))
         a.know(b)
-        // The leader accepts the follower's streams, and dials a port on which nobody listens.
-        var work = PeerWork()
-        work.changes = [.add(a.id, peerURLs: ["http://127.0.0.1:\(LoopbackPorts.next())"])]
-        b.transport.send(work)
-        #expect(await b.streams(to: a))
         return (a, b)
     }
 

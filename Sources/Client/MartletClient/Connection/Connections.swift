@@ -180,7 +180,9 @@ package final class Connections: Sendable {
         if lifetime.isStopped { throw failure(Lifetime.stopped) }
         // Others are the caller's own.
         guard let status = RPCError(ofCall: error) else { throw error }
-        let verdict = Verdict(status, from: endpoint.name)
+        var verdict = Verdict(status, from: endpoint.name)
+        // Authentication was off at the log-in, so the server has judged the call by the client's certificate.
+        if verdict.error.code == .permissionDenied, let token, token.text == nil { verdict.remedy = .newToken }
         if verdict.remedy == .anotherMember {
             if !endpoint.isSuspect {
                 logger.debug(

@@ -46,7 +46,7 @@ struct Verdict {
     ]
 
     let error: ClientError
-    let remedy: Remedy
+    var remedy: Remedy
     /// Whether a request that was sent has certainly changed nothing.
     let isUnapplied: Bool
     /// The member has taken the call, and has let it wait.

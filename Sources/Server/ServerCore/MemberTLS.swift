@@ -100,6 +100,9 @@ struct MemberTLS {
         logger.warning(
             "serving with a generated self-signed certificate",
             metadata: ["cert-file": "\(made.certificate)", "key-file": "\(made.key)"])
+        if settings.allowedCommonNames + settings.allowedHostNames != options.allowedCNs + options.allowedHostnames {
+            logger.warning("ignoring the allowed names of \(kind) certificates, since auto TLS verifies nobody")
+        }
         var settings = settings
         settings.certificateFile = made.certificate
         settings.keyFile = made.key
@@ -168,8 +171,11 @@ extension ServerConfiguration {
         settings.trustedCAFile = options.trustedCAFile
         settings.demandsClientCertificates = options.clientCertAuth
         settings.revocationListFile = options.crlFile
-        settings.allowedCommonNames = options.allowedCNs
-        settings.allowedHostNames = options.allowedHostnames
+        // As in etcd: anybody can sign a certificate of any name, and ours have none of the listed ones.
+        if !options.autoTLS || options.hasCertificate || options.clientCertAuth || !options.trustedCAFile.isEmpty {
+            settings.allowedCommonNames = options.allowedCNs
+            settings.allowedHostNames = options.allowedHostnames
+        }
         settings.cipherSuites = cipherSuites
         settings.minimumVersion = tlsMinimumVersion.isEmpty ? .tls12 : try TLSProtocol(named: tlsMinimumVersion)
         settings.maximumVersion = tlsMaximumVersion.isEmpty ? nil : try TLSProtocol(named: tlsMaximumVersion)

@@ -64,6 +64,12 @@ import martlet
         #expect(found?.configuration.cipherSuites == [])
     }
 
+    @Test func automaticCertificatesIgnoreTheLists() throws {
+        let flags = ["--peer-auto-tls", "--peer-cert-allowed-cn=member", "--peer-cert-allowed-hostname="]
+        #expect(read(flags) != nil)
+        #expect(read(flags + ["--peer-trusted-ca-file=ca.crt"]) == nil, "with a CA both count, and contradict")
+    }
+
     /// No text allows everything, and a blank beside a name allows nothing more.
     @Test(arguments: 0..<200 as Range<UInt64>) func blanksAllowNothing(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)

@@ -34,7 +34,7 @@ package enum SystemLookups {
         var found: Found<String> = search(host) { name in
             let both: Result<Texts, NameServiceError> = texts(of: name, flags: NI_NUMERICHOST)
             if case .failure(let error) = both, error.isUnknownHost { isAnswered = true }
-            return both.map { $0.all + missingFamily(of: $0) }
+            return both.map { inEarlierDomain(name, than: $0) ?? $0 }.map { $0.all + missingFamily(of: $0) }
         }
         for family in [AF_INET, AF_INET6] where isAnswered && hasSeveralServers {
             found = found.flatMapError { error in
@@ -43,6 +43,19 @@ package enum SystemLookups {
             }
         }
         return found
+    }
+
+    /// glibc also passes over a search domain for which the first name server has failed in one family. That would lead
+    /// to another host, so a name from a later domain is searched again by its IPv4 address alone.
+    private static func inEarlierDomain(_ name: String, than found: Texts) -> Texts? {
+        let isSearched: Bool = !name.contains(".") || found.canonicalName.hasPrefix(name + ".")
+        guard isSearched, hasSeveralServers, found.canonicalName != name, case let domains = searchDomains(),
+            domains.count > 1, found.canonicalName != "\(name).\(domains[0])",
+            let again = try? texts(of: name, family: AF_INET, flags: NI_NUMERICHOST).get()
+        else { return nil }
+        func place(_ texts: Texts) -> Int? { domains.firstIndex { texts.canonicalName == "\(name).\($0)" } }
+        // A host with only IPv6 in an earlier domain stays.
+        return again.canonicalName != found.canonicalName && place(again) ?? 0 <= place(found) ?? 0 ? again : nil
     }
 
     /// Most names have only IPv4 addresses, so these cost a second query only if none of them has a route.
@@ -193,8 +206,14 @@ package enum SystemLookups {
             return bare.lazy.map { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) ? $0 | 0x20 : $0 }
         }
         let wanted: [UInt8] = Array(key(ArraySlice(host.utf8)))
-        return words(of: file).filter { $0.dropFirst().contains { key($0).elementsEqual(wanted) } }
-            .map { String(decoding: $0[0], as: UTF8.self) }.filter { bytes(of: $0) != nil }
+        // Lists that block advertisers have 100,000 lines, of which few need to be taken apart.
+        let candidates = file.split(separator: UInt8(ascii: "\n")).lazy.filter { line in
+            line.indices.contains { line[$0...].starts(with: wanted) { $0 | 0x20 == $1 | 0x20 } }
+        }
+        return words(of: Array(candidates.joined(separator: [UInt8(ascii: "\n")]))).filter {
+            $0.dropFirst().contains { key($0).elementsEqual(wanted) }
+        }
+        .map { String(decoding: $0[0], as: UTF8.self) }.filter { bytes(of: $0) != nil }
     }
 
     /// `files` and `dns` in the order of the line `hosts` of nsswitch.conf(5); both if there is no such line.

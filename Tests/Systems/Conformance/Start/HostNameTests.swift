@@ -6,7 +6,8 @@ import Testing
 @Suite(.serialized) struct HostNameTests {
     /// Expects that `martletctl put` succeeds at the endpoint.
     private func expectPut(
-        _ martlet: ServerProgram, _ arguments: [String], hosts: String = "", servers: [NameServer.Records] = [.init()]
+        _ martlet: ServerProgram, _ arguments: [String], hosts: String = "", search: String = "",
+        servers: [NameServer.Records] = [.init()]
     ) async throws {
         let directory = try PackageFiles.temporaryDirectory("names")
         defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -17,7 +18,7 @@ import Testing
             }
             running.append(server)
         }
-        let settings = running.map { "nameserver \($0.address)\n" }.joined() + "options timeout:30\n"
+        let settings = running.map { "nameserver \($0.address)\n" }.joined() + "options timeout:30\n" + search
         for (name, text) in ["resolv.conf": settings, "hosts": hosts] {
             try Data(text.utf8).write(to: URL(fileURLWithPath: "\(directory)/\(name)"))
         }
@@ -44,6 +45,20 @@ import Testing
         try await withServer(martlet) { server in
             try await expectPut(
                 martlet, ["--endpoints=db.test:\(server.options.clientPort)"], servers: [first, second])
+        }
+    }
+
+    /// Nobody listens at the host of the later domain.
+    @Test func aFailureForIPv4LeadsToNoHostOfALaterDomain() async throws {
+        guard let martlet = Programs.martlet(for: "names that Go finds") else { return }
+        var records = NameServer.Records()
+        records.addresses = ["db.a.test": [127, 0, 0, 1], "db.b.test": [127, 0, 0, 9]]
+        var first = records
+        first.failsForIPv4Of = "db.a.test"
+        try await withServer(martlet) { [first, records] server in
+            try await expectPut(
+                martlet, ["--endpoints=db:\(server.options.clientPort)"], search: "search a.test b.test\n",
+                servers: [first, records])
         }
     }
 

@@ -12,6 +12,8 @@ final class NameServer: Sendable {
         var addresses: [String: [UInt8]] = [:]
         /// Whether it answers every question for A records with SERVFAIL.
         var failsForIPv4: Bool = false
+        /// The one name for which it does so.
+        var failsForIPv4Of: String?
     }
 
     let address: String
@@ -89,7 +91,7 @@ final class NameServer: Sendable {
             let exists = records.services[name] != nil || records.addresses[name] != nil
             var out = ByteBuffer()
             out.writeInteger(id)
-            let fails = records.failsForIPv4 && type == Self.address
+            let fails = (records.failsForIPv4 || records.failsForIPv4Of == name) && type == Self.address
             if fails { data = [] }
             out.writeInteger(0x8580 | (fails ? Self.serverFailure : exists ? 0 : Self.unknownName))
             out.writeMultipleIntegers(UInt16(1), UInt16(data.count), UInt16(0), UInt16(0))

@@ -426,9 +426,15 @@ struct Reconfiguration {
         if let error, error == .timeout || error == .notLeader || error.code == .unknown {
             return failedPromotions.append(number)
         }
-        guard let (address, _, _, _) = forwarded.removeValue(forKey: number) else { return }
+        guard let (address, _, learner, _) = forwarded.removeValue(forKey: number) else { return }
         if let error { return context.responses.refuse(address, error) }
-        respond(.changed, to: address, context)
+        var response = Etcdserverpb_MemberPromoteResponse()
+        (response.header, response.members) = (context.clusterHeader, context.listedMembers)
+        // The leader's answer may arrive before this member has applied the promotion.
+        for i in response.members.indices where response.members[i].id == learner.rawValue {
+            response.members[i].isLearner = false
+        }
+        context.answer(response, to: address)
     }
 
     private func respond(

@@ -180,6 +180,26 @@ import Testing
         #expect(cluster[0].core.isLeader && !renewsAtOnce(id, at: 0, cluster, callID: 22))
     }
 
+    @Test(arguments: [(1, true), (2, false)]) func membersThatWereNeverHeard(count: Int, keepsWindow: Bool) throws {
+        let cluster = try started { ($0.electionTimeout, $0.learnerLimit) = (.seconds(3), 2) }
+        let leader = try #require(cluster.leader)
+        try pass(.seconds(6), cluster)
+        for n in 0..<count {
+            let _: Etcdserverpb_MemberAddResponse = try ask(
+                .memberAdd(peerURLs: ["http://new\(n):2380"], isLearner: true), at: leader, cluster)
+        }
+        let id = try grant(5, 60, at: leader, cluster)
+        try pass(.milliseconds(300), cluster)
+        cluster.paused = Set(0..<3).subtracting([leader])
+        try pass(.seconds(2), cluster)
+        #expect(renewsAtOnce(id, at: leader, cluster, callID: 20) == keepsWindow)
+        cluster[leader].post([
+            ClientRequest(callID: 21, body: .lease(LeaseRequest(.timeToLive(keys: true), of: LeaseID(id))))
+        ])
+        cluster[leader].iterate()
+        #expect((cluster[leader].responses[21] != nil) == keepsWindow)
+    }
+
     /// Operators give a far member a long timeout, so that it does not lead.
     @Test func aLongTimeoutOfAnotherMemberDelaysNoExpiry() throws {
         let cluster = try started(timeouts: [1_000, 1_000, 6_000])

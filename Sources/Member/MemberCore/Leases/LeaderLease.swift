@@ -10,8 +10,7 @@ internal import RaftCore
 /// Invariants: (1) a quorum was still in `term` after `end` minus the window, so every later leader starts the leases'
 /// clock after that; (2) the window is no longer than the grace of any member.
 struct LeaderLease {
-    /// The grace of a member with a shorter election timeout, and the grace that is assumed of a member that has not
-    /// reported its timeout. It is etcd's default.
+    /// The grace of a member with a shorter election timeout, and so a window that needs no report.
     private static let leastGrace: Duration = .seconds(1)
     /// A send time, and one byte that tells it from the eight bytes of raft's own context.
     private static let stampBytes: Int = 9
@@ -35,12 +34,17 @@ struct LeaderLease {
         return context.now < end && context.now >= suspendedUntil ?? context.now
     }
 
-    /// What this member adds to each lease when it begins to lead. The former leader may have relied on a longer timeout
-    /// that this member had before a restart, but on none above that of another member.
+    /// What this member adds to each lease when it begins to lead. The former leader may have relied on a longer
+    /// timeout that this member had before a restart, but on none above that of another member.
     func grace(_ context: MemberContext) -> Duration {
         let own: Duration = context.configuration.electionTimeout
         if context.configuration.has(.assumeEqualTimeouts) { return own }
-        return max(own, Self.leastGrace, context.applier.cluster.members.compactMap { timeouts[$0.id] }.min() ?? .zero)
+        return max(own, Self.leastGrace, shortestReported(context) ?? .zero)
+    }
+
+    /// etcd reports none, and requires that all members have the same timeout.
+    private func shortestReported(_ context: MemberContext) -> Duration? {
+        context.applier.cluster.members.lazy.compactMap { timeouts[$0.id] }.filter { $0 > .zero }.min()
     }
 
     /// Adds this member's election timeout to a message, and the time to a heartbeat.
@@ -87,18 +91,17 @@ struct LeaderLease {
     }
 
     private mutating func updateEnd(_ context: MemberContext) {
-        var window: Duration = context.configuration.electionTimeout
-        var times: [Instant] = []
-        var voters = 0
-        for member in context.applier.cluster.members {
-            let isLocal = member.id == context.localID
-            // A learner may be promoted and elected within the window.
-            if !isLocal { window = min(window, max(timeouts[member.id] ?? .zero, Self.leastGrace)) }
-            guard !member.isLearner else { continue }
-            voters += 1
-            if let time = isLocal ? context.now : confirmations[member.id] { times.append(time) }
+        let members = context.applier.cluster.members
+        let own: Duration = context.configuration.electionTimeout
+        // A member that has never reported learns a long enough timeout from its voters, unless one of them is such a
+        // member, too. Learners count, since they may be promoted within the window.
+        let unheard: Int = members.count { $0.id != context.localID && timeouts[$0.id] == nil }
+        var window: Duration = min(own, max(unheard > 1 ? .zero : shortestReported(context) ?? own, Self.leastGrace))
+        if context.configuration.has(.assumeEqualTimeouts) { window = own }
+        let voters: Int = members.count { !$0.isLearner }
+        var times: [Instant] = members.compactMap {
+            $0.isLearner ? nil : $0.id == context.localID ? context.now : confirmations[$0.id]
         }
-        if context.configuration.has(.assumeEqualTimeouts) { window = context.configuration.electionTimeout }
         times.sort(by: >)
         end = times.count > voters / 2 ? times[voters / 2] + window : nil
     }

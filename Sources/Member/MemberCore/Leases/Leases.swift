@@ -129,22 +129,24 @@ struct Leases {
         forward(waiter, context)
     }
 
-    /// Takes a request that has reached the leader. A known lease is renewed at once while the leader's own lease
-    /// lasts. Otherwise the lease is extended, and only the answer waits: a deposed leader can revoke nothing anyway.
+    /// Takes a request that has reached the leader, and answers it at once if the lease is known and the leader's own
+    /// lease lasts. Otherwise a renewal extends its lease, and only the answer waits: a deposed leader revokes nothing.
     /// - Returns: false if the request has to wait for a read index.
     mutating func arrived(_ waiter: LeaseWaiter, _ context: MemberContext) -> Bool {
-        guard waiter.request.kind == .keepAlive, !context.configuration.has(.extendAfterReadIndex) else { return false }
-        let id = waiter.request.lease
-        // The grant of an unknown lease may be committed and not yet applied.
-        guard context.leaderLease.isValid(context), lessor.timeToLive(of: id, at: context.now) != nil else {
-            lessor.extend(id, at: context.now)
+        if context.configuration.has(.extendAfterReadIndex) { return false }
+        let (id, isRenewal) = (waiter.request.lease, waiter.request.kind == .keepAlive)
+        // An entry that is committed and not yet applied may grant the lease, or attach keys to it.
+        guard context.leaderLease.isValid(context), lessor.timeToLive(of: id, at: context.now) != nil,
+            isRenewal || context.appliedIndex == context.node.committed
+        else {
+            if isRenewal { lessor.extend(id, at: context.now) }
             return false
         }
-        renew(waiter, context)
+        answer(waiter, context)
         return true
     }
 
-    /// Answers a request after the read index that confirms leadership has been applied.
+    /// Answers a request when leadership is confirmed.
     mutating func answer(_ waiter: LeaseWaiter, _ context: MemberContext) {
         guard context.node.isLeader, lessor.isPrimary else { return forward(waiter, context) }
         switch waiter.request.kind {

@@ -163,9 +163,10 @@ package struct Scenario: Codable, Sendable {
             configuration.quotaBytes = Sicknesses.quota
         }
         if workloads[.holders] != nil, settings != .defaults {
-            var random = SeededGenerator(seed: configuration.name.utf8.reduce(seed) { $0 &* 31 &+ UInt64($1) })
-            configuration.electionTimeout = Holders.electionTimeouts[random.next(below: Holders.electionTimeouts.count)]
-            configuration.leaseCheckpointInterval = .seconds(1 + random.next(below: 3))
+            let short: Duration = .milliseconds(seed % 3 == 0 ? 500 : 250)
+            configuration.electionTimeout = configuration.name == "m1" ? Holders.longElectionTimeout : short
+            // A lease with a checkpoint is not renewed at once.
+            configuration.checkpointsLeases = seed % 4 == 0
         }
         if workloads[.runaway] != nil {
             (configuration.quotaBytes, configuration.smallestReserve) = (Runaway.quota, Runaway.reserve)

@@ -101,9 +101,10 @@
 
 - name: holders
   about: Leaders that have been replaced still get renewals, and members have unequal election timeouts.
-  workloads: {holders: 24, registers: 1, leaderMoves: 1}
-  faults: {isolate: 4, mute: 9, deaf: 9, cutLink: 6, pause: 5, slowNetwork: 7, kill: 12, clockDrift: 5}
-  faultLength: [0.5, 6]
+  seconds: 30
+  workloads: {holders: 24, registers: 1}
+  faults: {isolate: 6, deaf: 20, mute: 30, pause: 20, slowNetwork: 20, kill: 30, clockDrift: 10}
+  faultLength: [1.5, 4]
 
 - name: permissions
   about: An administrator grants and revokes a permission, while members are behind.

@@ -8,9 +8,9 @@ internal import SwiftProtobuf
 /// Clients renew leases, mostly at one member, whether or not it still leads. After some acknowledgement each stops,
 /// and reads its key just before the time to live has passed since it sent that renewal: the key must be there.
 package final class Holders: Workload {
-    /// Members draw theirs from these.
-    static let electionTimeouts: [Duration] = [.milliseconds(250), .milliseconds(500), .seconds(2)]
-    /// Seconds; not below the shortest lease of any of these members.
+    /// That of the first member, which gets the leadership back again and again. The others have short ones.
+    static let longElectionTimeout: Duration = .milliseconds(2_500)
+    /// Seconds; not below the shortest lease of any member.
     private static let timeToLive: Int64 = 4
     /// The time to live by a clock that runs 5 % fast.
     private static let promise: Duration = .milliseconds(3_800)
@@ -25,7 +25,17 @@ package final class Holders: Workload {
         self.clients = clients
     }
 
-    package func start() { for _ in 0..<clients { again() } }
+    package func start() {
+        for _ in 0..<clients { again() }
+        returnLeadership()
+    }
+
+    /// Seldom, since each new leader starts the time of all leases again, which would hide a broken promise.
+    private func returnLeadership() {
+        guard !group.isStopped, let first = group.host.members.first else { return }
+        for member in group.host.members { group.call(.moveLeader(to: group.host.id(of: first)), at: member) { _ in } }
+        group.host.schedule(after: .seconds(10)) { [unowned self] in returnLeadership() }
+    }
 
     private var now: Instant { group.host.now }
 

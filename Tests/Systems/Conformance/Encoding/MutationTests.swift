@@ -197,7 +197,9 @@ import Testing
             if answer.status == 200 { tally.taken += 1 } else { tally.refused += 1 }
             if answer.status >= 500 {
                 // UNKNOWN, with which etcd's locks and elections refuse, or a deadline that has passed.
-                let code = try JSON.parse(answer.body.utf8)["code"]?.unsigned
+                let status = try JSON.parse(answer.body.utf8)
+                // A stream wraps its status.
+                let code = (status["error"]?["code"] ?? status["code"])?.unsigned
                 #expect(code == 2 || code == 4, "\(context): \(answer.body)")
             }
             // So that the ports of ended connections do not run out in an hour.

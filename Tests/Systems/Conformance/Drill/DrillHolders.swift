@@ -8,13 +8,14 @@ import Synchronization
 import TestSupport
 
 /// The lease holders of a row: one for each TTL at each member, on the clients' host. A watch at each member sees when
-/// their leases end.
+/// their leases end. A slow reader works beside them, at the victim.
 final class DrillHolders: Sendable {
     private typealias Instant = ContinuousClock.Instant
 
     static let timesToLive: [Duration] = [.seconds(5), .seconds(10), .seconds(60)]
 
     private let holders: [DrillHolder]
+    private let reader: DrillReader = DrillReader()
     private let members: [TestServer.Options]
     private let start: Instant = .now
     /// The members at which a watch has been created, and by lease ID when a watch first showed the end of its key.
@@ -42,7 +43,9 @@ final class DrillHolders: Sendable {
         let ending = await work.result
         try await thread.shutdownGracefully()
         try ending.get()
-        return try result.get()
+        let figures = try result.get()
+        try holders.reader.judge()
+        return figures
     }
 
     var verdict: LeaseVerdict { LeaseVerdict(holders: holders.map(\.record), ends: watched.withLock { $0.ends }) }
@@ -56,6 +59,7 @@ final class DrillHolders: Sendable {
         }
         let areAtWork = await becomesTrue(within: .seconds(60)) {
             watched.withLock { $0.members.count } == members.count && holders.map(\.record).allSatisfy(hasRenewed)
+                && reader.hasRead
         }
         guard areAtWork else { throw Drill.Failed(description: "the holders do not begin; \(verdict.figures)") }
     }
@@ -72,6 +76,7 @@ final class DrillHolders: Sendable {
             for holder in holders {
                 group.addTask { await self.repeating(at: holder.record.member, on: loop, holder.hold(at:)) }
             }
+            group.addTask { await self.repeating(at: Drill.victim, on: loop, self.reader.read(at:)) }
             for member in members.indices {
                 group.addTask { await self.repeating(at: member, on: loop) { await self.watch(member, at: $0) } }
             }

@@ -202,7 +202,7 @@ package final class Member {
         integrity.expireHashes(context)
         ranges.expire(context)
         ranges.releaseReplacedStore(
-            isUrgent: space.isDiskFull(at: context.now) || snapshots.isInstalling, at: context.now)
+            isUrgent: space.isDiskFull(at: context.now) || snapshots.isInstalling, context)
         expireHeld()
         expireTokens()
         rounds.expire(context)

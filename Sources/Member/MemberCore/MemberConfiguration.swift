@@ -266,10 +266,11 @@ public enum MemberLimits {
     /// The read budget of one iteration for clients, and that for applied entries, in units of `ReadBudget`: some 10 ms
     /// of work. Longer reads continue in slices in later iterations.
     public static let readsPerIteration = 10_000
-    /// How long compactions wait for a client that takes a long range in parts.
+    /// How long a compaction waits for a response in parts before it recalls it. One that finds no room in memory then
+    /// keeps its history until its client has taken nothing for as long.
     package static let pinDuration: Duration = .seconds(300)
-    /// The same if a client waits for the compaction or for a defragmentation, or if space is scarce.
-    package static let urgentPinDuration: Duration = .seconds(5)
+    /// How long a sink has to begin taking a recalled response into memory, and to ask for each further part.
+    package static let recallDuration: Duration = .seconds(5)
     /// Ranges that other threads read at a time. The member reads the others itself.
     package static let rangePlans: Int = 16
 }

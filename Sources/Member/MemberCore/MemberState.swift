@@ -1,4 +1,5 @@
 package import MartletEtcdProto
+internal import MartletMVCC
 
 /// What a member knows of its cluster and what it can do, as one value. ``Condition/admission(of:requiresLeader:)`` is
 /// the table of what a client's request gets.
@@ -70,6 +71,8 @@ public struct MemberState: Sendable, Equatable {
             if request.body.isRenewal { return .serve }
             return contains(.quarantined) ? Condition.quarantined.admission(of: kind, requiresLeader: false) : .serve
         }
+        // A unary response that has begun was admitted whole, and fails only if its rows may be wrong.
+        if case .rangePart(let cursor) = request.body, cursor.left != nil, !contains(.quarantined) { return .serve }
         // As in etcd, a learner's refusal goes before that for a missing leader.
         if isServingLearner, case .refuse(let error) = Condition.learner.admission(of: kind, requiresLeader: false) {
             return .refuse(error)

@@ -17,8 +17,9 @@ public enum FeedRequest: Sendable, Equatable {
     /// Requests the member's current revisions and subscribes to new changes. For a new watch, `range` is the range
     /// that its client must be permitted to read.
     case revision(ID, range: KeyRange?, hasPrevious: Bool)
-    /// Requests the changes from a revision on, for the given ranges; nil for all keys.
-    case changes(from: Int64, hasPrevious: Bool, ranges: [KeyRange]?)
+    /// Requests the changes from a revision on, for the given ranges; nil for all keys. The answer ends with the
+    /// revision that brings it to `bytes`.
+    case changes(from: Int64, hasPrevious: Bool, ranges: [KeyRange]?, bytes: Int)
     /// Unsubscribes from new changes.
     case leave
 }
@@ -57,8 +58,6 @@ public enum FeedMessage: Sendable {
 ///
 /// Invariant: without subscribers nothing is read.
 public struct EventFeed: Sendable {
-    /// Bytes of older changes in one answer.
-    private static let answerBytes = 1 << 20
     /// Maximum number of slices before a read is answered, even if few changes were found.
     private static let answerSlices = 32
 
@@ -70,6 +69,7 @@ public struct EventFeed: Sendable {
     private struct Read {
         var sink: Int
         var batch: EventBatch
+        let bytes: Int
         var slices = 0
     }
 
@@ -109,8 +109,9 @@ public struct EventFeed: Sendable {
             let answer = FeedResponse.revision(
                 current: store.currentRevision, compacted: store.compactRevision, published: published)
             return .answer(answer, to: id, header)
-        case .changes(let first, let hasPrevious, let ranges):
-            reads.append(Read(sink: sink, batch: EventBatch(from: first, hasPrevious: hasPrevious, ranges: ranges)))
+        case .changes(let first, let hasPrevious, let ranges, let bytes):
+            let batch: EventBatch = EventBatch(from: first, hasPrevious: hasPrevious, ranges: ranges)
+            reads.append(Read(sink: sink, batch: batch, bytes: bytes))
             return nil
         case .leave:
             subscribers.removeAll { $0.sink == sink }
@@ -171,14 +172,14 @@ public struct EventFeed: Sendable {
         guard !reads.isEmpty else { return nil }
         var read = reads.removeFirst()
         do throws(StoreError) {
-            let isWhole = try store.readEvents(into: &read.batch)
+            let isWhole = try store.readEvents(into: &read.batch, byteLimit: read.bytes)
             read.slices += 1
             let isEnough =
-                read.batch.last >= store.currentRevision || read.batch.bytes.count >= Self.answerBytes
+                read.batch.last >= store.currentRevision || read.batch.bytes.count >= read.bytes
                 || (read.slices >= Self.answerSlices && read.batch.last >= read.batch.first)
             if isWhole, isEnough { return (read.sink, .changes(read.batch)) }
             // A large revision is finished first, so that the sinks do not each have a part of it in memory.
-            reads.insert(read, at: read.batch.bytes.count >= Self.answerBytes ? 0 : reads.count)
+            reads.insert(read, at: read.batch.bytes.count >= read.bytes ? 0 : reads.count)
             return nil
         } catch {
             guard case .rejected(.compacted) = error else { throw error }

@@ -39,8 +39,8 @@ struct EventRun: Sendable {
         (scans, byKey) = (0, [])
     }
 
-    /// Appends the events that match `subject`, from `cursor` on, and moves that behind them. Ends with the batch that
-    /// brings the encoder to `limit` bytes.
+    /// Appends the events that match `subject`, from `cursor` on, and moves that behind them. Ends with the revision
+    /// that brings the encoder to `limit` bytes, or with its batch if few of the events match.
     /// - Returns: about how many events it has looked at.
     mutating func encode(
         _ subject: WatchSubject, from cursor: inout Int64, limit: Int, into encoder: inout EventEncoder
@@ -83,6 +83,11 @@ struct EventRun: Sendable {
         for batch in batches where batch.last >= cursor {
             for event in batch.events
             where event.revision >= cursor && subject.admits(event) && range.contains(batch.key(of: event)) {
+                if encoder.byteCount >= limit, event.revision > cursor {
+                    cursor = event.revision
+                    return work + batch.events.count
+                }
+                cursor = event.revision
                 encoder.append(event, of: batch)
             }
             work += batch.events.count

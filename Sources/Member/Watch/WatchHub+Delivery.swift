@@ -3,6 +3,11 @@ internal import MartletMVCC
 
 // Delivers changes to the watches.
 extension WatchHub {
+    /// The windows that the copies of one long response may take.
+    private static let windowsAtOnce: Int = 64
+    /// Bytes of a response that count as much work as one examined event.
+    private static let bytesPerEvent: Int = 4 << 10
+
     /// Handles a publication or an answer of the member.
     public mutating func receive(_ report: FeedMessage, reserve: Reserve = { _, _ in true }) {
         switch report {
@@ -52,6 +57,10 @@ extension WatchHub {
         var header = header
         header.revision = batch.last
         let (count, bytes) = (encoder.count, encoder.byteCount)
+        if bytes > limits.responseBytes, bytes * groups[group].synced.count > Self.windowsAtOnce * limits.unsentBytes {
+            // A copy for each would take the memory of many readers, so they get it in parts, from the log.
+            return unsync(groups[group].synced, from: cursor)
+        }
         let responses = encoder.finish(header)
         var blocked: [Int] = []
         for number in groups[group].synced {
@@ -127,8 +136,10 @@ extension WatchHub {
                 let subject: WatchSubject = groups[watcher.group].subject
                 var encoder = EventEncoder(subject, limits)
                 var cursor: Int64 = watcher.cursor
-                left -= history?.run.encode(subject, from: &cursor, limit: .max, into: &encoder) ?? 0
+                left -= history?.run.encode(subject, from: &cursor, limit: limits.responseBytes, into: &encoder) ?? 0
+                left -= encoder.byteCount / Self.bytesPerEvent
                 advance(number, watcher, to: cursor, encoder, reserve)
+                if let run = history?.run, cursor <= run.last { history?.endPosition = lagging.endPosition }
             } else {
                 watchers[number]?.place = .unread(position: unread.append(number))
             }
@@ -152,7 +163,7 @@ extension WatchHub {
         var cursor = watcher.cursor
         let seen: Int = log.encode(subject, at: position, from: &cursor, limit: limits.responseBytes, into: &encoder)
         advance(number, watcher, to: cursor, encoder, reserve)
-        return seen
+        return seen + encoder.byteCount / Self.bytesPerEvent
     }
 
     /// Sends the events that a watch has read, and moves the watch to its next place.
@@ -188,7 +199,8 @@ extension WatchHub {
         readingFrom = cursor
         feedRequests.append(
             .changes(
-                from: cursor, hasPrevious: hasPrevious, ranges: ranges.count <= limits.selectedRanges ? ranges : nil))
+                from: cursor, hasPrevious: hasPrevious, ranges: ranges.count <= limits.selectedRanges ? ranges : nil,
+                bytes: limits.unsentBytes))
     }
 
     /// Handles the requested changes from the store.

@@ -22,7 +22,7 @@ public import MartletMVCC
 /// catch up (`lagging`), those that wait for the store (`unread`), or parked at its stream; (2) a synced watch's cursor
 /// is `log.last + 1`; (3) all matching changes below a watch's cursor have been passed to its stream.
 public struct WatchHub: Sendable {
-    let limits: WatchLimits
+    var limits: WatchLimits
     /// Cluster, member and term, for every response; the revision is filled in.
     var header: ResponseHeader
     var log: EventLog
@@ -79,6 +79,11 @@ public struct WatchHub: Sendable {
     /// Whether ``work(limit:reserve:)`` has work.
     public var hasWork: Bool { !lagging.isEmpty || history != nil }
 
+    /// Sets how many bytes each stream may have in memory. The owner lowers that when memory is scarce.
+    public mutating func setWindow(_ bytes: Int) {
+        (limits.unsentBytes, limits.responseBytes) = (bytes, bytes / 4)
+    }
+
     // MARK: Streams
 
     /// Opens a stream.
@@ -106,7 +111,8 @@ public struct WatchHub: Sendable {
     /// - Returns: whether the stream was blocked or took no requests; otherwise nothing has changed.
     @discardableResult
     public mutating func drained(_ stream: Int) -> Bool {
-        guard let isBlocked = streams[stream]?.isBlocked(limits) else { return false }
+        // The window may have grown since the watches were parked.
+        guard let isBlocked = streams[stream].map({ $0.isBlocked(limits) || !$0.parked.isEmpty }) else { return false }
         let tookRequests: Bool = takesRequests(stream)
         streams[stream]?.unsentBytes = 0
         // Answers that wait behind fragments have not been sent.
@@ -259,7 +265,7 @@ public struct WatchHub: Sendable {
 public struct WatchLimits: Sendable {
     /// Bytes of the newest changes that are kept for watches that are slightly behind.
     public var logBytes = 8 << 20
-    /// Unsent bytes of a stream above which its watches are parked.
+    /// Unsent bytes of a stream above which its watches are parked, and the bytes of one read from the store.
     public var unsentBytes = 1 << 20
     /// Maximum number of waiting requests of a stream, and of its unsent answers.
     public var queuedRequests = 1000

@@ -9,10 +9,20 @@ public final class MemoryBudget: Sendable {
     private let responses: Atomic<Int> = Atomic(0)
     private let unasked: Atomic<Int> = Atomic(0)
     private let oversized: Atomic<Int> = Atomic(0)
+    private let readers: Atomic<Int> = Atomic(0)
     /// By ``MemoryShare``, the most stalled bytes of one of its clients.
     fileprivate let stalled: Mutex<[ObjectIdentifier: Int]> = Mutex([:])
 
     public init(limit: Int) { parts = ClientLimits.Budget(bytes: limit) }
+
+    /// Counts reads in progress; negative ones when they have ended.
+    public func add(readers count: Int) { readers.add(count, ordering: .relaxed) }
+
+    /// See ``MemoryLevel/window(readers:holding:)``.
+    /// - Parameter uncounted: the caller's readers that it has not added yet.
+    public func window(uncounted: Int = 0, holding own: Int = 0) -> Int {
+        MemoryLevel(parts, held: held).window(readers: readers.load(ordering: .relaxed) + uncounted, holding: own)
+    }
 
     fileprivate var held: Holdings {
         Holdings(

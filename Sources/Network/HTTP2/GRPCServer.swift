@@ -138,9 +138,10 @@ public final class GRPCServer: Sendable {
             reusesPort: configuration.reusesPort,
             options: {
                 $0.childChannelOption(.maxMessagesPerRead, value: 4)
-                    .childChannelOption(.writeBufferWaterMark, value: .init(low: 64 << 10, high: 256 << 10))
+                    .childChannelOption(.writeBufferWaterMark, value: .init(low: 32 << 10, high: 64 << 10))
             },
             accepted: { channel in
+                channel.limitUnsentBytes()
                 let http1 = servesHTTP ? self.installHTTP1 : nil
                 switch security {
                 case .plain: try self.serve(channel, takesHTTP: servesHTTP, http1: http1)

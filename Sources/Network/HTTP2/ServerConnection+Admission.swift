@@ -1,6 +1,6 @@
 internal import MartletAdmission
 internal import MartletConnections
-internal import NIOCore
+public import NIOCore
 
 // Carries out what the connection's `ClientAccount` decides. The brake is the window of each stream. The connection's
 // own window stays open: a client spreads that credit over all its requests, and renewals of leases need it, too.
@@ -21,6 +21,14 @@ extension ServerConnection {
     /// Like ``reserve(_:for:)``, for bytes that the service has in memory already.
     public func hold(_ bytes: Int, for stream: StreamID) {
         if let slot = streamingSlot(stream) { account.hold(bytes, for: slot) }
+    }
+
+    /// The bytes of its responses that are in memory, or have room there.
+    public var heldResponses: Int { account.held.responses }
+
+    /// When the client last took a frame of a response that waits for it; nil if the call has ended.
+    public func lastProgress(of stream: StreamID) -> NIODeadline? {
+        streamingSlot(stream).map { .uptimeNanoseconds(UInt64(account.lastProgress(of: $0))) }
     }
 
     var level: MemoryLevel { loop.memory.level }
@@ -104,6 +112,8 @@ extension ServerConnection {
     func findStalled(_ level: MemoryLevel) -> MemoryShare.Stalled? {
         guard account.held != Holdings() || blocked != nil else { return nil }
         readClock()
+        measureChannel()
+        if let blocked { account.noteOutputMoved(at: Int64(blocked.since.uptimeNanoseconds)) }
         let blockers: [Int] = account.takeBlockers(isReading: session.hasSendWindow, at: time)
         if blockers.isEmpty, !account.isJammed(at: time) {
             hasAnsweredProbe = nil

@@ -256,14 +256,18 @@ public final class ServerConnection {
 
     /// Records how much data waits for the client, and since when.
     private func updateBacklog() {
-        // The channel's own buffer matters only when it is full.
-        if let channel = context?.channel, !channel.isWritable {
-            blocked = ((try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0, blocked?.since ?? now)
-        }
+        measureChannel()
         // Queued responses are slices of arrays shared with other clients, which could not be freed.
         for slot in unsentResponses where streams[slot].output > 0 { streams[slot].detachResponse() }
         // There may be many idle connections.
         unsentResponses.removeAll(keepingCapacity: unsentResponses.capacity <= 256)
+    }
+
+    /// The channel's own buffer matters only when it is full.
+    func measureChannel() {
+        guard let channel = context?.channel, !channel.isWritable else { return }
+        let bytes: Int = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
+        blocked = (bytes, blocked.flatMap { bytes < $0.bytes ? nil : $0.since } ?? now)
     }
 
     /// The channel is closed: cancels open calls and releases everything.

@@ -33,7 +33,8 @@ package struct MessagePrinter: Sendable {
     package init(_ catalog: MessageCatalog) { self.catalog = catalog }
 
     /// Starts another message.
-    /// - Parameter range: its position in the bytes that ``write(_:to:limit:)`` gets.
+    /// - Parameter range: its position in the bytes that ``write(_:to:limit:)`` gets. It may reach beyond them if they
+    ///   end between two fields, of any depth: see ``leavePiece(of:)``.
     package mutating func begin(_ type: MessageCatalog.MessageType, _ range: Range<Int>, to out: inout [UInt8]) {
         frames.removeAll(keepingCapacity: true)
         beginMessage(type, range, to: &out)
@@ -46,7 +47,7 @@ package struct MessagePrinter: Sendable {
         _ bytes: Span<UInt8>, to out: inout [UInt8], limit: Int = .max
     ) throws(WireError) -> Bool {
         while let last = frames.indices.last {
-            guard out.count < limit else { return false }
+            guard out.count < limit, !needsPiece(behind: bytes.count) else { return false }
             if let (number, value) = try frames[last].cursor.next(in: bytes) {
                 try printField(number, value, bytes, to: &out)
             } else {
@@ -56,6 +57,22 @@ package struct MessagePrinter: Sendable {
             }
         }
         return true
+    }
+
+    /// Goes on to the next piece of a message, if all of the present one has been written.
+    /// - Parameter count: the bytes of the present piece.
+    /// - Returns: whether it has.
+    package mutating func leavePiece(of count: Int) -> Bool {
+        guard needsPiece(behind: count) else { return false }
+        for frame in frames.indices {
+            frames[frame].cursor = WireCursor(frames[frame].cursor.offset - count..<frames[frame].cursor.end - count)
+        }
+        return true
+    }
+
+    private func needsPiece(behind count: Int) -> Bool {
+        guard let last = frames.indices.last else { return false }
+        return frames[last].cursor.offset == count && frames[last].cursor.end > count
     }
 
     private mutating func beginMessage(

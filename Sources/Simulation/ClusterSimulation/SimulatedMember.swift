@@ -46,6 +46,8 @@ package final class SimulatedMember {
     package private(set) var ages: [UInt64: StateAge] = [:]
     /// What follows the newest message of each streamed range, by callID.
     package private(set) var cursors: [UInt64: RangeCursor] = [:]
+    /// The highest ``ResponseBatch/recalledRevision`` so far.
+    package private(set) var recalledRevision: Int64 = 0
     /// Ranges whose rows the sink's threads have not read yet.
     package private(set) var plans: [(callID: UInt64, plan: RangePlan)] = []
     /// Whether they wait for a call of ``readPlans(limit:)``.
@@ -131,6 +133,7 @@ package final class SimulatedMember {
         if let error = effects.failure { failure = failure ?? error }
         for (_, batch) in effects.responses {
             watchMessages += batch.watches
+            recalledRevision = max(recalledRevision, batch.recalledRevision)
             for stages in batch.stages where !batch.responses.contains(where: { $0.callID == stages.callID }) {
                 strayStages.append(stages)
             }

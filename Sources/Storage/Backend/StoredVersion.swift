@@ -60,7 +60,7 @@ public struct StoredVersion: Sendable {
         }
     }
 
-    func size(ofRow revision: Revision) throws(BackendError) -> Int? {
+    package func size(ofRow revision: Revision) throws(BackendError) -> Int? {
         let key: InlineArray<17, UInt8> = RowKey.bytes(of: revision)
         do throws(BoltError) {
             return try buckets[BackendBucket.key.rawValue]?.withValue(for: key.span) { (value) throws(BoltError) in

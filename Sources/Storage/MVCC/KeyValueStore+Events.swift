@@ -12,12 +12,13 @@ extension KeyValueStore {
     ///   - limit: size of the slice. A row counts 1 plus 1 for each KiB. The call ends with the row that reaches the
     ///     limit. One that begins inside a revision ends with it at the latest: otherwise no slice might leave the
     ///     batch complete.
+    ///   - byteLimit: a batch of this size gets no further revision.
     ///   - includingCompacted: whether a first revision below the compacted one is allowed, because the caller delays
     ///     the removal of its rows.
     /// - Returns: whether the batch holds only complete revisions. If not, call again before using it.
     /// - Throws: `compacted` when the first revision of the batch is below the compacted one.
     public func readEvents(
-        into batch: inout EventBatch, limit: Int = eventSlice, includingCompacted: Bool = false
+        into batch: inout EventBatch, limit: Int = eventSlice, byteLimit: Int = .max, includingCompacted: Bool = false
     ) throws(StoreError) -> Bool {
         precondition(limit > 0, "a slice of \(limit) events")
         if !includingCompacted, batch.first < compactRevision { throw .rejected(.compacted) }
@@ -35,7 +36,8 @@ extension KeyValueStore {
         let lastRevision = batch.next.sub > 0 ? batch.next.main : .max
         do throws(BackendError) {
             try backend.forEachRow(from: batch.next) { (row, value) throws(BackendError) -> Bool in
-                guard left > 0, row.revision.main <= lastRevision else {
+                guard left > 0, row.revision.main <= lastRevision, bytes.count < byteLimit || row.revision.sub > 0
+                else {
                     stopped = row.revision
                     return false
                 }

@@ -17,11 +17,9 @@ struct RangeWalk: Sendable {
     var onlyCounts = false
     /// Sorts results that are not returned in key order.
     var sorter: ResultSorter?
-    /// Unless nil, the rows of results in key order are left out, and their bytes are added up here.
+    /// Unless nil, the rows of results are left out, and their bytes are added up here.
     var measured: Int?
-    /// Bytes of the last part of a response in parts. The next one is about as long.
-    var partBytes: Int = 0
-    /// The mean size of that part's results, by which the next one is planned; 0 if it is not to be planned.
+    /// The mean size of the last part's results, by which the next part is planned; 0 if it is not to be planned.
     var rowBytes: Int = 0
     /// Unless nil, the rows that are in the backend's file are left out, and listed here.
     var gaps: [RangePlan.Gap]?
@@ -84,7 +82,7 @@ extension KeyValueStore {
             try decoding { () throws(WireError) in try RangeCommand(request) }, in: request, header: header, into: &out)
     }
 
-    /// Executes a read like `range` if the budget suffices.
+    /// Executes a read like `range` if the budget and its window suffice.
     /// - Returns: otherwise a run that performs the rest; nothing is appended then.
     public func beginRange(
         _ command: RangeCommand, in request: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget,
@@ -100,14 +98,22 @@ extension KeyValueStore {
             header.append(to: &out)
             if command.rangeEnd.isEmpty, !command.hasFilter, !command.countOnly {
                 try appendOne(command, request.span.bytes.extracting(command.key), at: revision, &budget, into: &out)
-                return nil
+                guard ReadBudget.overflows(out.count - start, window: budget.window) else { return nil }
+                defer { out.removeSubrange(start...) }
+                var unsorted: RangeCommand = command
+                unsorted.sortOrder = .unknown
+                return ReadRun(
+                    request, header, unsorted, ended: RangeWalk(unsorted, at: revision), bytes: out.count - start)
             }
             var walk = RangeWalk(command, at: revision)
-            if try appendNext(&walk, command, in: request, &budget, into: &out) { return nil }
-            let run = ReadRun(
-                request, header, command, walk, keeping: revision.main, response: Array(out[start...]))
-            out.removeSubrange(start...)
-            return run
+            budget.room = budget.window
+            defer { budget.room = .max }
+            let isComplete: Bool = try appendNext(&walk, command, in: request, &budget, into: &out)
+            if isComplete, !ReadBudget.overflows(out.count - start, window: budget.window) { return nil }
+            defer { out.removeSubrange(start...) }
+            return isComplete
+                ? ReadRun(request, header, command, ended: walk, bytes: out.count - start)
+                : ReadRun(request, header, command, walk, response: Array(out[start...]))
         } catch {
             out.removeSubrange(start...)
             throw error
@@ -190,7 +196,7 @@ extension KeyValueStore {
             guard admitted <= limit else { return false }
             let start = out.count
             if gaps != nil, visible.modified < firstBuffered {
-                gaps?.append(RangePlan.Gap(row: visible.modified, offset: start))
+                gaps?.append(RangePlan.Gap(row: visible.modified, offset: start, ordinal: admitted))
                 if rowBytes > 0 { budget.read(rowBytes) }
                 return true
             }
@@ -387,13 +393,18 @@ extension KeyValueStore {
             if left.isSpent { return false }
         }
         precondition(sorter.items.count <= command.resultLimit, "\(sorter.items.count) results are kept")
-        assert(sorter.sent <= sorter.items.count, "\(sorter.sent) of \(sorter.items.count) results are sent")
-        while sorter.sent < sorter.items.count {
+        sorter.finish()
+        assert(sorter.sent <= sorter.order.count, "\(sorter.sent) of \(sorter.order.count) results are sent")
+        while sorter.sent < sorter.order.count {
             if left.isSpent { return false }
             let start = out.count
-            let revision = sorter.items[sorter.sent].modified
+            let revision = sorter.order[sorter.sent]
             if command.keysOnly {
                 try appendKey(revision, command, field: 2, to: &out)
+            } else if walk.measured != nil {
+                let bytes: Int = try size(ofRow: revision)
+                Wire.appendBytesHeader(2, count: bytes, to: &out)
+                walk.measured? += bytes
             } else {
                 try appendRow(revision, field: 2, to: &out)
             }

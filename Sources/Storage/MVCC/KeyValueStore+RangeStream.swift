@@ -1,17 +1,21 @@
 internal import Base
 internal import MartletEtcdProto
 
-/// The position in a range whose results are sent in parts. It is the complete state between two parts; the store keeps
+/// The position in a response that is sent in parts. It is the complete state between two parts; the store keeps
 /// nothing for it.
 ///
-/// The parts are the messages of a streamed range, which does not delay compactions, or pieces of a unary response.
+/// The parts are the messages of a streamed range, which does not delay compactions, or pieces of a unary response. A
+/// piece ends between two fields.
 public final class RangeCursor: Sendable {
-    /// The bytes that the command's offsets refer to.
+    /// The bytes that the commands' offsets refer to.
     let request: [UInt8]
-    let command: RangeCommand
-    /// The store's revision when the stream began, which the last message reports.
-    let begun: Int64
-    let walk: RangeWalk
+    /// Has the store's revision when the response began.
+    let header: ResponseHeader
+    /// Without bodies.
+    let response: ResponseParts
+    let position: ResponseParts.Position
+    /// Bytes of the part before, or of one that was too long for its window. The next may take as many.
+    public let partBytes: Int
     /// Remaining bytes of a unary response that has begun; nil otherwise.
     public let left: Int?
     /// Keeps the history that a unary response needs; nil for a streamed range.
@@ -19,53 +23,85 @@ public final class RangeCursor: Sendable {
 
     /// Whether it stands before a unary response; see ``RangePlan/beginning``.
     public var isBeginning: Bool { left == nil && pin != nil }
+    /// Bytes that it keeps in memory for the order of sorted results.
+    public var orderBytes: Int { response.orderBytes }
+    /// For each nested message that is open here, the bytes of the response behind its end; innermost first.
+    public var bytesBehindOpenMessages: [Int] { response.bytesBehindOpenParts(at: position, header) }
 
     init(
-        _ request: [UInt8], _ command: RangeCommand, begun: Int64, _ walk: RangeWalk, left: Int? = nil,
-        pin: RevisionPin? = nil
+        _ request: [UInt8], _ header: ResponseHeader, _ response: ResponseParts, at position: ResponseParts.Position,
+        partBytes: Int = 0, left: Int? = nil, pin: RevisionPin? = nil
     ) {
         precondition(left == nil || pin != nil, "a unary response needs its history")
-        self.request = request
-        self.command = command
-        self.begun = begun
-        self.walk = walk
-        self.left = left
-        self.pin = pin
+        (self.request, self.header, self.response, self.position) = (request, header, response, position)
+        (self.partBytes, self.left, self.pin) = (partBytes, left, pin)
     }
 
-    /// Appends the part that begins here: a piece of a `RangeResponse`, or a `RangeStreamResponse`. Only a stream's
+    /// Before the first result of a range.
+    convenience init(
+        _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, at revision: Revision, pin: RevisionPin?
+    ) {
+        var response: ResponseParts = ResponseParts()
+        response.parts = [.range(command, sees: revision, revision: header.revision)]
+        self.init(
+            request, header, response, at: ResponseParts.Position(walk: RangeWalk(command, at: revision)), pin: pin)
+    }
+
+    /// The range that it stands in, and the progress there; nil between two operations, and in other operations.
+    var range: (command: RangeCommand, walk: RangeWalk)? {
+        guard case .range(let command, _, _) = response.parts[position.part], let walk = position.walk else {
+            return nil
+        }
+        return (command, walk)
+    }
+
+    /// The oldest main revision that it reads.
+    var revision: Int64 { pin?.revision ?? position.walk?.revision.main ?? header.revision }
+
+    func moved(to position: ResponseParts.Position, partBytes: Int, left: Int?) -> RangeCursor {
+        RangeCursor(request, header, response, at: position, partBytes: partBytes, left: left, pin: pin)
+    }
+
+    /// Appends the part that begins here: a piece of a unary response, or a `RangeStreamResponse`. Only a stream's
     /// last message has header, `more` and `count`.
-    /// - Parameter results: advances the walk, appends what it finds, and returns whether that was all.
+    /// - Parameters:
+    ///   - header: for a stream's last message.
+    ///   - window: a part that overflows both this and ``partBytes`` is dropped; the next cursor has its size.
+    ///   - fields: advances the position, and appends what it finds.
     /// - Returns: the position of the next part; nil after the last one.
     func appendPart(
-        header: ResponseHeader, into out: inout [UInt8],
-        results: (inout RangeWalk, inout [UInt8]) throws(StoreError) -> Bool
+        header: ResponseHeader, window: Int, into out: inout [UInt8],
+        fields: (inout ResponseParts.Position, inout [UInt8]) throws(StoreError) -> Void
     ) throws(StoreError) -> RangeCursor? {
-        var (next, header): (RangeWalk, ResponseHeader) = (walk, header)
-        header.revision = begun
+        var (next, header): (ResponseParts.Position, ResponseHeader) = (position, header)
+        header.revision = self.header.revision
         let (start, isStream): (Int, Bool) = (out.count, pin == nil)
         // An array that grows by doubling copies each byte twice.
-        if start < walk.partBytes / 2 { out.reserveCapacity(start + walk.partBytes + walk.partBytes / 8) }
+        if start < partBytes / 2 { out.reserveCapacity(start + partBytes + partBytes / 8) }
         // A guess of the length, so that the results seldom have to be moved for the real one.
-        if isStream { Wire.appendBytesHeader(1, count: walk.partBytes, to: &out) }
-        if isBeginning { header.append(to: &out) }
+        if isStream { Wire.appendBytesHeader(1, count: partBytes, to: &out) }
         let first: Int = out.count
         do throws(StoreError) {
-            let isLast: Bool = try results(&next, &out)
-            next.partBytes = out.count - first
-            next.rowBytes = next.partBytes / max(1, next.admitted - walk.admitted)
-            let rest: Int? = left.map { $0 - next.partBytes }
+            try fields(&next, &out)
+            let (bytes, isLast): (Int, Bool) = (out.count - first, next.part == response.parts.count)
+            if ReadBudget.overflows(bytes, window: max(window, partBytes)) {
+                out.removeSubrange(start...)
+                return moved(to: position, partBytes: bytes, left: left)
+            }
+            let before: Int = next.part == position.part ? position.walk?.admitted ?? 0 : 0
+            if let admitted = next.walk?.admitted { next.walk?.rowBytes = bytes / max(1, admitted - before) }
+            let rest: Int? = left.map { $0 - bytes }
             // The client already knows the size. The store may have been replaced by another member's since, with other
             // rows.
-            if let rest, isLast ? rest != 0 : rest <= 0 { throw .rejected(.compacted) }
+            if let rest, isLast ? rest != 0 : rest < 0 { throw .rejected(.compacted) }
             if isStream {
-                let size: Int = next.partBytes + (isLast ? header.fieldSize : 0)
+                let size: Int = bytes + (isLast ? header.fieldSize : 0)
                 var beginning: [UInt8] = []
                 if size > 0 { Wire.appendBytesHeader(1, count: size, to: &beginning) }
                 if isLast { header.append(to: &beginning) }
                 out.replaceSubrange(start..<first, with: beginning)
             }
-            return isLast ? nil : RangeCursor(request, command, begun: begun, next, left: rest, pin: pin)
+            return isLast || rest == 0 ? nil : moved(to: next, partBytes: bytes, left: rest)
         } catch {
             out.removeSubrange(start...)
             throw error
@@ -92,17 +128,21 @@ extension KeyValueStore {
     /// - Parameter request: a `RangeRequest` for which ``RangeCommand/checkStream()`` holds.
     public func beginStream(_ request: [UInt8]) throws(StoreError) -> RangeCursor {
         let command = try decoding { () throws(WireError) in try RangeCommand(request) }
-        let walk = RangeWalk(command, at: try resolve(command.revision))
-        precondition(walk.sorter == nil && !command.hasFilter, "a stream in another order than that of the keys")
+        let cursor: RangeCursor = RangeCursor(
+            request, ResponseHeader(revision: currentRevision), command, at: try resolve(command.revision), pin: nil)
+        precondition(
+            cursor.position.walk?.sorter == nil && !command.hasFilter, "a stream in another order than that of the keys"
+        )
         counters.ranges += 1
-        return RangeCursor(request, command, begun: currentRevision, walk)
+        return cursor
     }
 
     /// Appends the next message of a stream, or the next piece of a unary response that ``ReadRun/takeRest()`` has
-    /// returned, with as many results as the budget allows.
+    /// returned, with as many results as the budget and its window allow.
     /// - Parameters:
     ///   - isHeld: whether the required history was kept, regardless of later compactions.
-    ///   - out: nothing is appended on an error, or when the budget was spent on keys that are no results.
+    ///   - out: nothing is appended on an error, when the budget was spent on keys that are no results, or when a row
+    ///     needs more room: see ``RangeCursor/partBytes``.
     /// - Returns: the position of the next part; nil after the last one.
     /// - Throws: `compacted` if the range's revision has been compacted and the history is not held.
     public func appendPart(
@@ -110,9 +150,19 @@ extension KeyValueStore {
         into out: inout [UInt8]
     ) throws(StoreError) -> RangeCursor? {
         precondition(!cursor.isBeginning, "a unary response has to be measured first")
-        if !isHeld { _ = try resolve(cursor.walk.revision.main) }
-        return try cursor.appendPart(header: header, into: &out) { (walk, out) throws(StoreError) in
-            try appendNext(&walk, cursor.command, in: cursor.request, &budget, into: &out)
+        if !isHeld { _ = try resolve(cursor.revision) }
+        let (response, window): (ResponseParts, Int) = (cursor.response, budget.window)
+        budget.room = window
+        defer { budget.room = .max }
+        return try cursor.appendPart(header: header, window: window, into: &out) { (next, out) throws(StoreError) in
+            repeat {
+                if next.walk == nil { response.appendBeginning(of: next.part, cursor.header, to: &out) }
+                let isComplete: Bool = try appendNext(
+                    of: response.parts[next.part], header: next.part == 0 ? cursor.header : nil, &next.walk,
+                    order: response.orders[next.part], in: cursor.request, &budget, into: &out)
+                guard isComplete else { return }
+                next = ResponseParts.Position(part: next.part + 1)
+            } while next.part < response.parts.count && !budget.isSpent
         }
     }
 }

@@ -3,18 +3,26 @@ public struct ReadBudget: Sendable {
     /// Visited keys that cost one unit.
     private static let keysPerUnit = 32
 
+    /// The bytes of one response that are read at a time. The row that crosses them is completed.
+    let window: Int
     private let total: Int
     private var left: Int
+    /// Bytes that the present response may still get.
+    var room: Int = .max
 
     /// - Parameter units: a unit is a result of up to 1 KiB or work of the same duration, less than a microsecond.
-    public init(units: Int) {
-        precondition(units >= 0, "a budget of \(units) units")
+    public init(units: Int, window: Int = .max) {
+        precondition(units >= 0 && window >= 0, "a budget of \(units) units and \(window) bytes")
         let (keys, overflow) = units.multipliedReportingOverflow(by: ReadBudget.keysPerUnit)
         total = overflow ? .max : keys
         left = total
+        self.window = window
     }
 
-    public var isSpent: Bool { left <= 0 }
+    public var isSpent: Bool { left <= 0 || room < 0 }
+
+    /// Whether so many bytes are too long for a window, even with the row that has crossed it.
+    static func overflows(_ bytes: Int, window: Int) -> Bool { bytes / 2 > window }
 
     func allowsVisits(_ keys: Int) -> Bool { keys <= left }
 
@@ -33,6 +41,7 @@ public struct ReadBudget: Sendable {
     mutating func read(_ bytes: Int) {
         assert(bytes >= 0, "a row of \(bytes) bytes")
         left &-= ReadBudget.keysPerUnit &* (1 &+ bytes >> 10)
+        room &-= bytes
     }
 
     /// Deducts a copy of `bytes` in memory.

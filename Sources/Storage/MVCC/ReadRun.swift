@@ -21,22 +21,28 @@ public final class ReadRun {
     private var response: ResponseParts
     /// The progress of the current part.
     private var walk: RangeWalk?
-    /// For a long range: the results beyond the bytes kept in memory.
+    /// Of a long response: what is only measured.
     private var rest: Rest?
-    /// The size of a range's response, as its first slice predicts it.
-    private var expectedBytes: Int?
     private var message: [UInt8] = []
 
     /// Continues a range.
     /// - Parameter response: the part that is already encoded.
     convenience init(
-        _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, _ walk: RangeWalk,
-        keeping revision: Int64, response: [UInt8]
+        _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, _ walk: RangeWalk, response: [UInt8]
     ) {
-        self.init(request, header, keeping: revision, ResponseParts())
+        self.init(request, header, keeping: walk.revision.main, ResponseParts())
         self.response.parts = [.range(command, sees: walk.revision, revision: header.revision)]
         self.response.bodies = response
         self.walk = walk
+    }
+
+    /// For a range that was read to its end, and has turned out too long for its window.
+    convenience init(
+        _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, ended walk: RangeWalk, bytes: Int
+    ) {
+        self.init(request, header, command, walk, response: [])
+        response.endPart(at: bytes, self.walk.take())
+        rest = Rest(start: ResponseParts.Position(), partBytes: bytes)
     }
 
     /// - Parameter revision: the current one when the request was carried out.
@@ -49,10 +55,12 @@ public final class ReadRun {
         keepRevisions()
     }
 
-    /// Results whose size is known. They are read again when the client has received the previous ones.
+    /// The end of a response, whose size is known. It is read again as the client takes it.
     private struct Rest {
-        var start: RangeWalk
-        var bytes = 0
+        var start: ResponseParts.Position
+        var bytes: Int = 0
+        /// See ``RangeCursor/partBytes``.
+        var partBytes: Int = 0
         /// Receives all but the rows while the size is measured.
         var scratch: [UInt8] = []
     }
@@ -80,9 +88,9 @@ public final class ReadRun {
     }
 
     /// Bytes of the response that are in memory.
-    public var byteCount: Int { response.bodies.count + message.count }
+    public var byteCount: Int { response.bodies.count + response.orderBytes + message.count }
 
-    /// After the run has ended: the encoded response, which is removed from the run.
+    /// After the run has ended: the encoded response or its first piece, which is removed from the run.
     public func takeResponse() -> [UInt8] {
         precondition(undecided == nil && response.isRead, "the response of a run that has not ended")
         defer { message = [] }
@@ -91,20 +99,37 @@ public final class ReadRun {
 
     /// After the run has ended: the position of the rest of the response; nil if there is none.
     public func takeRest() -> RangeCursor? {
-        guard let rest = rest.take(), case .range(let command, _, _)? = response.parts.first else { return nil }
+        guard let rest = rest.take(), rest.bytes > 0 else { return nil }
         return RangeCursor(
-            request, command, begun: header.revision, rest.start, left: rest.bytes, pin: RevisionPin(revision))
+            request, header, response, at: rest.start, partBytes: rest.partBytes, left: rest.bytes,
+            pin: RevisionPin(revision))
     }
 
     /// Performs the next slice.
-    /// - Parameter kept: bytes of the response to a range in key order that are kept in memory; the size of the rest is
-    ///   only measured, see ``takeRest()``.
-    /// - Returns: whether the response is complete.
+    /// - Parameter kept: the window of the response. What follows it is only measured, see ``takeRest()``.
+    /// - Returns: whether the run has ended.
     public func step(
         in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int = .max
     ) throws(StoreError) -> Bool {
         precondition(kept >= 0, "\(kept) bytes are kept")
-        guard try read(in: store, &budget, keeping: kept) else { return false }
+        guard try read(in: store, &budget, keeping: kept, measuresRest: true) else { return false }
+        if ReadBudget.overflows(response.bodies.count, window: kept), message.isEmpty {
+            rest = Rest(start: ResponseParts.Position(), partBytes: response.bodies.count)
+            response.bodies = []
+        }
+        if var rest = rest.take() {
+            let size: Int = try response.measure(header)
+            message = response.message(before: rest.start, header)
+            (rest.bytes, response.bodies) = (size - message.count, [])
+            if let sent = rest.start.walk?.sorter?.sent {
+                rest.start.walk = response.orders[rest.start.part]
+                rest.start.walk?.sorter?.sent = sent
+            } else if let results = rest.start.walk?.admitted, results > 0 {
+                rest.start.walk?.rowBytes = message.count / results
+            }
+            self.rest = rest
+            return true
+        }
         guard case .txn? = response.parts.first else {
             swap(&message, &response.bodies)
             return true
@@ -120,7 +145,9 @@ public final class ReadRun {
     func finish(
         in store: KeyValueStore, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> Bool {
-        guard try read(in: store, &budget) else { return false }
+        guard try read(in: store, &budget, keeping: budget.window, measuresRest: false),
+            !ReadBudget.overflows(response.bodies.count, window: budget.window)
+        else { return false }
         guard case .txn? = response.parts.first else {
             out.append(contentsOf: response.bodies)
             return true
@@ -134,19 +161,7 @@ public final class ReadRun {
 
     func addRows(to ahead: inout RowsAhead) {
         if undecided != nil { return ahead.add(txn: request) }
-        var begun: RangeWalk? = walk
-        for part in response.parts.dropFirst(response.ends.count) {
-            switch part {
-            case .range(let command, let sees, _):
-                ahead.add(command, in: request, from: begun.take() ?? RangeWalk(command, at: sees))
-            case .deleteRange(let command, _, let sees, _) where command.returnsPrevious:
-                var range: RangeCommand = RangeCommand()
-                (range.key, range.rangeEnd) = (command.key, command.rangeEnd)
-                ahead.add(range, in: request, from: begun.take() ?? RangeWalk(range, at: sees))
-            case .put(let previous?, _): ahead.add(row: previous)
-            case .txn, .put, .deleteRange, .empty: break
-            }
-        }
+        ahead.add(response, in: request, from: ResponseParts.Position(part: response.ends.count, walk: walk))
     }
 
     /// The emptied memory of a finished run, for reuse.
@@ -157,9 +172,10 @@ public final class ReadRun {
         return memory
     }
 
+    /// - Parameter measuresRest: whether to go on behind `kept` bytes.
     /// - Returns: whether all parts have been read.
     private func read(
-        in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int = .max
+        in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int, measuresRest: Bool
     ) throws(StoreError) -> Bool {
         if var undecided = undecided.take() {
             while try undecided.evaluation?.step(in: store, &budget) == false {
@@ -173,91 +189,35 @@ public final class ReadRun {
         }
         while !response.isRead {
             if budget.isSpent { return false }
-            let isComplete =
-                if rest == nil, !isRangeLonger(than: kept, in: store) {
-                    try readPart(response.ends.count, in: store, &budget)
-                } else {
-                    try measureRest(in: store, &budget)
-                }
+            if rest == nil, response.bodies.count > kept {
+                guard measuresRest else { return false }
+                rest = Rest(start: ResponseParts.Position(part: response.ends.count, walk: walk))
+            }
+            let isComplete: Bool = try readPart(in: store, &budget, keeping: kept)
             let size = response.bodies.count + (rest?.bytes ?? 0)
             guard size <= ReadRun.responseLimit else { throw .rejected(.responseTooLarge(size)) }
             guard isComplete else { return false }
-            if size <= kept, let start = rest.take()?.start {
-                // The prediction was wrong. A response that is whole in memory cannot fail at a compaction.
-                (walk, expectedBytes) = (start, size)
-                continue
-            }
-            assert(walk == nil, "a part is complete before its walk has ended")
-            response.ends.append(response.bodies.count)
+            response.endPart(at: size, walk.take())
         }
         return true
     }
 
-    /// - Returns: whether the part is complete.
+    /// - Returns: whether the next part is complete.
     private func readPart(
-        _ number: Int, in store: KeyValueStore, _ budget: inout ReadBudget
+        in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int
     ) throws(StoreError) -> Bool {
-        switch response.parts[number] {
-        case .txn, .empty: return true
-        case .put(let previous, let revision):
-            let start = response.bodies.count
-            appendHeader(number, revision)
-            if let previous { try store.appendRow(previous, field: 2, to: &response.bodies) }
-            budget.read(response.bodies.count - start)
-            return true
-        case .range(let command, let sees, let revision):
-            if walk == nil { appendHeader(number, revision) }
-            var walk = self.walk.take() ?? RangeWalk(command, at: sees)
-            let isComplete = try store.appendNext(&walk, command, in: request, &budget, into: &response.bodies)
-            if !isComplete { self.walk = walk }
-            return isComplete
-        case .deleteRange(let command, let count, let sees, let revision):
-            if walk == nil {
-                appendHeader(number, revision)
-                if count > 0 { Wire.appendVarintField(2, UInt64(count), to: &response.bodies) }
-            }
-            guard command.returnsPrevious, count > 0 else { return true }
-            var range = RangeCommand()
-            (range.key, range.rangeEnd) = (command.key, command.rangeEnd)
-            var walk = self.walk.take() ?? RangeWalk(range, at: sees)
-            let isComplete = try store.appendNextInKeyOrder(
-                &walk, range, in: request, field: 3, &budget, into: &response.bodies)
-            if !isComplete { self.walk = walk }
-            return isComplete
+        let part: ResponsePart = response.parts[response.ends.count]
+        let header: ResponseHeader? = response.ends.isEmpty ? header : nil
+        guard var rest = rest.take() else {
+            budget.room = kept - response.bodies.count
+            defer { budget.room = .max }
+            return try store.appendNext(of: part, header: header, &walk, in: request, &budget, into: &response.bodies)
         }
-    }
-
-    /// Whether this is a range in key order that has, or seems to get, more than `bytes`. Megabytes that are kept cost
-    /// more in page faults than it costs to look their rows up twice.
-    private func isRangeLonger(than bytes: Int, in store: KeyValueStore) -> Bool {
-        guard let walk, walk.sorter == nil, case .range(let command, _, _)? = response.parts.first else { return false }
-        if expectedBytes == nil, walk.admitted > 0, !command.hasFilter {
-            expectedBytes = response.bodies.count / walk.admitted * store.fewestResults(of: walk, command, in: request)
-        }
-        return max(response.bodies.count, expectedBytes ?? 0) > bytes
-    }
-
-    /// - Returns: whether the end has been reached.
-    private func measureRest(
-        in store: KeyValueStore, _ budget: inout ReadBudget
-    ) throws(StoreError) -> Bool {
-        guard case .range(let command, _, _)? = response.parts.first, var walk = walk.take() else {
-            preconditionFailure("only a range that has begun is measured")
-        }
-        var rest = self.rest.take() ?? Rest(start: walk)
+        defer { self.rest = rest }
         rest.scratch.removeAll(keepingCapacity: true)
-        walk.measured = 0
-        let isComplete = try store.appendNext(&walk, command, in: request, &budget, into: &rest.scratch)
-        assert(isComplete || budget.isSpent, "a slice ended early")
-        rest.bytes += rest.scratch.count + (walk.measured ?? 0)
-        self.rest = rest
-        if !isComplete { self.walk = walk }
+        let isComplete: Bool = try store.appendNext(
+            of: part, header: header, &walk, isMeasured: true, in: request, &budget, into: &rest.scratch)
+        rest.bytes += rest.scratch.count + (walk?.measured ?? 0)
         return isComplete
-    }
-
-    private func appendHeader(_ part: Int, _ revision: Int64) {
-        var header = part == 0 ? header : ResponseHeader(revision: revision)
-        header.revision = revision
-        header.append(to: &response.bodies)
     }
 }

@@ -13,6 +13,18 @@ enum ResponsePart: Sendable {
     /// An operation without a request; as in etcd the response is an empty `ResponseOp`.
     case empty
 
+    /// The range whose keys the part returns, and the revision that it sees.
+    var walkedRange: (command: RangeCommand, sees: Revision)? {
+        switch self {
+        case .range(let command, let sees, _): return (command, sees)
+        case .deleteRange(let command, let count, let sees, _) where command.returnsPrevious && count > 0:
+            var range: RangeCommand = RangeCommand()
+            (range.key, range.rangeEnd) = (command.key, command.rangeEnd)
+            return (range, sees)
+        case .txn, .put, .deleteRange, .empty: return nil
+        }
+    }
+
     /// Its field number in `ResponseOp`.
     fileprivate var field: Int? {
         switch self {
@@ -28,12 +40,21 @@ enum ResponsePart: Sendable {
 /// The responses of a transaction: first read one after the other, then nested into one message. Both steps can be
 /// divided into slices anywhere.
 struct ResponseParts: Sendable {
+    /// A place in the response, between two fields of a part.
+    struct Position: Sendable {
+        var part: Int = 0
+        /// Nil before the part has begun.
+        var walk: RangeWalk?
+    }
+
     /// In message order; the first one is the whole response.
     var parts: [ResponsePart] = []
     /// The encoded parts, one after the other; a `TxnResponse` itself takes no bytes.
     var bodies: [UInt8] = []
-    /// The end in `bodies` of each part that has been read.
+    /// The end in `bodies` of each part that has been read; beyond them if it was only measured.
     var ends: [Int] = []
+    /// By part, the walk of a sorted range before its first result, so that it is not sorted again.
+    private(set) var orders: [Int: RangeWalk] = [:]
     /// Bytes of each part including nested ones; empty until all have been read.
     private var sizes: [Int] = []
     /// Number of parts already in the message.
@@ -45,6 +66,21 @@ struct ResponseParts: Sendable {
     private static let pieceBytes = 64 << 10
 
     var isRead: Bool { ends.count == parts.count }
+
+    /// Bytes that ``orders`` take.
+    var orderBytes: Int {
+        orders.values.reduce(0) { $0 + ($1.sorter?.order.count ?? 0) * MemoryLayout<Revision>.stride }
+    }
+
+    /// The next part has been read.
+    /// - Parameter walk: its walk, if it has one.
+    mutating func endPart(at end: Int, _ walk: consuming RangeWalk?) {
+        if walk?.sorter != nil {
+            walk?.sorter?.sent = 0
+            orders[ends.count] = walk
+        }
+        ends.append(end)
+    }
 
     private func body(_ part: Int) -> Range<Int> {
         assert(part < ends.count, "part \(part) has not been read")
@@ -62,7 +98,8 @@ struct ResponseParts: Sendable {
     }
 
     /// Computes all sizes. O(parts).
-    private mutating func measure(_ header: ResponseHeader) {
+    /// - Returns: that of the message.
+    mutating func measure(_ header: ResponseHeader) throws(StoreError) -> Int {
         precondition(isRead, "\(ends.count) of \(parts.count) parts have been read")
         sizes = ends
         for part in parts.indices.reversed() {
@@ -78,6 +115,33 @@ struct ResponseParts: Sendable {
                 inner = next(after: inner)
             }
         }
+        guard sizes[0] <= ReadRun.responseLimit else { throw .rejected(.responseTooLarge(sizes[0])) }
+        return sizes[0]
+    }
+
+    /// The message up to a position, as far as `bodies` has it. All parts have been measured.
+    func message(before position: Position, _ header: ResponseHeader) -> [UInt8] {
+        guard case .txn = parts[0] else { return bodies }
+        var out: [UInt8] = []
+        for part in 0..<(position.walk == nil ? position.part : position.part + 1) {
+            appendBeginning(of: part, header, to: &out)
+            out.append(contentsOf: bodies[body(part).clamped(to: bodies.indices)])
+        }
+        return out
+    }
+
+    /// For each nested message that is open at a position, the bytes of the response behind its end; innermost first.
+    func bytesBehindOpenParts(at position: Position, _ header: ResponseHeader) -> [Int] {
+        guard case .txn = parts[0] else { return [] }
+        // The bytes of the response from each part on.
+        var rests: [Int] = [sizes[0]]
+        for part in parts.indices {
+            var beginning: [UInt8] = []
+            appendBeginning(of: part, header, to: &beginning)
+            rests.append(rests[part] - beginning.count - body(part).count)
+        }
+        let begun: Range<Int> = 0..<(position.walk == nil ? position.part : position.part + 1)
+        return begun.dropFirst().filter { next(after: $0) > position.part }.reversed().map { rests[next(after: $0)] }
     }
 
     /// A nested transaction has an empty header.
@@ -91,9 +155,7 @@ struct ResponseParts: Sendable {
         _ header: ResponseHeader, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> Bool {
         if sizes.isEmpty {
-            measure(header)
-            guard sizes[0] <= ReadRun.responseLimit else { throw .rejected(.responseTooLarge(sizes[0])) }
-            let needed = out.count + sizes[0]
+            let needed = try out.count + measure(header)
             if needed > out.capacity { out.reserveCapacity(max(needed, 2 * out.capacity)) }
         }
         while joined < parts.count {
@@ -111,7 +173,8 @@ struct ResponseParts: Sendable {
         return true
     }
 
-    private func appendBeginning(of part: Int, _ header: ResponseHeader, to out: inout [UInt8]) {
+    /// Appends what stands before a part's own fields.
+    func appendBeginning(of part: Int, _ header: ResponseHeader, to out: inout [UInt8]) {
         if part > 0 {
             let field = parts[part].field
             Wire.appendBytesHeader(3, count: field.map { Wire.bytesFieldSize($0, sizes[part]) } ?? 0, to: &out)
@@ -129,8 +192,45 @@ struct ResponseParts: Sendable {
         bodies.removeAll(keepingCapacity: bodies.capacity <= retained)
         ends.removeAll(keepingCapacity: ends.capacity * 8 <= retained)
         sizes.removeAll(keepingCapacity: sizes.capacity * 8 <= retained)
+        if !orders.isEmpty { orders = [:] }
         joined = 0
         copied = 0
+    }
+}
+
+extension KeyValueStore {
+    /// Appends the next of a part's own fields.
+    /// - Parameters:
+    ///   - header: of the whole response if the part is that; otherwise nil.
+    ///   - walk: nil before the part has begun. It stays nil if the part returns no range of keys.
+    ///   - order: the part's entry in ``ResponseParts/orders``.
+    ///   - isMeasured: whether the walk adds up the rows' bytes in place of appending them.
+    /// - Returns: whether the part is complete.
+    func appendNext(
+        of part: ResponsePart, header: ResponseHeader?, _ walk: inout RangeWalk?, order: RangeWalk? = nil,
+        isMeasured: Bool = false, in request: [UInt8], _ budget: inout ReadBudget, into out: inout [UInt8]
+    ) throws(StoreError) -> Bool {
+        switch part {
+        case .txn, .empty: return true
+        case .range(_, _, let revision), .put(_, let revision), .deleteRange(_, _, _, let revision):
+            if walk != nil { break }
+            let start: Int = out.count
+            var header: ResponseHeader = header ?? ResponseHeader(revision: revision)
+            header.revision = revision
+            header.append(to: &out)
+            if case .deleteRange(_, let count, _, _) = part, count > 0 {
+                Wire.appendVarintField(2, UInt64(count), to: &out)
+            } else if case .put(let previous, _) = part {
+                if let previous { try appendRow(previous, field: 2, to: &out) }
+                budget.read(out.count - start)
+            }
+        }
+        guard let (command, sees) = part.walkedRange else { return true }
+        var next: RangeWalk = walk.take() ?? order ?? RangeWalk(command, at: sees)
+        next.measured = isMeasured ? 0 : nil
+        defer { walk = next }
+        if case .range = part { return try appendNext(&next, command, in: request, &budget, into: &out) }
+        return try appendNextInKeyOrder(&next, command, in: request, field: 3, &budget, into: &out)
     }
 }
 

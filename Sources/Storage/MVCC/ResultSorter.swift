@@ -23,6 +23,8 @@ struct ResultSorter: Sendable {
     /// A heap with the last result of the order at its root, followed by the results in their final positions.
     private(set) var items: [SortedItem] = []
     private var heapCount = 0
+    /// The rows of the results in their order, once all are placed. `items` is empty then.
+    private(set) var order: [Revision] = []
     /// Results already appended to the response.
     var sent = 0
 
@@ -63,6 +65,11 @@ struct ResultSorter: Sendable {
         items.swapAt(0, heapCount)
         try siftDown(precedes)
         return heapCount == 1
+    }
+
+    /// All results have their final positions. A slow client keeps only their rows in memory.
+    mutating func finish() {
+        if !items.isEmpty { (order, items) = (items.map(\.modified), []) }
     }
 
     private mutating func siftDown(

@@ -33,11 +33,25 @@ package struct RowsAhead {
         for case .range(let range) in command.operations { add(range, in: request) }
     }
 
-    package mutating func add(_ cursor: RangeCursor) { add(cursor.command, in: cursor.request, from: cursor.walk) }
+    package mutating func add(_ cursor: RangeCursor) {
+        add(cursor.response, in: cursor.request, from: cursor.position)
+    }
 
     package mutating func add(_ run: ReadRun) { run.addRows(to: &self) }
 
-    mutating func add(row: Revision) {
+    mutating func add(_ response: ResponseParts, in request: [UInt8], from position: ResponseParts.Position) {
+        var begun: RangeWalk? = position.walk
+        for number in position.part..<response.parts.count {
+            let walk: RangeWalk? = begun.take() ?? response.orders[number]
+            if let (command, sees) = response.parts[number].walkedRange {
+                add(command, in: request, from: walk ?? RangeWalk(command, at: sees))
+            } else if case .put(let previous?, _) = response.parts[number] {
+                add(row: previous)
+            }
+        }
+    }
+
+    private mutating func add(row: Revision) {
         if row < firstBuffered, !budget.isSpent { rows.append(row) }
         budget.read(0)
     }
@@ -47,11 +61,11 @@ package struct RowsAhead {
         add(command, in: request, from: RangeWalk(command, at: revision))
     }
 
-    mutating func add(_ command: RangeCommand, in request: [UInt8], from walk: RangeWalk) {
+    private mutating func add(_ command: RangeCommand, in request: [UInt8], from walk: RangeWalk) {
         if let sorter = walk.sorter, walk.hasSeenAll {
-            for item in sorter.items[sorter.sent...] {
+            for place in sorter.sent..<max(sorter.items.count, sorter.order.count) {
                 if budget.isSpent { return }
-                add(row: item.modified)
+                add(row: sorter.order.isEmpty ? sorter.items[place].modified : sorter.order[place])
             }
             return
         }

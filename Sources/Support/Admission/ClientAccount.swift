@@ -241,6 +241,17 @@ public struct ClientAccount: Sendable {
 
     // MARK: Stalled streams
 
+    /// The socket has taken output at `time`. Streams that wait behind that output have not stalled, however slow the
+    /// link is. O(streams).
+    public mutating func noteOutputMoved(at time: Int64) {
+        for slot in streams.indices where streams[slot].output > 0 {
+            streams[slot].since = max(streams[slot].since, time)
+        }
+    }
+
+    /// When a stream's client last made progress.
+    public func lastProgress(of slot: Int) -> Int64 { streams[slot].since }
+
     /// The stalled streams that hold bytes of a pool which has run out. O(streams).
     public func stalled(_ level: MemoryLevel, at now: Int64) -> (slots: [Int], bytes: Int) {
         func bytes(_ slot: Int) -> Int { level.scarce(of: holdings(of: streams[slot])) }

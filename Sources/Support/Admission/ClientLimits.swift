@@ -29,8 +29,10 @@ public enum ClientLimits {
     public static let frameBytes: Int = 16 << 10
     /// The response to a read that is sent without a reservation.
     public static let smallResponseBytes: Int = callBytes / 2
-    /// The most that is reserved for a further part of a range.
-    public static let rangePartBytes: Int = 2 << 20
+    /// The largest *window* of a reader: the bytes of its response that are read at a time.
+    public static let largestWindow: Int = 1 << 20
+    /// The least window for the further parts of a response, and for a watch. Each part costs a request to the member.
+    public static let smallestPart: Int = 2 * frameBytes
     /// The window of a stream while its connection is above its share. Short calls still arrive whole.
     public static let narrowWindow: Int = 1 << 10
     /// An event loop tells the others of its bytes when they have changed by so many.
@@ -50,7 +52,7 @@ public enum ClientLimits {
         assert(budget.shortage - budget.lastReserve >= 2 * largestMessage, "a begun request could not finish")
         assert(budget.unshared > budget.shortage, "clients within their shares would cause a shortage")
         assert(budget.bytes - budget.pool > budget.shortage, "one full pool would cause a shortage in the others")
-        assert(budget.keptRange + largestMessage <= budget.largestResponse, "a plain range would be oversized")
+        assert(largestMessage <= budget.largestResponse, "a part with a single row would be oversized")
         assert(budget.pool / callBytes < budget.requests, "the member would refuse calls that were admitted")
         assert(narrowWindow < frameBytes && frameBytes < budget.streamWindow, "a short request would need credit")
         return budget.bytes
@@ -63,7 +65,7 @@ public enum ClientLimits {
         public init(bytes: Int) { self.bytes = bytes }
 
         /// The most of one pool of ``Holdings``.
-        var pool: Int { bytes / 4 * 3 }
+        public var pool: Int { bytes / 4 * 3 }
         /// What the shares leave free of a pool, for the oldest request or response of each connection.
         var unshared: Int { bytes / 4 }
         /// A pool with less free has run out.
@@ -82,7 +84,7 @@ public enum ClientLimits {
         public var connectionWindow: Int { min(max(bytes / 128, 1 << 20), 4 << 20) }
         /// Of responses that the member is still reading; above it, the member continues only the longest one.
         public var unfinishedResponses: Int { bytes / 4 }
-        /// The longest range that is read before it is sent. Others are measured, and read as the client takes them.
+        /// The window for the server's own reads, such as those of a lock or of the console, which take no parts.
         public var keptRange: Int { min(bytes, defaultBudget) / 32 }
         /// ``ClientLimits/requests`` for this budget: a count.
         public var requests: Int { max(ClientLimits.requests, bytes / callBytes) }

@@ -81,7 +81,7 @@ import Testing
         #expect(hashes == [try store.hashKV(0).hash])
     }
 
-    /// The client has the first 16 MiB of its list, and does not take the rest.
+    /// The client has the beginning of its list, and neither it nor its sink takes the rest.
     @Test(arguments: [false, true]) func aSlowListDelaysOnlyCompactionsThatCanWait(isPhysical: Bool) throws {
         let cluster = try SimulatedCluster.ready(1)
         for number in 0..<19 { try put("k\(number)", String(repeating: "v", count: 1_000_000), at: 0, cluster) }

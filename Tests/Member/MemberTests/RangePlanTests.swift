@@ -36,10 +36,17 @@ import Testing
         _ = try call(KV.put("key 3", "new"), member)
         _ = try call(KV.compact(at: member.core.applier.store.currentRevision), member)
         #expect(!member.run(upTo: .seconds(1)) { $0.responses[1] != nil || !$0.isCompacting })
-        // With the small limit the member reads it after all.
+        // With the small limit it continues in parts.
         member.readPlans(limit: limit)
-        #expect(member.run { $0.responses[1] != nil })
-        let pairs = try KV.pairs(try #require(member.takeResponse(1)).get())
+        member.holdsPlans = false
+        var response = try #require(member.takeResponse(1)).get()
+        #expect((member.cursors[1] != nil) == (limit == 10))
+        while let next = member.cursors[1] {
+            member.post([ClientRequest(callID: 1, body: .rangePart(next))])
+            try #require(member.run { $0.responses[1] != nil })
+            response += try #require(member.takeResponse(1)).get()
+        }
+        let pairs = try KV.pairs(response)
         #expect(pairs.count == 10 && pairs.values.allSatisfy { $0 == "old" })
         #expect(member.run { !$0.isCompacting })
     }

@@ -65,7 +65,7 @@ import Testing
         #expect(try cluster.run(upTo: .seconds(1)) { _ in former == nil })
     }
 
-    /// The sink finds the range too long for its plan, and hands it back.
+    /// The sink finds the range too long for its window.
     @Test func aPlannedRangeIsFinished() throws {
         cluster[follower].holdsPlans = true
         cluster[follower].post([ClientRequest(callID: 2, body: try KV.all())])
@@ -87,6 +87,7 @@ import Testing
         #expect(former != nil)
         if isReplacedAgain { try replaceStore() } else { cluster.clock.advance(MemberLimits.pinDuration) }
         #expect(try cluster.run(upTo: .seconds(1)) { _ in former == nil })
+        #expect(cluster[follower].recalledRevision == rest.pin?.revision)
         #expect(try ask(.rangePart(rest), at: follower, cluster) == .failure(.compacted))
     }
 }

@@ -241,11 +241,13 @@ import Testing
             member.post([ClientRequest(callID: 1, body: try KV.put("key \(i)", value))])
             #expect(member.run { $0.takeResponse(1) != nil })
         }
-        member.post([ClientRequest(callID: 1, body: try KV.all())])
+        var request = ClientRequest(callID: 1, body: try KV.all())
+        request.window = 1 << 20
+        member.post([request])
         #expect(member.run { $0.responses[1] != nil })
         let beginning = try #require(member.takeResponse(1)).get()
         let next = try #require(member.cursors[1])
-        #expect(beginning.count < 2 << 20, "more than the first slice is kept")
+        #expect(beginning.count < 2 << 20, "more than the window is kept")
         #expect(beginning.count + (next.left ?? 0) > 20 << 20)
         // What it needs is no longer the newest.
         member.post([ClientRequest(callID: 2, body: try KV.put("key 19", "new"))])
@@ -273,13 +275,39 @@ import Testing
         #expect(member.run { !$0.isCompacting })
     }
 
+    /// An urgent compaction waits only for a sink that takes the rest into memory.
+    @Test("A response that moves keeps its history, however long it takes", arguments: [false, true])
+    func movingResponse(isPhysical: Bool) throws {
+        var (member, compaction, rest, response): (SimulatedMember, ClientRequest, RangeCursor?, [UInt8]) =
+            try partlyAnswered()
+        let revision = member.core.applier.store.currentRevision
+        let request = Etcdserverpb_CompactionRequest.with { ($0.revision, $0.physical) = (revision, isPhysical) }
+        compaction.body = .compaction(try request.serializedBytes())
+        member.post([compaction])
+        while let next = rest {
+            member.clock.advance(isPhysical ? MemberLimits.recallDuration / 2 : MemberLimits.pinDuration / 2)
+            #expect(!member.run(upTo: .milliseconds(300)) { $0.responses[3] != nil && !$0.isCompacting })
+            var part = ClientRequest(callID: 1, body: .rangePart(next))
+            if isPhysical { part.window = ClientRequest.unlimitedWindow }
+            member.post([part])
+            #expect(member.run { $0.responses[1] != nil })
+            response += try #require(member.takeResponse(1)).get()
+            rest = member.cursors[1]
+        }
+        #expect(try KV.pairs(response).count == 20 && member.recalledRevision > 0)
+        #expect(member.run { $0.responses[3] != nil && !$0.isCompacting })
+    }
+
     @Test("A client that stops in the middle of a long response holds up compactions for some minutes only")
     func abandonedResponse() throws {
         let (member, compaction, rest, _) = try partlyAnswered()
         member.post([compaction])
         #expect(member.run { $0.responses[3] != nil })
         #expect(!member.run(upTo: .seconds(5)) { !$0.isCompacting })
+        #expect(member.recalledRevision == 0)
         member.clock.advance(MemberLimits.pinDuration)
+        #expect(member.run { $0.recalledRevision == rest.pin?.revision } && member.isCompacting)
+        member.clock.advance(MemberLimits.recallDuration)
         #expect(member.run { !$0.isCompacting })
         member.post([ClientRequest(callID: 1, body: .rangePart(rest))])
         #expect(member.run { $0.responses[1] != nil })

@@ -79,6 +79,8 @@ final class FakeMember: MemberHandle {
         let sink = state.withLock { $0.sinks.last }
         sink?.deliver(batch)
     }
+
+    func deliver(_ batch: ResponseBatch) { state.withLock { $0.sinks.last }?.deliver(batch) }
 }
 
 /// A connection that writes down what it is told.
@@ -105,6 +107,7 @@ final class FakeConnection: CallConnection {
     func client(of stream: StreamID) -> UInt32 { id }
     func reserve(_ bytes: Int, for stream: StreamID) -> Bool { bytes <= room }
     func hold(_ bytes: Int, for stream: StreamID) {}
+    func lastProgress(of stream: StreamID) -> NIODeadline? { nil }
     func beginWork(requestBytes: Int) { workBytes += requestBytes }
     func endWork(requestBytes: Int) { workBytes -= requestBytes }
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>) { events.append(.respond(stream, Array(message))) }

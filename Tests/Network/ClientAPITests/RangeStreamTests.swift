@@ -86,59 +86,17 @@ import Testing
 
         start(service)
         try answer(.success([1]), next: cursor())
+        // A member without room for requests only delays the next part.
         member.state.withLock { $0.isFull = true }
         service.drained(1, on: connection)
-        #expect(takeEvents() == [.send(1, [1]), .fail(1, 2, EtcdError.tooManyRequests.message)])
-        #expect(service.callsUnderWay == 0)
+        #expect(takeEvents() == [.send(1, [1])] && service.callsUnderWay == 0)
+        member.state.withLock { $0.isFull = false }
+        loop.advanceTime(by: .seconds(1))
+        try answer(.success([2]))
+        #expect(takeEvents() == [.send(1, [2]), .end(1)])
     }
 
-    /// The response to a unary range that is too long to be in memory.
-    @Test func sendsLongResponsesInPieces() throws {
-        let store = try TestStore()
-        for i in 0..<9 { try store.put("k\(i)", "value") }
-        let request = keyed("k") + [0x12, 1, 0]
-        var (budget, out) = (ReadBudget(units: 2), [UInt8]())
-        let run = try #require(
-            try store.store.beginRange(
-                RangeCommand(request), in: request, header: TestStore.header, &budget, into: &out))
-        budget = ReadBudget(units: .max)
-        #expect(try run.step(in: store.store, &budget, keeping: 0))
-        let taken = run.takeRest()
-        let rest = try #require(taken)
-        let left = try #require(rest.left)
-
-        let service = makeService(loop, member)
-        var calls = [call(1, .range, request)]
-        service.receive(&calls, on: connection)
-        try answer(.success([1, 2]), next: rest)
-        #expect(takeEvents() == [.piece(1, [1, 2], left: left)])
-        service.drained(1, on: connection)
-        guard case .rangePart(let asked)? = member.submissions.last?.last?.body else {
-            Issue.record("\(member.submissions)")
-            return
-        }
-        #expect(asked === rest)
-        try answer(.success([3]))
-        #expect(takeEvents() == [.piece(1, [3], left: 0), .end(1)])
-        #expect(service.counters.finished(.range, .ok) == 1)
-        #expect(service.counters.bytesSent == 3 && service.callsUnderWay == 0)
-
-        // The error follows when the client has a whole message, whether the member refuses or takes no request.
-        for error in [EtcdError.compacted, .tooManyRequests] {
-            calls = [call(3, .range, request)]
-            service.receive(&calls, on: connection)
-            try answer(.success([1, 2]), next: rest)
-            member.state.withLock { $0.isFull = error == .tooManyRequests }
-            service.drained(3, on: connection)
-            if error == .compacted { try answer(.failure(error)) }
-            #expect(takeEvents() == [.piece(3, [1, 2], left: left), .piece(3, RangePadding.piece(of: left), left: 0)])
-            service.drained(3, on: connection)
-            #expect(takeEvents() == [.fail(3, error.code.rawValue, error.message)])
-            #expect(service.counters.finished(.range, error.code) == 1 && service.callsUnderWay == 0)
-        }
-    }
-
-    @Test(arguments: Array(2...9) + [133, 134, 20_000] + (-1...8).map { 256 << 10 + $0 } + [1_000_000])
+    @Test(arguments: Array(2...9) + [133, 134, 20_000] + (-1...8).map { 64 << 10 + $0 } + [1_000_000])
     func paddingIsAValidMessageOfAnyLength(length: Int) throws {
         var message: [UInt8] = []
         while message.count < length { message += RangePadding.piece(of: length - message.count) }
@@ -146,7 +104,7 @@ import Testing
         #expect(message.count == length && response.more && response.kvs.isEmpty)
     }
 
-    /// `etcdctl get --stream --sort-by=CREATE`: another order cannot be read in parts.
+    /// `etcdctl get --stream --sort-by=CREATE`: etcd sends another order as one message.
     @Test func sendsSortedRangesAtOnce() throws {
         let service = makeService(loop, member)
         let request = keyed("k") + [0x30, 0x02]

@@ -43,7 +43,7 @@ import Testing
             var taken = 0
             stream = SnapshotStream(
                 BackendSnapshot(copy: copy, storageVersion: version), to: 1, on: connection, eventLoop: loop,
-                patience: patience, logger: silent
+                patience: patience, logger: silent, window: { 1 << 20 }
             ) { event in
                 switch event {
                 case .sent:

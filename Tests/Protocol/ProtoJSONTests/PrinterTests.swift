@@ -36,6 +36,24 @@ import Testing
                 + #""kvs":[{"key":"Zm9v","lease":"-1"},{}],"more":true}"#)
     }
 
+    @Test func piecesGiveTheSameText() throws {
+        let rows = (0..<3).map { place in Mvccpb_KeyValue.with { $0.key = Data("key \(place)".utf8) } }
+        let list = Etcdserverpb_ResponseOp.with { ($0.responseRange.kvs, $0.responseRange.count) = (rows, 3) }
+        let txn = Etcdserverpb_TxnResponse.with { $0.responses = [list, .with { $0.responseTxn.responses = [list] }] }
+        let message: [UInt8] = try txn.serializedBytes()
+        let rpc = "/etcdserverpb.KV/Txn"
+        var (printer, text, start) = (MessagePrinter(catalog), [UInt8](), 0)
+        printer.begin(try #require(catalog.methods[rpc]).response, message.indices, to: &text)
+        for end in message.ranges(of: Array("key ".utf8)).map({ $0.upperBound + 1 }) + [message.count] {
+            let piece = Array(message[start..<end])
+            let isComplete = try printer.write(piece.span, to: &text)
+            let hasLeft = printer.leavePiece(of: piece.count)
+            #expect(isComplete == (end == message.count) && hasLeft != isComplete)
+            start = end
+        }
+        #expect(try String(decoding: text, as: UTF8.self) == json(message, of: rpc))
+    }
+
     @Test func nothing() throws { #expect(try json([], of: "/etcdserverpb.KV/Range") == "{}") }
 
     @Test func otherKinds() throws {

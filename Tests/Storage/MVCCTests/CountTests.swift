@@ -99,8 +99,9 @@ import Testing
         }
         #expect(planned.count > 60)
         for (plan, expected) in planned {
-            #expect(plan.read(limit: expected.count / 4) == nil || expected.count < 2000, "seed \(seed)")
-            let run = try real.store.beginRange(at: plan.beginning, isHeld: false, header: header)
+            let (first, next) = try #require(plan.read(limit: expected.count - 1))
+            #expect(expected.starts(with: first) && next?.left == expected.count - first.count, "seed \(seed)")
+            let run = try real.store.beginRange(at: plan.beginning, isHeld: false)
             var budget = ReadBudget(units: .max)
             #expect(try run.step(in: real.store, &budget))
             #expect(run.takeResponse() == expected, "seed \(seed)")

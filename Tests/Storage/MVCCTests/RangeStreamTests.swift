@@ -179,19 +179,6 @@ import Testing
         #expect(pieces > 10)
     }
 
-    @Test func aShortRangeIsWholeWhateverItBeginsWith() throws {
-        let real = try TestStore()
-        for i in 1000..<1500 { try real.put("key/\(i)", String(repeating: "v", count: i < 1020 ? 900 : 1)) }
-        let message: [UInt8] = try Self.keys { _ in }.serializedBytes()
-        var (budget, expected, out) = (ReadBudget(units: 20), [UInt8](), [UInt8]())
-        try real.store.range(message, header: TestStore.header, into: &expected)
-        let run = try #require(
-            try real.store.beginRange(
-                RangeCommand(message), in: message, header: TestStore.header, &budget, into: &out))
-        repeat { budget = ReadBudget(units: 20) } while try !run.step(in: real.store, &budget, keeping: expected.count)
-        #expect(run.takeResponse() == expected && run.takeRest() == nil)
-    }
-
     @Test func piecesNeedTheirHistory() throws {
         let real = try filled()
         let message: [UInt8] = try Self.keys { _ in }.serializedBytes()

@@ -6,7 +6,7 @@ internal import MartletMVCC
 internal import Platform
 
 /// Ranges and read-only transactions. One that reads many keys is answered in slices, one slice in an iteration, so
-/// that it delays no other request.
+/// that it delays no other request. A response beyond its window is measured, and read in parts as the sink asks.
 struct RangeReads {
     /// The pause between two slices, in which other requests are served.
     private static let pause: Duration = .microseconds(50)
@@ -125,8 +125,15 @@ struct RangeReads {
     }
 
     /// A slice of one read.
-    private func slice(at now: Instant) -> ReadBudget {
-        ReadBudget(units: cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits)
+    private func slice(of read: AwaitedRead, at now: Instant) -> ReadBudget {
+        let units: Int = cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits
+        return ReadBudget(units: units, window: window(of: read))
+    }
+
+    private func window(of read: AwaitedRead) -> Int {
+        // The inner response can be found only in the whole of the outer one.
+        if read.isNested { return .max }
+        return read.address.window > 0 ? Int(read.address.window) : read.body == nil ? .max : keptBytes
     }
 
     /// Leaves the reading of the rows to the sink.
@@ -134,14 +141,17 @@ struct RangeReads {
     private mutating func answer(
         _ read: AwaitedRead, _ context: MemberContext, by plan: (_ rows: Int, inout ReadBudget) -> RangePlan?
     ) -> Bool {
-        var slice: ReadBudget = ReadBudget(units: sliceUnits)
+        var slice: ReadBudget = ReadBudget(units: sliceUnits, window: window(of: read))
         // The wait for a thread would count against a bound on the age.
         guard let plannedRows, read.age == nil, plans.count < MemberLimits.rangePlans,
             // No fetch reads the replaced store's file.
             !cold.isCold(at: context.now) || read.replacedStore != nil, let plan = plan(plannedRows, &slice)
         else { return false }
         budget.use(slice)
-        plans.append(plan.pin, until: context.now + MemberLimits.pinDuration)
+        plans.insert(plan.pin, of: read.address.sink, at: context.now)
+        if plan.beginning.isBeginning {
+            pinnedRevisions.insert(plan.beginning.pin, of: read.address.sink, at: context.now)
+        }
         context.responses.answer(read.address, with: plan)
         return true
     }
@@ -151,18 +161,19 @@ struct RangeReads {
         var read: AwaitedRead = read
         read.replacedStore = replacedStore(for: read.body)
         let store: KeyValueStore = read.replacedStore ?? context.applier.store
-        let isHeld: Bool =
-            read.replacedStore != nil || (cursor.isBeginning ? plans : pinnedRevisions).contains(cursor.pin)
+        let isHeld: Bool = read.replacedStore != nil || pinnedRevisions.contains(cursor.pin)
+        pinnedRevisions.notePart(of: cursor.pin, for: read.address, at: context.now)
+        replaced?.pins.notePart(of: cursor.pin, for: read.address, at: context.now)
         if cursor.isBeginning {
-            return begin(read, context) { _, header, _, _ throws(StoreError) in
-                try store.beginRange(at: cursor, isHeld: isHeld, header: header)
+            return begin(read, context) { _, _, _, _ throws(StoreError) in
+                try store.beginRange(at: cursor, isHeld: isHeld)
             }
         }
         let isPlanned: Bool = answer(read, context) { _, slice in
             store.planPart(from: cursor, isHeld: isHeld, header: context.header, &slice)
         }
         if isPlanned { return }
-        var slice = self.slice(at: context.now)
+        var slice = self.slice(of: read, at: context.now)
         var next: RangeCursor?
         context.responses.answer(read.address) { out throws(EtcdError) in
             do throws(StoreError) {
@@ -182,7 +193,7 @@ struct RangeReads {
         _ first: (KeyValueStore, ResponseHeader, inout ReadBudget, inout [UInt8]) throws(StoreError) -> ReadRun?
     ) {
         assert(!budget.isSpent, "a read begins beyond the budget of the iteration")
-        var slice = self.slice(at: context.now)
+        var slice = self.slice(of: read, at: context.now)
         var run: ReadRun?
         context.responses.offer(read.address) { out throws(EtcdError) in
             do throws(StoreError) { run = try first(context.applier.store, context.header, &slice, &out) } catch {
@@ -244,21 +255,19 @@ struct RangeReads {
         read.rows = .unchecked
         guard let run = read.run.take() else { return beginQueued(read, context) }
         do throws(StoreError) {
-            guard try step(run, in: read.replacedStore ?? context.applier.store, context) else {
+            guard try step(run, of: read, context) else {
                 read.run = run
                 return queue.putBack(read)
             }
             let response = run.takeResponse()
-            assert(!response.isEmpty, "a response lacks its header")
             context.responses.answer(
                 read.address, taking: read.isNested ? NestedTxn.innerResponse(of: response[...]) : response)
             if let rest = run.takeRest() {
                 context.responses.continueLast(of: read.address.sink, at: rest)
-                let end: Instant = context.now + MemberLimits.pinDuration
                 if read.replacedStore == nil {
-                    pinnedRevisions.append(rest.pin, until: end)
+                    pinnedRevisions.insert(rest.pin, of: read.address.sink, at: context.now)
                 } else if read.replacedStore === replaced?.store {
-                    replaced?.pins.append(rest.pin, until: end)
+                    replaced?.pins.insert(rest.pin, of: read.address.sink, at: context.now)
                 }
             }
             if let age = read.age { context.responses.bindLast(of: read.address.sink, to: age) }
@@ -269,14 +278,13 @@ struct RangeReads {
 
     /// - Returns: whether the response is complete.
     private mutating func step(
-        _ run: ReadRun, in store: KeyValueStore, _ context: MemberContext
+        _ run: ReadRun, of read: AwaitedRead, _ context: MemberContext
     ) throws(StoreError) -> Bool {
-        guard cold.isCold(at: context.now) else {
-            return try run.step(in: store, &budget, keeping: keptBytes)
-        }
-        var slice: ReadBudget = self.slice(at: context.now)
+        let (store, window): (KeyValueStore, Int) = (read.replacedStore ?? context.applier.store, window(of: read))
+        guard cold.isCold(at: context.now) else { return try run.step(in: store, &budget, keeping: window) }
+        var slice: ReadBudget = self.slice(of: read, at: context.now)
         defer { budget.use(slice) }
-        return try run.step(in: store, &slice, keeping: keptBytes)
+        return try run.step(in: store, &slice, keeping: window)
     }
 
     /// The rows that reads wait for, unless others are being fetched.
@@ -297,17 +305,18 @@ struct RangeReads {
         for read in queue.removeAll(where: { $0.deadline <= now }) { context.responses.refuse(read.address, .timeout) }
     }
 
-    /// Frees the replaced store's index and file when its ranges have ended. Called once a tick.
-    /// - Parameter isUrgent: whether the disk or the memory is needed. The ranges then continue on the current store,
-    ///   if that has their history.
-    mutating func releaseReplacedStore(isUrgent: Bool, at now: Instant) {
-        if isUrgent || replaced?.pins.isNeeded(before: .max, at: now) == false { replaced = nil }
+    /// Recalls the responses on the replaced store, and frees its index and file when they have ended. Called once a
+    /// tick.
+    /// - Parameter isUrgent: whether the disk or the memory is needed. The responses then continue on the current
+    ///   store, if that has their history.
+    mutating func releaseReplacedStore(isUrgent: Bool, _ context: MemberContext) {
+        _ = replaced?.pins.recall(before: .max, isUrgent: false, context)
+        if isUrgent || replaced?.pins.isNeeded(before: .max) == false { replaced = nil }
     }
 
     /// A snapshot has replaced `former`. Reads that are bound to their revision continue on it: ranges in parts, and
     /// the reads of an applied transaction. The others start over with the new store.
     mutating func storeReplaced(_ former: KeyValueStore) {
-        pinnedRevisions.append(contentsOf: plans)
         replaced = pinnedRevisions.count > 0 ? (former, pinnedRevisions) : nil
         pinnedRevisions = RevisionPins()
         plans = RevisionPins()
@@ -328,18 +337,17 @@ struct RangeReads {
         assert(queue.count == 0, "a read waits that was to be refused")
     }
 
-    /// Clients that take their ranges slowly no longer keep the history from before `revision`.
-    mutating func abandonSlowClients(before revision: Int64, _ context: MemberContext) {
-        let count: Int = pinnedRevisions.remove(before: revision)
+    /// A compaction no longer waits for slow clients: see ``RevisionPins/recall(before:isUrgent:_:)``.
+    mutating func recallResponses(before revision: Int64, isUrgent: Bool, _ context: MemberContext) {
+        let count: Int = pinnedRevisions.recall(before: revision, isUrgent: isUrgent, context)
         guard count > 0 else { return }
         context.log(
             .warn, "a compaction no longer waits for slow clients; their ranges fail",
             ["compact-revision": "\(revision)", "ranges": "\(count)"])
     }
 
-    /// Whether a read needs history from before `revision`.
-    mutating func needsHistory(before revision: Int64, at now: Instant) -> Bool {
-        queue.needsHistory(before: revision) || pinnedRevisions.isNeeded(before: revision, at: now)
-            || plans.isNeeded(before: revision, at: now)
+    /// Whether a read needs history from before `revision`. A plan does not: it holds a version of the file.
+    func needsHistory(before revision: Int64) -> Bool {
+        queue.needsHistory(before: revision) || pinnedRevisions.isNeeded(before: revision)
     }
 }

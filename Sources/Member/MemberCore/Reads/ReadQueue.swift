@@ -202,39 +202,3 @@ private struct FIFO<Element> {
         return storage[first]
     }
 }
-
-/// The history that is needed by ranges whose clients take them in parts.
-struct RevisionPins {
-    private struct Entry {
-        weak var pin: RevisionPin?
-        var end: Instant
-    }
-
-    private var entries: [Entry] = []
-
-    /// - Parameter end: when the pin expires, whether or not the client has taken everything.
-    mutating func append(_ pin: RevisionPin?, until end: Instant) {
-        assert(pin != nil, "the rest of a range would be compacted before the client takes it")
-        entries.removeAll { $0.pin == nil }
-        entries.append(Entry(pin: pin, end: end))
-    }
-
-    mutating func append(contentsOf other: RevisionPins) { entries += other.entries }
-
-    var count: Int { entries.count { $0.pin != nil } }
-
-    func contains(_ pin: RevisionPin?) -> Bool { pin != nil && entries.contains { $0.pin === pin } }
-
-    /// - Returns: how many ranges needed history from before `revision`.
-    mutating func remove(before revision: Int64) -> Int {
-        let former: Int = count
-        entries.removeAll { $0.pin.map { $0.revision < revision } ?? true }
-        return max(0, former - entries.count)
-    }
-
-    /// Whether any range needs history from before `revision`. Removes expired holds.
-    mutating func isNeeded(before revision: Int64, at now: Instant) -> Bool {
-        entries.removeAll { $0.pin == nil || $0.end <= now }
-        return entries.contains { $0.pin.map { $0.revision < revision } ?? false }
-    }
-}

@@ -18,7 +18,7 @@ public struct ClientRequest: Sendable {
         /// `RangeRequest`, encoded, whose results are streamed. The response is the first message, and
         /// ``ResponseBatch/Response/next`` is the cursor for the next request, once the client has taken the message.
         case rangeStream([UInt8])
-        /// The next part of a range. Permissions were checked with the first part.
+        /// The next part of a response. Permissions were checked with the first part.
         case rangePart(RangeCursor)
         /// `PutRequest`, encoded.
         case put([UInt8])
@@ -95,6 +95,11 @@ public struct ClientRequest: Sendable {
     /// longest; a change of the membership and a leadership transfer may take up to `MemberLimits.membershipWait`, and
     /// the slices of a read up to `MemberLimits.longestRead`.
     public var deadline: Instant?
+    /// How many bytes of the response the sink takes at a time. One of more than twice as many comes in parts: see
+    /// ``ResponseBatch/Response/next``. With 0 a change's response is whole, and a read has the budget's `keptRange`.
+    public var window: UInt32 = 0
+    /// The window of a sink that takes the rest of a response without waiting for its client.
+    public static let unlimitedWindow: UInt32 = .max
     /// The maximum age of the state for a range or a read-only transaction; zero is linearizable. It takes precedence
     /// over the serializable flag. Other requests ignore it.
     public var maxStaleness: Duration?
@@ -130,7 +135,7 @@ public struct ResponseBatch: Sendable {
         public var snapshot: BackendSnapshot?
         /// Set in the response to a bounded read: the sink checks the age again before it sends the response.
         public var age: StateAge?
-        /// Set in each part of a range but the last; such a part may be empty, and is then not sent.
+        /// Set in each part of a response but the last; such a part may be empty, and is then not sent.
         public var next: RangeCursor?
         /// What the sink has to do for the response. Boxed, to keep a response within 128 bytes.
         private indirect enum Deferred {
@@ -176,10 +181,13 @@ public struct ResponseBatch: Sendable {
     public var stages: [RequestStages] = []
     /// For the sink's watches; must be processed before those of the next batch.
     public var watches: [FeedMessage] = []
+    /// The member needs the history of the responses in parts that read this revision or an older one; 0 for none. The
+    /// sink is to take their rest into memory, as far as it has room.
+    public var recalledRevision: Int64 = 0
 
     public init() {}
 
-    public var isEmpty: Bool { responses.isEmpty && watches.isEmpty }
+    public var isEmpty: Bool { responses.isEmpty && watches.isEmpty && recalledRevision == 0 }
 }
 
 /// When a change passed the stages of its processing, on the clock of ``Instant``. Each time is the start of the

@@ -27,7 +27,8 @@ extension Member {
     /// 2. Checks deadline and rights.
     func process(_ request: ClientRequest, from sink: SinkID) {
         if case .watch(let feed) = request.body { return accept(feed, request, from: sink) }
-        let address = RequestToken(sink: sink, callID: request.callID, client: request.client)
+        var address = RequestToken(sink: sink, callID: request.callID, client: request.client)
+        address.window = request.window
         let limit =
             request.body.isTimedByItsClient ? context.now + MemberLimits.membershipWait : context.requestLimit
         let deadline = request.deadline.map { min($0, limit) } ?? context.requestLimit

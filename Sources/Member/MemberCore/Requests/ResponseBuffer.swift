@@ -12,6 +12,8 @@ package struct RequestToken: Sendable, Hashable {
     package var callID: UInt64
     /// See ``ClientRequest/client``.
     private var clientNumber: UInt32
+    /// See ``ClientRequest/window``. It is no part of the token's identity.
+    var window: UInt32 = 0
 
     package var client: ClientKey { ClientKey(sink: sink, client: clientNumber) }
 
@@ -20,6 +22,13 @@ package struct RequestToken: Sendable, Hashable {
         self.sink = sink
         self.callID = callID
         clientNumber = client
+    }
+
+    package static func == (a: RequestToken, b: RequestToken) -> Bool { a.callID == b.callID && a.client == b.client }
+
+    package func hash(into hasher: inout Hasher) {
+        hasher.combine(callID)
+        hasher.combine(client)
     }
 }
 
@@ -110,6 +119,12 @@ package struct ResponseBuffer {
     package mutating func report(_ report: FeedMessage, to sink: SinkID) {
         makeRoom(for: sink)
         batches[sink].watches.append(report)
+    }
+
+    /// See ``ResponseBatch/recalledRevision``.
+    mutating func recall(through revision: Int64, at sink: SinkID) {
+        makeRoom(for: sink)
+        batches[sink].recalledRevision = max(batches[sink].recalledRevision, revision)
     }
 
     /// Adds the stages of the last response to a sink.

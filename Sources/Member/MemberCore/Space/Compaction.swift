@@ -37,8 +37,8 @@ struct Compaction {
 
     /// Removes a slice of history.
     /// - Parameters:
-    ///   - ranges: those that need the history delay its removal. Each has a deadline, and no new one needs it.
-    ///   - isUrgent: whether the space is needed, so that slow clients get less time.
+    ///   - ranges: those that need the history delay its removal. No new one needs it.
+    ///   - isUrgent: whether the space is needed, so that it does not wait for slow clients.
     mutating func removeHistory(behind ranges: inout RangeReads, isUrgent: Bool, _ context: MemberContext) {
         let store = context.applier.store
         guard store.isCompacting, context.now >= nextSlice else { return }
@@ -46,10 +46,11 @@ struct Compaction {
         let begun = begun ?? context.now
         self.begun = begun
         if let revision = store.compactingRevision, !context.configuration.has(.compactPastReader) {
-            if isUrgent || !waiting.isEmpty, context.now - begun >= MemberLimits.urgentPinDuration {
-                ranges.abandonSlowClients(before: revision, context)
+            let isUrgent: Bool = isUrgent || !waiting.isEmpty
+            if isUrgent || context.now - begun >= MemberLimits.pinDuration {
+                ranges.recallResponses(before: revision, isUrgent: isUrgent, context)
             }
-            if ranges.needsHistory(before: revision, at: context.now) { return }
+            if ranges.needsHistory(before: revision) { return }
         }
         do throws(StoreError) {
             guard case .finished(let revision) = try store.compactStep(limit: context.configuration.compactionSlice)

@@ -63,8 +63,10 @@ extension CallService {
     }
 
     /// The member has answered a call, or a part of it. Its client may be gone.
-    func observe(_ call: Call, _ response: ResponseBatch.Response, _ bytes: [UInt8], _ now: NIODeadline) {
+    /// - Parameter isPart: with an audit log only reads have parts, and those get no line.
+    func observe(_ call: Call, _ response: ResponseBatch.Response, _ bytes: [UInt8], _ now: NIODeadline, isPart: Bool) {
         count(call.method, of: call.origin, call.message, response.range.count, isLast: response.next == nil, now)
+        if isPart { return }
         observation?.audit?.record(
             call.method, of: call.origin, request: call.message, response: response.range, in: bytes,
             error: response.error, at: now)

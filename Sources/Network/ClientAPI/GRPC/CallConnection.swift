@@ -6,8 +6,8 @@ package import NIOCore
 
 /// The interface between the services and a client's connection.
 package protocol CallConnection: AnyObject, SendableMetatype {
-    /// Whether the pieces of a message stay in memory until the last one.
-    static var collectsPieces: Bool { get }
+    /// Whether a message's length is sent before it, so that one that fails midway has to be padded.
+    static var announcesLengths: Bool { get }
     /// Identifies the connection on its event loop.
     var id: UInt32 { get }
     /// See ``ServerConnection/beginWork(requestBytes:)``.
@@ -21,6 +21,9 @@ package protocol CallConnection: AnyObject, SendableMetatype {
     /// See ``ServerConnection/reserve(_:for:)``.
     func reserve(_ bytes: Int, for stream: StreamID) -> Bool
     func hold(_ bytes: Int, for stream: StreamID)
+    /// See ``ServerConnection/heldResponses``; 0 where each stream is a client of its own.
+    var heldResponses: Int { get }
+    func lastProgress(of stream: StreamID) -> NIODeadline?
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>)
     func send(_ stream: StreamID, message: ArraySlice<UInt8>)
     func send(_ stream: StreamID, piece: ArraySlice<UInt8>, left: Int)
@@ -38,7 +41,8 @@ package struct CallKey: Hashable, Sendable {
 }
 
 extension CallConnection {
-    package static var collectsPieces: Bool { false }
+    package static var announcesLengths: Bool { true }
+    package var heldResponses: Int { 0 }
     package func remoteAddress(of stream: StreamID) -> SocketAddress? { remoteAddress }
 }
 

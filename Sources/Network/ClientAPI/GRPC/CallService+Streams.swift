@@ -153,12 +153,7 @@ extension CallService {
 
     /// - Returns: false when the call is of another kind.
     func cancelledStream(_ key: CallKey) -> Bool {
-        if watches.cancelled(key) || cancelRange(key) { return true }
-        if let task = composed[key] {
-            task.cancel()
-            cancelAtMember(key)
-            return true
-        }
+        if watches.cancelled(key) || reads.cancelled(key) || composed.cancelled(key) { return true }
         if healthWatches.close(key) {
             counters.finish(.healthWatch, .cancelled)
             return true
@@ -178,7 +173,7 @@ extension CallService {
         isDraining = true
         endHealthWatches()
         endStreams()
-        for task in composed.values { task.cancel() }
+        composed.cancelAll()
         // Held calls would last until the drain's timeout.
         if !member.servesClients { for key in cancellable.keys { cancelAtMember(key) } }
     }

@@ -3,10 +3,10 @@ package import Logging
 package import MartletAdmission
 internal import MartletBackend
 internal import MartletConnections
-package import MartletEtcdProto
+internal import MartletEtcdProto
 package import MartletHTTP2
 internal import MartletMVCC
-package import MartletMemberCore
+internal import MartletMemberCore
 internal import MartletWatch
 package import NIOCore
 internal import Platform
@@ -18,6 +18,7 @@ package final class CallService<Connection: CallConnection> {
     /// The receiver of a response.
     enum Waiter {
         case call(Call)
+        case part(ReadCalls<Connection>.Reader)
         case probe(EventLoopPromise<EtcdError?>)
         case keepAlive(KeepAliveStream<Connection>, number: Int)
         /// A stream that goes on if the member has a leader.
@@ -39,17 +40,14 @@ package final class CallService<Connection: CallConnection> {
         var deadline: NIODeadline?
         /// The client's span; only while calls are traced.
         var traceParent: String?
-        /// A streamed range in another order than that of the keys: the member reads and sorts all of it at once.
+        /// A streamed range in another order than that of the keys: the member takes it for a unary range.
         var isSortedStream = false
-        /// Bytes sent so far of a long response, which is sent in parts.
-        var sentBytes = 0
-        /// The bytes of that response that have not been sent.
-        var missingBytes: Int = 0
-        /// For the log, and to be read again.
+        var isRead: Bool = false
+        var isChange: Bool = false
+        /// See ``ClientRequest/window``.
+        var window: Int = 0
+        /// For the log.
         var message: [UInt8] = []
-        var metadata: CallMetadata?
-        /// Whether its response may be dropped, and read again when there is room for it.
-        var mayBePostponed = false
         var origin = CallOrigin()
     }
 
@@ -69,7 +67,7 @@ package final class CallService<Connection: CallConnection> {
     let observation: CallObservation?
     /// The users that clients' certificates name, by connection.
     var certificateNames: [UInt32: String] = [:]
-    private let siblings: @Sendable () -> EventLoopFuture<CallCounters>
+    let siblings: @Sendable () -> EventLoopFuture<CallCounters>
     private var sink: LoopSink?
     var pendingCalls: PendingCalls<Waiter> = PendingCalls()
     private var cancellations: Set<CallKey> = []
@@ -80,10 +78,8 @@ package final class CallService<Connection: CallConnection> {
     private var snapshots: [CallKey: SnapshotStream<Connection>] = [:]
     /// Responses that are being computed on other threads.
     var workUnderWay = 0
-    /// Ranges whose clients are being sent a part.
-    var rangeStreams: [CallKey: RangeStream] = [:]
-    /// Reads that wait for room for their responses.
-    var postponed: [CallKey: Call] = [:]
+    private(set) lazy var reads: ReadCalls<Connection> = ReadCalls(self)
+    private(set) lazy var composed: ComposedCalls<Connection> = ComposedCalls(self)
     let waitingOutput: Waiters<CallKey>
     private var txnCheck: TxnCheck
     package internal(set) var counters: CallCounters
@@ -92,10 +88,6 @@ package final class CallService<Connection: CallConnection> {
     var reflections = ReflectionStreams<Connection>()
     /// The server shuts down.
     var isDraining = false
-    /// Calls that are composed of other calls.
-    var composed: [CallKey: Task<Void, Never>] = [:]
-    /// Those of them whose clients require a leader, until their first request: etcd checks that once, on arrival.
-    var awaitingLeader: Set<CallKey> = []
     private var watchStreams: WatchStreams<Connection>?
     /// The metadata that was parsed last, as most calls of a connection share theirs.
     private var lastMetadata: (value: CallMetadata, terms: Terms)?
@@ -132,7 +124,7 @@ package final class CallService<Connection: CallConnection> {
         init(_ service: CallService<Connection>) { self.service = service }
     }
 
-    private var responseSink: LoopSink {
+    var responseSink: LoopSink {
         guard let sink else { preconditionFailure("used before it was made") }
         return sink
     }
@@ -172,12 +164,13 @@ extension CallService {
     package func cancelled(_ stream: StreamID, on connection: Connection) {
         let key = CallKey(connection: connection.id, stream: stream)
         waitingOutput.remove(key)
-        if cancelledStream(key) || cancelPostponed(key) { return }
+        if cancelledStream(key) { return }
         guard let snapshot = snapshots.removeValue(forKey: key) else {
             cancellations.insert(key)
             return cancelAtMember(key)
         }
         snapshot.cancel()
+        reads.count(reads: -1)
         counters.finish(.snapshot, .cancelled)
     }
 
@@ -187,7 +180,7 @@ extension CallService {
 
     package func drained(_ stream: StreamID, on connection: Connection) {
         let key = CallKey(connection: connection.id, stream: stream)
-        if watches.drained(key) || continueRange(key) || continueReflection(key) { return }
+        if watches.drained(key) || reads.drained(key) || continueReflection(key) { return }
         snapshots[key]?.drained()
     }
 
@@ -195,22 +188,22 @@ extension CallService {
         let now = NIODeadline.now()
         let mayBeHeld = !member.servesClients
         requests.removeAll(keepingCapacity: true)
-        for call in calls { accept(call, on: connection, start: now, mayBeHeld: mayBeHeld, isNew: true) }
+        for call in calls { accept(call, on: connection, start: now, mayBeHeld: mayBeHeld) }
         submit()
     }
 
     /// Checks a call and adds it to `requests`.
-    func accept(_ call: UnaryCall, on connection: Connection, start: NIODeadline, mayBeHeld: Bool, isNew: Bool) {
+    private func accept(_ call: UnaryCall, on connection: Connection, start: NIODeadline, mayBeHeld: Bool) {
         guard let method = Method(rawValue: call.method) else { preconditionFailure("method \(call.method)") }
         let requestBytes = call.message.count
         var origin = CallOrigin()
         do throws(EtcdError) {
             let terms = try terms(of: call.metadata)
-            if isNew { counters.start(method, bytes: requestBytes, version: terms.version) }
+            counters.start(method, bytes: requestBytes, version: terms.version)
             let credentials = credentials(terms, call.metadata, on: connection)
             origin = self.origin(credentials, connection.remoteAddress(of: call.stream))
             if method.isComposed {
-                compose(call, method, credentials, origin, on: connection)
+                composed.begin(call, method, credentials, origin, on: connection)
                 return
             }
             if method.isHealth {
@@ -222,14 +215,17 @@ extension CallService {
                 connection: connection, stream: call.stream, method: method, requestBytes: requestBytes,
                 start: start, deadline: call.deadline)
             if method == .rangeStream, case .range = body {
-                // The member takes it for a unary range.
                 if let refusal = refusalOnArrival(of: method, requiresLeader: false) { throw refusal }
                 handed.isSortedStream = true
             }
-            (handed.message, handed.metadata) = (call.message, call.metadata)
+            handed.message = call.message
             handed.origin = origin
             if limits.audit != nil, let change = body.canonicalChange { handed.message = change }
-            handed.mayBePostponed = body.readsKeys
+            (handed.isRead, handed.isChange) = (body.readsKeys, body.changesKeys)
+            // The audit log takes a change's keys from its whole response.
+            if handed.isRead || handed.isChange && method != .put && limits.audit == nil {
+                handed.window = reads.window(on: connection)
+            }
             if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
             let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
             let callID = register(handed)
@@ -243,6 +239,7 @@ extension CallService {
                     deadline: call.deadline.map { Instant(nanoseconds: UInt64($0.uptimeNanoseconds)) },
                     requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials.current,
                     maxStaleness: maxStaleness))
+            requests[requests.count - 1].window = UInt32(handed.window)
         } catch let failure {
             let error: EtcdError = firstError(failure, of: method, call.message, call.metadata)
             observe(method, of: origin, request: call.message, .failure(error))
@@ -252,7 +249,8 @@ extension CallService {
     }
 
     /// Assigns an ID to a call that goes to the member.
-    func register(_ call: Call) -> UInt64 {
+    private func register(_ call: Call) -> UInt64 {
+        if call.isRead { reads.count(reads: 1) }
         call.connection.beginWork(requestBytes: call.requestBytes)
         return pendingCalls.insert(.call(call))
     }
@@ -268,7 +266,9 @@ extension CallService {
         return .tooManyRequests
     }
 
-    private func forgetCancellation(_ call: Call) {
+    private func unregister(_ call: Call) {
+        if call.isRead { reads.count(reads: -1) }
+        call.connection.endWork(requestBytes: call.requestBytes)
         if !cancellable.isEmpty { cancellable[CallKey(connection: call.connection.id, stream: call.stream)] = nil }
     }
 
@@ -385,7 +385,7 @@ extension CallService {
 
 extension CallService {
     /// Also called after each call into the member, which may have run an iteration on this loop.
-    private func processResponses() {
+    func processResponses() {
         responseSink.drain(into: &batches)
         if batches.isEmpty { return }
         let now = NIODeadline.now()
@@ -395,6 +395,7 @@ extension CallService {
             for response in batch.responses {
                 pass(response, batch.bytes, stages.first?.callID == response.callID ? stages.popFirst() : nil, now)
             }
+            if batch.recalledRevision > 0 { reads.recall(through: batch.recalledRevision) }
             if batch.watches.isEmpty { continue }
             for case .leaderLost in batch.watches { endKeepAlivesThatRequireLeader() }
             watches.receive(batch.watches)
@@ -403,7 +404,7 @@ extension CallService {
     }
 
     func pass(_ response: ResponseBatch.Response, _ bytes: [UInt8], _ stages: RequestStages?, _ now: NIODeadline) {
-        if let plan = response.plan { return read(plan, for: response.callID) }
+        if let plan = response.plan { return reads.read(plan, for: response.callID) }
         guard let waiter = pendingCalls.remove(response.callID) else { return }
         switch waiter {
         case .probe(let promise):
@@ -417,46 +418,52 @@ extension CallService {
             let error = response.error ?? response.next.map { .responseTooLarge(response.range.count + ($0.left ?? 0)) }
             if let error { promise.fail(error) } else { promise.succeed(Array(bytes[response.range])) }
         case .inner(let receive): receive(response, bytes)
+        case .part(let reader): reads.receive(response, bytes, for: reader)
         case .call(let call):
-            observe(call, response, bytes, now)
-            call.connection.endWork(requestBytes: call.requestBytes)
-            forgetCancellation(call)
+            observe(call, response, bytes, now, isPart: response.next != nil)
+            unregister(call)
             if isCancelled(call, now) {
                 response.snapshot?.copy.close()
                 return
             }
-            if var error = response.error ?? tooLate(response) {
-                // The member's timer may fire before that of the connection.
-                if error.isTimeout, let deadline = call.deadline, deadline <= now { error = .deadlineExceeded }
-                if isDraining, error == .canceled { error = .stopped }
-                fail(call, with: error, after: now - call.start)
-            } else if postpone(call, firstBytes: response.range.count, left: response.next?.left ?? 0) {
-                return
+            if let error = response.error ?? tooLate(response) {
+                fail(call, with: reported(error, to: call, at: now), after: now - call.start)
             } else if let snapshot = response.snapshot {
                 stream(snapshot, to: call)
                 return
             } else if let work = response.work {
                 workOut(work, for: call)
                 return
-            } else if call.isSortedStream {
-                sendWhole(bytes[response.range], to: call)
-                return
-            } else if call.method == .rangeStream {
-                sendPart(bytes[response.range], next: response.next, to: call)
-                return
-            } else if response.next != nil || call.sentBytes > 0 {
-                sendPiece(bytes[response.range], next: response.next, to: call, now)
+            } else if response.next != nil || call.method == .rangeStream {
+                reads.begin(call, with: bytes[response.range], next: response.next, now)
+                if call.method == .rangeStream { return }
             } else {
+                // It keeps to its window, for which there was room.
+                if call.isRead, response.range.count > ClientLimits.smallResponseBytes {
+                    call.connection.hold(response.range.count + ClientLimits.narrowWindow, for: call.stream)
+                }
                 call.connection.respond(call.stream, message: bytes[response.range])
                 counters.finish(call.method, .ok, bytes: response.range.count, after: now - call.start)
             }
             call.connection.flush()
-            if response.next != nil { return }
             if now - call.start > limits.slowCall || logsEachCall {
-                logStatistics(call, bytes[response.range], stages, now - call.start)
+                logStatistics(call, bytes[response.range], left: response.next?.left ?? 0, stages, now - call.start)
             }
             limits.tracer?.record(call.method, from: call.start, to: now, stages, response.error, call.traceParent)
         }
+    }
+
+    /// What the client is told of the member's error.
+    func reported(_ error: EtcdError, to call: Call, at now: NIODeadline) -> EtcdError {
+        // The member's timer may fire before that of the connection.
+        if error.isTimeout, let deadline = call.deadline, deadline <= now { return .deadlineExceeded }
+        return isDraining && error == .canceled ? .stopped : error
+    }
+
+    /// Ends a call with an error. The caller flushes.
+    private func fail(_ call: Call, with error: EtcdError, after time: TimeAmount = .zero) {
+        call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
+        counters.finish(call.method, error.code, after: time)
     }
 
     /// The error of a bounded read whose response has become too old since the member sent it: the process was stopped,
@@ -471,15 +478,17 @@ extension CallService {
 
     private func stream(_ snapshot: BackendSnapshot, to call: Call) {
         let key = CallKey(connection: call.connection.id, stream: call.stream)
+        reads.count(reads: 1)
         snapshots[key] = SnapshotStream(
             snapshot, to: call.stream, on: call.connection, eventLoop: eventLoop, patience: limits.snapshotPatience,
-            logger: logger
+            logger: logger, window: { [weak self] in self?.reads.window(on: call.connection) ?? 0 }
         ) { [weak self] event in
             guard let self else { return }
             switch event {
             case .sent(let bytes): counters.send(.snapshot, bytes: bytes)
             case .ended(let code):
                 counters.finishSnapshot(code, after: NIODeadline.now() - call.start)
+                reads.count(reads: -1)
                 snapshots[key] = nil
             }
         }
@@ -491,9 +500,9 @@ extension CallService {
         case .inner(let receive): receive(.init(callID: callID, range: 0..<0, error: error), [])
         case .call(let call):
             observe(call.method, of: call.origin, request: call.message, .failure(error))
-            call.connection.endWork(requestBytes: call.requestBytes)
-            forgetCancellation(call)
+            unregister(call)
             fail(call, with: error)
+        case .part(let reader): reads.fail(reader, error)
         case .probe(let promise): promise.succeed(error)
         case .keepAlive(let stream, let number): renewed(stream, number, .failure(error))
         case .openedStream(let key): endStream(key, error)
@@ -504,9 +513,9 @@ extension CallService {
 
     /// - Returns: the tasks of composed calls. They wait for nothing more, but need the event loop to end.
     func failPendingCalls() -> [Task<Void, Never>] {
-        for task in composed.values { task.cancel() }
+        composed.cancelAll()
         for callID in pendingCalls.callIDs { fail(callID, with: .stopped) }
-        return Array(composed.values)
+        return composed.runningTasks
     }
 
     func isCancelled(_ call: Call, _ now: NIODeadline) -> Bool {
@@ -519,9 +528,9 @@ extension CallService {
     }
 
     private func logStatistics(
-        _ call: Call, _ response: ArraySlice<UInt8>, _ stages: RequestStages?, _ time: TimeAmount
+        _ call: Call, _ response: ArraySlice<UInt8>, left: Int, _ stages: RequestStages?, _ time: TimeAmount
     ) {
-        let summary = RequestSummary(call.method, request: call.message, response: call.sentBytes > 0 ? [] : response)
+        let summary = RequestSummary(call.method, request: call.message, response: left > 0 ? [] : response)
         var fields: Logger.Metadata = [
             "time spent": "\(Double(time.nanoseconds) / 1e6)ms",
             "remote": "\(NetworkErrorText.text(call.connection.remoteAddress))",
@@ -529,7 +538,7 @@ extension CallService {
             "request count": .stringConvertible(summary.requestCount),
             "request size": .stringConvertible(call.requestBytes),
             "response count": .stringConvertible(summary.responseCount),
-            "response size": .stringConvertible(call.sentBytes + response.count),
+            "response size": .stringConvertible(response.count + left),
             "request content": .string(summary.content),
         ]
         if let stages {
@@ -540,51 +549,5 @@ extension CallService {
             fields["slowest stage"] = times.max { $0.duration < $1.duration }.map { "\($0.name)" }
         }
         logger.log(level: time > limits.slowCall ? .warning : .debug, "request stats", metadata: fields)
-    }
-}
-
-// MARK: Requests of the HTTP endpoints
-
-extension CallService: MemberProbe {
-    package func probe(linearizable: Bool) -> EventLoopFuture<EtcdError?> {
-        let promise = eventLoop.makePromise(of: EtcdError?.self)
-        let callID: UInt64 = pendingCalls.insert(.probe(promise))
-        let request = ClientRequest(
-            callID: callID, body: .probe(linearizable: linearizable),
-            deadline: Instant(nanoseconds: (NIODeadline.now() + limits.probeTimeout).uptimeNanoseconds))
-        let sink = responseSink
-        if sink.attending({ member.submit([request], sink: sink, isIdle: false) }) {
-            processResponses()
-        } else {
-            fail(callID, with: refusal(.mailbox))
-        }
-        return promise.futureResult
-    }
-
-    package func statistics() -> EventLoopFuture<MemberStatistics?> {
-        let promise = eventLoop.makePromise(of: MemberStatistics?.self)
-        // A member that stops with the request in its mailbox never responds; the first of the two results counts.
-        let timeout = eventLoop.scheduleTask(in: limits.probeTimeout) { promise.succeed(nil) }
-        let bound = NIOLoopBound((promise: promise, timeout: timeout), eventLoop: eventLoop)
-        let eventLoop = self.eventLoop
-        let isSubmitted = responseSink.attending {
-            member.withStatistics { statistics in
-                eventLoop.execute {
-                    bound.value.timeout.cancel()
-                    bound.value.promise.succeed(statistics)
-                }
-            }
-        }
-        if isSubmitted {
-            processResponses()
-        } else {
-            timeout.cancel()
-            promise.succeed(nil)
-        }
-        return promise.futureResult
-    }
-
-    package func callCounters() -> EventLoopFuture<CallCounters> {
-        siblings().hop(to: eventLoop)
     }
 }

@@ -1,21 +1,24 @@
-/// Bytes that take the place of the rest of a `RangeResponse` whose length has been sent. Go's client reads a call's
+/// Bytes that take the place of the rest of a response whose length has been sent. Go's client reads a call's
 /// status only after a complete, valid message, and reports `unexpected EOF` otherwise.
 package enum RangePadding {
-    private static let pieceBytes: Int = 256 << 10
+    private static let pieceBytes: Int = 64 << 10
     /// A client that ignored the status would at least see that its list is incomplete.
     private static let moreTag: UInt8 = 3 << 3
-    /// Field 15, which the message does not have.
-    private static let unknownTag: UInt8 = 15 << 3 | 2
-    /// Of the shortest piece with that field: `more`, the tag, and a length of three bytes.
+    /// Field 15, which no response has, as a number and as bytes.
+    private static let unknownTags: (number: UInt8, bytes: UInt8) = (15 << 3, 15 << 3 | 2)
+    /// Of the shortest piece with those bytes: a number, the tag, and a length of three bytes.
     private static let overhead: Int = 6
 
     /// The next piece, which consists of whole fields.
-    /// - Parameter left: the bytes that the message lacks; at least two.
-    package static func piece(of left: Int) -> [UInt8] {
+    /// - Parameters:
+    ///   - left: the bytes that the innermost message lacks; at least two.
+    ///   - isRange: whether that is known to be a `RangeResponse`.
+    package static func piece(of left: Int, isRange: Bool = true) -> [UInt8] {
+        let numberTag: UInt8 = isRange ? moreTag : unknownTags.number
         precondition(left >= 2, "no field has \(left) bytes")
-        if left < overhead { return [moreTag] + varint(1, bytes: left - 1) }
+        if left < overhead { return [numberTag] + varint(1, bytes: left - 1) }
         let zeros: Int = (left < pieceBytes + 2 ? left : pieceBytes) - overhead
-        return [moreTag, 1, unknownTag] + varint(zeros, bytes: 3) + [UInt8](repeating: 0, count: zeros)
+        return [numberTag, 1, unknownTags.bytes] + varint(zeros, bytes: 3) + [UInt8](repeating: 0, count: zeros)
     }
 
     /// A varint of a given length: decoders accept leading zeros.

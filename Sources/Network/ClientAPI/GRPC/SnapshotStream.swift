@@ -1,6 +1,7 @@
 // Its types are `Sendable` from version 4 on.
 @preconcurrency internal import Crypto
 package import Logging
+internal import MartletAdmission
 internal import MartletBackend
 package import MartletEtcdProto
 package import MartletHTTP2
@@ -10,7 +11,7 @@ internal import NIOPosix
 
 /// Sends a copy of the backend as the response to `Maintenance.Snapshot`: the pieces in order, then the SHA-256 of all
 /// of them. Used on its event loop only; reading and hashing are done by a thread pool, one block ahead of the sending,
-/// so that at most two blocks are in memory.
+/// so that at most two blocks are in memory. Together they fill the reader's window.
 package final class SnapshotStream<Connection: CallConnection> {
     private let connection: Connection
     private let stream: StreamID
@@ -18,6 +19,7 @@ package final class SnapshotStream<Connection: CallConnection> {
     private let eventLoop: any EventLoop
     private let start: NIODeadline
     private let logger: Logger
+    private let window: () -> Int
     /// Called with the size of each message, and finally once with the outcome.
     private let report: (Event) -> Void
 
@@ -29,7 +31,7 @@ package final class SnapshotStream<Connection: CallConnection> {
     private var awaitsData = true
     private var hasEnded = false
     private let patience: TimeAmount
-    /// When the last block was queued on the connection.
+    /// When the last block was queued on the connection, or the client last took some of it.
     private var lastSent: NIODeadline
     private var patienceTimer: Scheduled<Void>?
 
@@ -42,13 +44,14 @@ package final class SnapshotStream<Connection: CallConnection> {
     ///   freed pages, and its file grows.
     package init(
         _ snapshot: BackendSnapshot, to stream: StreamID, on connection: Connection, eventLoop: any EventLoop,
-        patience: TimeAmount, logger: Logger, report: @escaping (Event) -> Void
+        patience: TimeAmount, logger: Logger, window: @escaping () -> Int, report: @escaping (Event) -> Void
     ) {
         source = SnapshotSource(snapshot)
         self.connection = connection
         self.stream = stream
         self.eventLoop = eventLoop
         self.logger = logger
+        self.window = window
         self.report = report
         self.patience = patience
         start = .now()
@@ -65,7 +68,7 @@ package final class SnapshotStream<Connection: CallConnection> {
 
     private func checkProgress() {
         // While no data is ready, the client waits for the disk.
-        if awaitsData { lastSent = .now() }
+        lastSent = awaitsData ? .now() : max(lastSent, connection.lastProgress(of: stream) ?? lastSent)
         guard lastSent + patience <= .now() else { return awaitProgress() }
         let seconds = patience.nanoseconds / 1_000_000_000
         let reason = "martlet: the client has read nothing of the snapshot for \(seconds) s"
@@ -91,8 +94,9 @@ package final class SnapshotStream<Connection: CallConnection> {
     private func readAhead() {
         guard !isReading, ready == nil, !position.isAtEnd else { return }
         isReading = true
+        let messages: Int = max(1, window() / 2 / SnapshotSource.messageBytes)
         let block = NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { [source, position] in
-            try source.read(at: position)
+            try source.read(at: position, messages: messages)
         }
         block.assumeIsolated().whenComplete { [self] result in
             isReading = false
@@ -113,6 +117,9 @@ package final class SnapshotStream<Connection: CallConnection> {
     private func send(_ block: SnapshotSource.Block) {
         awaitsData = false
         lastSent = .now()
+        let bytes: Int = block.messages.reduce(0) { $0 + $1.count + ClientLimits.narrowWindow }
+        // The block keeps to its window, for which there was room.
+        connection.hold(bytes, for: stream)
         for message in block.messages {
             connection.send(stream, message: message[...])
             report(.sent(bytes: message.count))
@@ -127,6 +134,7 @@ package final class SnapshotStream<Connection: CallConnection> {
                 ])
             finish(.ok)
         } else {
+            connection.hold(bytes, for: stream)
             readAhead()
         }
         connection.flush()
@@ -146,8 +154,6 @@ package final class SnapshotStream<Connection: CallConnection> {
 struct SnapshotSource: Sendable {
     /// Bytes of the copy in one message, as etcd has it.
     static let messageBytes = 32 << 10
-    /// Messages read at once.
-    static let blockMessages = 16
 
     private let snapshot: BackendSnapshot
 
@@ -171,9 +177,9 @@ struct SnapshotSource: Sendable {
     func close() { snapshot.copy.close() }
 
     /// The next messages; behind those of the last piece comes the one with the digest.
-    func read(at position: Position) throws -> Block {
+    func read(at position: Position, messages: Int) throws -> Block {
         var block = Block(messages: [], next: position)
-        let bytes = try snapshot.copy.read(at: position.offset, count: Self.messageBytes * Self.blockMessages)
+        let bytes = try snapshot.copy.read(at: position.offset, count: Self.messageBytes * messages)
         block.next.digest.update(data: bytes)
         var rest = bytes[...]
         while !rest.isEmpty {

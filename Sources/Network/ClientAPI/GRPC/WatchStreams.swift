@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletAuth
 internal import MartletConnections
 internal import MartletEtcdProto
@@ -208,6 +209,7 @@ final class WatchStreams<Connection: CallConnection> {
     // MARK: The member's side
 
     func receive(_ reports: [FeedMessage]) {
+        adjustWindow()
         for report in reports {
             switch report {
             case .leaderLost:
@@ -229,7 +231,10 @@ final class WatchStreams<Connection: CallConnection> {
 
     /// Sends the hub's output and runs its pending work.
     func carryOn() {
-        if hub.hasWork { hub.work(limit: Self.workLimit, reserve: reserve) }
+        if hub.hasWork {
+            adjustWindow()
+            hub.work(limit: Self.workLimit, reserve: reserve)
+        }
         for (number, error) in hub.takeFailures() { fail(number, error) }
         submitFeedRequests()
         var taken: [Int] = []
@@ -260,6 +265,8 @@ final class WatchStreams<Connection: CallConnection> {
         pauseReading()
         if hub.hasWork { scheduleWork(in: .zero) }
     }
+
+    private func adjustWindow() { hub.setWindow(max(limits.memory.window(), 2 * ClientLimits.smallestPart)) }
 
     /// Counts the events that stay in memory for a stream's further fragments as its client's.
     private func holdFragments(of number: Int) {

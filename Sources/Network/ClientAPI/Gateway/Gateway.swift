@@ -25,8 +25,7 @@ final class Gateway: CallConnection {
     /// How long a large response pauses for other connections.
     private static let pause = TimeAmount.milliseconds(1)
 
-    /// The conversion to JSON needs whole messages.
-    static let collectsPieces: Bool = true
+    static let announcesLengths: Bool = false
     let id: UInt32 = 0
     /// Each call counts as a client of its own, as a connection over HTTP/1.1 has one at a time.
     func client(of stream: StreamID) -> UInt32 { UInt32(stream) }
@@ -222,6 +221,8 @@ extension Gateway {
 
     func hold(_ bytes: Int, for stream: StreamID) { calls[stream]?.hold(bytes) }
 
+    func lastProgress(of stream: StreamID) -> NIODeadline? { calls[stream]?.lastProgress }
+
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>) {
         calls.removeValue(forKey: stream)?.finish(.success, message)
     }
@@ -233,8 +234,9 @@ extension Gateway {
     }
 
     func send(_ stream: StreamID, piece: ArraySlice<UInt8>, left: Int) {
-        guard let call = calls[stream], call.collect(piece, left: left), left > 0 else { return }
-        report(drained: call)
+        guard let call = calls[stream] else { return }
+        call.send(piece: piece, left: left)
+        schedule(call)
     }
 
     func end(_ stream: StreamID) { calls.removeValue(forKey: stream)?.finish(.success) }

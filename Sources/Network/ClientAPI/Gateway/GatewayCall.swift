@@ -59,13 +59,13 @@ final class GatewayCall {
     /// The call has been passed to the services.
     private(set) var isHandedOver = false
 
-    /// The message of a response in pieces, as far as received.
-    private var pieces: [UInt8] = []
-    /// The message that is being written.
+    /// The length of the response's only message, if that comes in pieces.
+    private var messageBytes: Int?
+    /// The message or piece that is being written.
     private var current: ArraySlice<UInt8>?
     /// The position in that message; nil at its start.
     private var printer: MessagePrinter?
-    /// The messages after it.
+    /// The messages or pieces after it.
     private var waiting: ArraySlice<ArraySlice<UInt8>> = []
     private var hasBegun = false
     /// The final status, once it is known.
@@ -116,6 +116,8 @@ final class GatewayCall {
         return hasRoom
     }
 
+    var lastProgress: NIODeadline { .uptimeNanoseconds(UInt64(account.lastProgress(of: 0))) }
+
     func stalledBytes(_ level: MemoryLevel) -> Int { account.stalled(level, at: now).bytes }
 
     /// To be called once, before anything else.
@@ -162,7 +164,6 @@ final class GatewayCall {
         messages = nil
         current = nil
         waiting = []
-        pieces = []
         held = (0, 0)
         account.close(0)
     }
@@ -270,10 +271,7 @@ extension GatewayCall {
 
 extension GatewayCall {
     /// See ``ServerConnection/reserve(_:for:)``.
-    func reserve(_ bytes: Int) -> Bool {
-        // The first piece has taken the room for all.
-        isOver || !pieces.isEmpty || account.reserve(bytes, for: 0, gateway.memory.level)
-    }
+    func reserve(_ bytes: Int) -> Bool { isOver || account.reserve(bytes, for: 0, gateway.memory.level) }
 
     /// See ``ServerConnection/hold(_:for:)``.
     func hold(_ bytes: Int) {
@@ -288,27 +286,16 @@ extension GatewayCall {
         awaitsDrained = true
     }
 
-    /// A piece of the only message of a unary call.
-    /// - Returns: false when the call is over.
-    func collect(_ piece: ArraySlice<UInt8>, left: Int) -> Bool {
-        guard !isOver, outcome == nil else { return false }
-        let bytes: Int = pieces.count + piece.count + left
-        if bytes > gateway.limits.memory.parts.bytes { gateway.refused(.responseMemory) }
-        guard bytes <= gateway.limits.memory.parts.bytes, !pieces.isEmpty || queue(bytes) else {
-            refuse(.tooManyQueuedBytes)
-            return false
-        }
-        pieces.reserveCapacity(bytes)
-        pieces += piece
-        count(moved: piece.count)
-        return true
+    /// A piece of the response's only message, of which `left` bytes follow.
+    func send(piece: ArraySlice<UInt8>, left: Int) {
+        if messageBytes == nil { messageBytes = piece.count + left }
+        send(piece)
     }
 
     /// The end of the service's response.
     /// - Parameter message: the only one of a unary call, unless it has come in pieces.
     func finish(_ status: GRPCStatus, _ message: ArraySlice<UInt8>? = nil) {
         guard !isOver, outcome == nil else { return }
-        let message = message ?? (status.code == GRPCStatus.ok ? takePieces() : nil)
         timer?.cancel()
         timer = nil
         outcome = status
@@ -326,13 +313,6 @@ extension GatewayCall {
             if printer == nil { current = nil }
         }
         write()
-    }
-
-    private func takePieces() -> ArraySlice<UInt8>? {
-        defer { pieces = [] }
-        held.output -= pieces.count
-        hold(pieces.count)
-        return pieces.isEmpty ? nil : pieces[...]
     }
 
     /// The client's connection is writable again.
@@ -378,19 +358,18 @@ extension GatewayCall {
                 gateway.text.append(contentsOf: "id: \(revision)\n".utf8)
             }
             if isStream { gateway.text.append(contentsOf: "\(framing.prefix){\"result\":".utf8) }
-            gateway.printer.begin(route.messages.response, 0..<message.count, to: &gateway.text)
+            gateway.printer.begin(route.messages.response, 0..<(messageBytes ?? message.count), to: &gateway.text)
         }
         let limit = isStream ? Self.streamPieceBytes : Self.pieceBytes
-        if try gateway.printer.write(message.span, to: &gateway.text, limit: limit) {
-            if isStream { gateway.text.append(contentsOf: "}\(framing.suffix)".utf8) }
-            printer = nil
+        let isComplete: Bool = try gateway.printer.write(message.span, to: &gateway.text, limit: limit)
+        if isComplete, isStream { gateway.text.append(contentsOf: "}\(framing.suffix)".utf8) }
+        if isComplete || gateway.printer.leavePiece(of: message.count) {
             held.output -= message.count
-            current = waiting.popFirst()
-        } else {
-            printer = gateway.printer
+            current = takeWaiting()
         }
+        printer = isComplete ? nil : gateway.printer
         let piece = ByteBuffer(bytes: gateway.text)
-        if !hasBegun, !isStream, current == nil {
+        if !hasBegun, !isStream, isComplete {
             response.respond(.ok, successHeaders, piece)
             close()
         } else {
@@ -398,6 +377,13 @@ extension GatewayCall {
             response.write(piece)
         }
         return piece.readableBytes
+    }
+
+    /// A slice keeps the elements that it has dropped, so their bytes are released first.
+    private func takeWaiting() -> ArraySlice<UInt8>? {
+        guard let first = waiting.indices.first else { return nil }
+        defer { waiting.removeFirst() }
+        return exchange(&waiting[first], with: [])
     }
 
     private func begin() {
@@ -418,6 +404,9 @@ extension GatewayCall {
         if status.code == GRPCStatus.ok {
             begin()
             response.end()
+        } else if printer != nil {
+            // No error can follow a part of a message.
+            response.abort()
         } else if hasBegun {
             response.write(ByteBuffer(string: framing.prefix + status.jsonResult + framing.suffix))
             response.end()

@@ -7,20 +7,43 @@ internal import NIOCore
 internal import Platform
 internal import SwiftProtobuf
 
-// Locks, elections, and calls with passwords: each call is a task that makes other calls of this loop's service.
-extension CallService {
-    func compose(
+/// The locks, elections, and calls with passwords of one event loop. Each is a task that makes other calls of that
+/// loop's service. Used on that loop only.
+final class ComposedCalls<Connection: CallConnection> {
+    private unowned let service: CallService<Connection>
+    private let eventLoop: any EventLoop
+    private var tasks: [CallKey: Task<Void, Never>] = [:]
+    /// The calls whose clients require a leader, until their first request: etcd checks that once, on arrival.
+    private var awaitingLeader: Set<CallKey> = []
+
+    init(_ service: CallService<Connection>) { (self.service, eventLoop) = (service, service.eventLoop) }
+
+    var runningTasks: [Task<Void, Never>] { Array(tasks.values) }
+
+    func cancelAll() { for task in tasks.values { task.cancel() } }
+
+    /// The client has ended the call.
+    /// - Returns: false when the call is of another kind.
+    func cancelled(_ key: CallKey) -> Bool {
+        guard let task = tasks[key] else { return false }
+        task.cancel()
+        service.cancelAtMember(key)
+        return true
+    }
+
+    func begin(
         _ call: UnaryCall, _ method: Method, _ credentials: CallCredentials, _ origin: CallOrigin,
         on connection: Connection
     ) {
         let key = CallKey(connection: connection.id, stream: call.stream)
-        let bound = NIOLoopBound((service: self, connection: connection, origin: origin), eventLoop: eventLoop)
+        let bound = NIOLoopBound((service: service, connection: connection, origin: origin), eventLoop: eventLoop)
         let (eventLoop, message) = (eventLoop, call.message)
         // A client may send an expired token along with its login.
         let member = localMember(
             method == .authenticate ? CallCredentials() : credentials, for: key, of: connection.client(of: call.stream))
         if call.metadata?.requiresLeader ?? false { awaitingLeader.insert(key) }
-        let auth = AuthService(member: member, tokens: logins.tokens, passwords: logins.passwords, logger: logger)
+        let auth = AuthService(
+            member: member, tokens: service.logins.tokens, passwords: service.logins.passwords, logger: service.logger)
         let start = NIODeadline.now()
         let throughGateway = call.metadata?.throughGateway ?? false
         let send: @Sendable ([UInt8]) async -> Void = { message in
@@ -34,47 +57,48 @@ extension CallService {
             eventLoop.execute {
                 if !method.waitsForOtherCalls { bound.value.connection.endWork(requestBytes: message.count) }
                 bound.value.service.observe(method, of: bound.value.origin, request: message, result)
-                bound.value.service.composedEnded(
+                bound.value.service.composed.ended(
                     key, method, since: start, result, throughGateway: throughGateway, on: bound.value.connection)
             }
         }
         if !method.waitsForOtherCalls { connection.beginWork(requestBytes: message.count) }
-        composed[key] = Task.detached {
+        tasks[key] = Task.detached {
             do {
                 end(
-                    .success(try await ComposedCalls.respond(to: method, message, from: member, auth: auth, send: send))
+                    .success(
+                        try await ComposedMethods.respond(to: method, message, from: member, auth: auth, send: send))
                 )
             } catch {
                 end(.failure(error))
             }
         }
-        if isDraining { composed[key]?.cancel() }
+        if service.isDraining { tasks[key]?.cancel() }
     }
 
-    private func composedEnded(
+    private func ended(
         _ key: CallKey, _ method: Method, since start: NIODeadline, _ result: Result<[UInt8]?, any Error>,
         throughGateway: Bool, on connection: Connection
     ) {
         let time = NIODeadline.now() - start
-        cancellable[key] = nil
+        service.cancellable[key] = nil
         let isLeaderUnchecked: Bool = awaitingLeader.remove(key) != nil
-        guard composed.removeValue(forKey: key)?.isCancelled == false else {
+        guard tasks.removeValue(forKey: key)?.isCancelled == false else {
             // Cancelled by the client, whose stream ignores this, or by the shutdown.
             connection.fail(key.stream, code: EtcdError.stopped.code.rawValue, message: EtcdError.stopped.message)
             connection.flush()
-            return counters.finish(method, .cancelled, after: time)
+            return service.counters.finish(method, .cancelled, after: time)
         }
         switch result {
         case .success(let message?):
             connection.respond(key.stream, message: message[...])
-            counters.finish(method, .ok, bytes: message.count, after: time)
+            service.counters.finish(method, .ok, bytes: message.count, after: time)
         case .success(nil):
             connection.end(key.stream)
-            counters.finish(method, .ok)
+            service.counters.finish(method, .ok)
         case .failure(var error):
             if error is BinaryDecodingError { error = EtcdError.malformedRequest }
             if method.isServerStream || error as? EtcdError != .malformedRequest {
-                error = refusalOnArrival(of: method, requiresLeader: isLeaderUnchecked) ?? error
+                error = service.refusalOnArrival(of: method, requiresLeader: isLeaderUnchecked) ?? error
             }
             let code: GRPCCode =
                 switch error {
@@ -89,24 +113,24 @@ extension CallService {
                 default: .unknown
                 }
             connection.fail(key.stream, code: code.rawValue, message: "\(error)")
-            counters.finish(method, code, after: time)
+            service.counters.finish(method, code, after: time)
         }
         connection.flush()
     }
 
     private func localMember(_ credentials: CallCredentials, for call: CallKey, of client: UInt32) -> LocalMember {
-        let (eventLoop, bound) = (eventLoop, NIOLoopBound(self, eventLoop: eventLoop))
+        let (eventLoop, bound) = (eventLoop, NIOLoopBound(service, eventLoop: eventLoop))
         return LocalMember(
             call: { method, message in
                 try await eventLoop.flatSubmit {
-                    bound.value.submit(for: call, of: client, credentials) { service throws(EtcdError) in
+                    bound.value.composed.submit(for: call, of: client, credentials) { service throws(EtcdError) in
                         try service.requestBody(method, message)
                     }
                 }.get()
             },
             auth: { operation in
                 try await eventLoop.flatSubmit {
-                    bound.value.submit(for: call, of: client, credentials) { _ in .auth(operation) }
+                    bound.value.composed.submit(for: call, of: client, credentials) { _ in .auth(operation) }
                 }.get()
             },
             watch: { key, rangeEnd, revision in
@@ -130,22 +154,22 @@ extension CallService {
     /// Submits one request of an internal service, which is checked like a client's: its keys come from clients, too.
     private func submit(
         for call: CallKey, of client: UInt32, _ credentials: CallCredentials,
-        _ body: (CallService) throws(EtcdError) -> ClientRequest.Body
+        _ body: (CallService<Connection>) throws(EtcdError) -> ClientRequest.Body
     ) -> EventLoopFuture<[UInt8]> {
         let promise = eventLoop.makePromise(of: [UInt8].self)
         do throws(EtcdError) {
-            let body = try body(self)
-            let mayBeHeld = !member.servesClients
-            if mayBeHeld, composed[call]?.isCancelled ?? true { throw .canceled }
-            let callID: UInt64 = pendingCalls.insert(.local(promise))
-            if mayBeHeld { cancellable[call] = ClientRequest(callID: callID, client: client, body: .cancel) }
+            let body = try body(service)
+            let mayBeHeld = !service.member.servesClients
+            if mayBeHeld, tasks[call]?.isCancelled ?? true { throw .canceled }
+            let callID: UInt64 = service.pendingCalls.insert(.local(promise))
+            if mayBeHeld { service.cancellable[call] = ClientRequest(callID: callID, client: client, body: .cancel) }
             let requiresLeader = awaitingLeader.remove(call) != nil
-            requests = [
+            service.requests = [
                 ClientRequest(
                     callID: callID, client: client, body: body, requiresLeader: requiresLeader,
                     credentials: credentials.current)
             ]
-            submit()
+            service.submit()
         } catch {
             promise.fail(error)
         }
@@ -158,7 +182,7 @@ extension Method {
     fileprivate var waitsForOtherCalls: Bool { self == .lock || self == .campaign || self == .observe }
 }
 
-private enum ComposedCalls {
+private enum ComposedMethods {
     /// - Returns: the response; nil for a streamed one that has ended.
     static func respond(
         to method: Method, _ message: [UInt8], from member: LocalMember, auth: AuthService,

@@ -1,0 +1,78 @@
+internal import Base
+internal import MartletMVCC
+internal import Platform
+
+/// The history that responses in parts need. A pin ends when the sink drops its cursor.
+///
+/// A response whose history is wanted is *recalled*: its sink takes the rest into memory if it has room.
+struct RevisionPins {
+    private struct Entry {
+        weak var pin: RevisionPin?
+        let sink: SinkID
+        /// When the sink last asked for a part.
+        var lastPart: Instant
+        /// When the response was first recalled, or its sink last asked for a part without waiting for the client.
+        var recalled: Instant?
+    }
+
+    /// A recall is repeated, since a response may have been on its way to the sink, or found no room.
+    private static let recallInterval: Duration = .milliseconds(250)
+
+    private var entries: [ObjectIdentifier: Entry] = [:]
+    /// The number of entries at which those of ended responses are removed.
+    private var purgeCount: Int = 0
+    private var lastRecall: Instant?
+
+    /// O(n).
+    var count: Int { entries.values.count { $0.pin != nil } }
+
+    /// Amortised O(1).
+    mutating func insert(_ pin: RevisionPin?, of sink: SinkID, at now: Instant) {
+        guard let pin else {
+            preconditionFailure("the rest of a response would be compacted before its client takes it")
+        }
+        if entries.count >= purgeCount {
+            entries = entries.filter { $0.value.pin != nil }
+            purgeCount = 2 * entries.count + 16
+        }
+        entries[ObjectIdentifier(pin)] = Entry(pin: pin, sink: sink, lastPart: now)
+    }
+
+    func contains(_ pin: RevisionPin?) -> Bool { pin.map { entries[ObjectIdentifier($0)]?.pin === $0 } ?? false }
+
+    /// The sink asks for a part.
+    mutating func notePart(of pin: RevisionPin?, for address: RequestToken, at now: Instant) {
+        guard let pin else { return }
+        entries[ObjectIdentifier(pin)]?.lastPart = now
+        if address.window == ClientRequest.unlimitedWindow { entries[ObjectIdentifier(pin)]?.recalled = now }
+    }
+
+    /// Whether any response needs history from before `revision`.
+    func isNeeded(before revision: Int64) -> Bool {
+        entries.values.contains { $0.pin.map { $0.revision < revision } ?? false }
+    }
+
+    /// Recalls the responses that need history from before `revision`, and gives up those that stay in the way.
+    /// - Parameter isUrgent: whether to give up a response without room although its client reads.
+    /// - Returns: how many it has given up.
+    mutating func recall(before revision: Int64, isUrgent: Bool, _ context: MemberContext) -> Int {
+        let now: Instant = context.now
+        guard lastRecall.map({ now - $0 >= Self.recallInterval }) ?? true else { return 0 }
+        lastRecall = now
+        var abandoned: Int = 0
+        for (key, entry) in entries {
+            guard let pin = entry.pin, pin.revision < revision else { continue }
+            let recalled: Instant = entry.recalled ?? now
+            if now - recalled >= MemberLimits.recallDuration,
+                isUrgent || now - entry.lastPart >= MemberLimits.pinDuration
+            {
+                entries[key] = nil
+                abandoned += 1
+            } else {
+                entries[key]?.recalled = recalled
+                context.responses.recall(through: pin.revision, at: entry.sink)
+            }
+        }
+        return abandoned
+    }
+}

@@ -1,0 +1,290 @@
+internal import Base
+internal import MartletAdmission
+internal import MartletConnections
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import MartletMVCC
+internal import MartletMemberCore
+internal import MartletPlatformLinux
+internal import NIOCore
+internal import NIOPosix
+internal import Platform
+
+/// Not NIO's shared pool, in which a hash of the backend may take a thread for seconds.
+let rangeReaders: NIOThreadPool = {
+    let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: min(Parallelism.threads, MemberLimits.rangePlans))
+    pool._start(threadNamePrefix: "range-")
+    return pool
+}()
+
+/// The reads of one event loop: their windows, and the responses that are longer than those. The member reads a part
+/// only when the client has taken the one before, so that a call holds one part in memory, however slow its client is.
+/// Used on that loop only.
+final class ReadCalls<Connection: CallConnection> {
+    /// A response in parts: the messages of a streamed range, or the pieces of one message.
+    final class Reader {
+        let call: CallService<Connection>.Call
+        let key: CallKey
+        /// How long the first part took. The others wait for the client.
+        fileprivate let time: TimeAmount
+        fileprivate var step: Step = .awaitingMember
+        /// What follows the last part that was sent.
+        fileprivate var cursor: RangeCursor?
+        fileprivate var sentBytes: Int = 0
+        /// The member wants its history back.
+        fileprivate var isRecalled: Bool = false
+        /// All that is left has room, and is read without waiting for the client.
+        fileprivate var hasRoomForRest: Bool = false
+        /// What has been asked of the member.
+        fileprivate var window: Int = 0
+
+        fileprivate init(_ call: CallService<Connection>.Call, after time: TimeAmount) {
+            (self.call, self.time) = (call, time)
+            key = CallKey(connection: call.connection.id, stream: call.stream)
+        }
+
+        /// The bytes that it keeps besides the parts that have been sent.
+        fileprivate var keptBytes: Int { (cursor?.orderBytes ?? 0) + (hasRoomForRest ? cursor?.left ?? 0 : 0) }
+    }
+
+    fileprivate enum Step {
+        case awaitingMember, awaitingClient, awaitingRoom
+        /// It has failed inside its message, which ``RangePadding`` completes first.
+        /// - ends: the bytes that are missing at the end of each open message, innermost first.
+        case padding(EtcdError, missing: Int, ends: ArraySlice<Int>)
+        case ended
+    }
+
+    /// The other event loops learn of the reads in progress when their number has changed by so many.
+    private static var countedTogether: Int { 8 }
+
+    private unowned let service: CallService<Connection>
+    private var readers: [CallKey: Reader] = [:]
+    /// The reads in progress, and how many of them the memory budget knows of.
+    private var count: (all: Int, published: Int) = (0, 0)
+
+    init(_ service: CallService<Connection>) { self.service = service }
+
+    // MARK: Windows
+
+    /// Counts a read that begins (1) or ends (-1).
+    func count(reads: Int) {
+        count.all += reads
+        let change: Int = count.all - count.published
+        guard abs(change) >= Self.countedTogether || count.all == 0 && change != 0 else { return }
+        service.limits.memory.add(readers: change)
+        count.published = count.all
+    }
+
+    /// See ``ClientRequest/window``.
+    func window(on connection: Connection) -> Int {
+        service.limits.memory.window(uncounted: count.all - count.published, holding: connection.heldResponses)
+    }
+
+    // MARK: Plans
+
+    /// Reads rows from the backend's file on a thread of its own, so that a page fault delays only their range. The
+    /// call remains pending meanwhile.
+    func read(_ plan: RangePlan, for callID: UInt64) {
+        var request: ClientRequest = ClientRequest(callID: callID, body: .rangePart(plan.beginning))
+        var limit: Int = service.limits.memory.parts.keptRange
+        switch service.pendingCalls[callID] {
+        case .call(let call)?:
+            (request, limit) = (self.request(callID, call, plan.beginning, window: call.window), call.window)
+        case .part(let reader)?:
+            request = self.request(callID, reader.call, plan.beginning, window: reader.window)
+            limit = 2 * max(min(reader.window, ClientLimits.largestWindow), plan.beginning.partBytes)
+        default: break
+        }
+        let result = rangeReaders.runIfActive(eventLoop: service.eventLoop) { [limit] in plan.read(limit: limit) }
+        result.assumeIsolated().whenComplete { [service, request] result in
+            if let (message, next) = try? result.get() {
+                return service.pass(.init(callID: callID, range: message.indices, next: next), message, nil, .now())
+            }
+            if service.submit([request]) { return }
+            service.pass(.init(callID: callID, range: 0..<0, error: service.refusal(.mailbox)), [], nil, .now())
+        }
+    }
+
+    private func request(
+        _ callID: UInt64, _ call: CallService<Connection>.Call, _ cursor: RangeCursor, window: Int
+    ) -> ClientRequest {
+        var request: ClientRequest = ClientRequest(
+            callID: callID, client: call.connection.client(of: call.stream), body: .rangePart(cursor),
+            deadline: call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) })
+        request.window = UInt32(clamping: window)
+        return request
+    }
+
+    // MARK: Parts
+
+    /// Sends the first part of a response, or the only message of a stream.
+    func begin(
+        _ call: CallService<Connection>.Call, with part: ArraySlice<UInt8>, next: RangeCursor?, _ now: NIODeadline
+    ) {
+        let reader: Reader = Reader(call, after: now - call.start)
+        readers[reader.key] = reader
+        call.connection.beginWork(requestBytes: call.requestBytes)
+        count(reads: 1)
+        // Twice the order, so that calls which each keep theirs leave room for their parts.
+        if let order = next?.orderBytes, order > ClientLimits.smallResponseBytes,
+            !call.connection.reserve(2 * order, for: call.stream)
+        {
+            service.refused(.responseMemory)
+            return fail(reader, EtcdError(.resourceExhausted, GRPCStatus.tooManyQueuedBytes.message))
+        }
+        guard call.isSortedStream else { return send(part, next: next, to: reader) }
+        // The member's `RangeResponse` is the only field of the only message.
+        var message: [UInt8] = []
+        Wire.appendBytesHeader(1, count: part.count + (next?.left ?? 0), to: &message)
+        send((message + part)[...], next: next, to: reader)
+    }
+
+    /// Takes the member's response to the request for a further part.
+    func receive(_ response: ResponseBatch.Response, _ bytes: [UInt8], for reader: Reader) {
+        guard case .awaitingMember = reader.step else { return }
+        if let error = response.error { return fail(reader, service.reported(error, to: reader.call, at: .now())) }
+        service.observe(reader.call, response, bytes, .now(), isPart: true)
+        send(bytes[response.range], next: response.next, to: reader)
+    }
+
+    private func send(_ part: ArraySlice<UInt8>, next: RangeCursor?, to reader: Reader) {
+        let (connection, stream, method) = (reader.call.connection, reader.call.stream, reader.call.method)
+        if !part.isEmpty {
+            if method == .rangeStream { service.counters.send(method, bytes: part.count) }
+            // The part keeps to its window, for which there was room.
+            connection.hold(part.count + ClientLimits.narrowWindow, for: stream)
+            if method == .rangeStream, !reader.call.isSortedStream || reader.sentBytes == 0 && next == nil {
+                connection.send(stream, message: part)
+            } else {
+                connection.send(stream, piece: part, left: next?.left ?? 0)
+            }
+        }
+        reader.sentBytes += part.count
+        reader.cursor = next
+        connection.hold(reader.keptBytes, for: stream)
+        if next == nil {
+            connection.end(stream)
+            end(reader, .ok)
+        } else if part.isEmpty || reader.hasRoomForRest {
+            readNext(reader)
+        } else {
+            reader.step = .awaitingClient
+        }
+        connection.flush()
+    }
+
+    /// The client has taken all that was sent.
+    /// - Returns: false when the call is of another kind.
+    func drained(_ key: CallKey) -> Bool {
+        guard let reader = readers[key] else { return false }
+        switch reader.step {
+        case .awaitingClient:
+            if reader.isRecalled { reserveRest(of: reader) }
+            readNext(reader)
+        case .padding: pad(reader)
+        case .awaitingMember, .awaitingRoom, .ended: break
+        }
+        return true
+    }
+
+    /// Only a connection above its share waits here, or all when the member's mailbox is full.
+    private func readNext(_ reader: Reader) {
+        reader.step = .awaitingRoom
+        if !request(nextPartOf: reader) {
+            service.waitingOutput.wait(reader.key) { [unowned self] in request(nextPartOf: reader) }
+        }
+    }
+
+    /// - Returns: false when it has to be tried again.
+    private func request(nextPartOf reader: Reader) -> Bool {
+        guard case .awaitingRoom = reader.step, let cursor = reader.cursor else { return true }
+        let (connection, stream): (Connection, StreamID) = (reader.call.connection, reader.call.stream)
+        if reader.hasRoomForRest {
+            reader.window = Int(ClientRequest.unlimitedWindow)
+        } else {
+            reader.window = max(window(on: connection), ClientLimits.smallestPart)
+            let bytes: Int = min(max(reader.window, cursor.partBytes), cursor.left ?? .max)
+            guard connection.reserve(reader.keptBytes + bytes, for: stream) else { return false }
+        }
+        reader.step = .awaitingMember
+        let callID: UInt64 = service.pendingCalls.insert(.part(reader))
+        if service.submit([request(callID, reader.call, cursor, window: reader.window)]) { return true }
+        _ = service.pendingCalls.remove(callID)
+        reader.step = .awaitingRoom
+        if service.isDraining { fail(reader, .stopped) }
+        return service.isDraining
+    }
+
+    // MARK: Recalls
+
+    /// See ``ResponseBatch/recalledRevision``. O(readers).
+    func recall(through revision: Int64) {
+        for reader in readers.values where reader.cursor?.pin.map({ $0.revision <= revision }) ?? false {
+            reader.isRecalled = true
+            reserveRest(of: reader)
+            if reader.hasRoomForRest, case .awaitingClient = reader.step { readNext(reader) }
+        }
+    }
+
+    private func reserveRest(of reader: Reader) {
+        // Admission lets one response of any size stand beside the budget. This one does not exist yet.
+        guard !reader.hasRoomForRest, let left = reader.cursor?.left, left <= service.limits.memory.parts.pool else {
+            return
+        }
+        reader.hasRoomForRest = reader.call.connection.reserve(reader.keptBytes + left, for: reader.call.stream)
+    }
+
+    // MARK: Ends
+
+    /// Ends a call with an error, behind the rest of its message.
+    func fail(_ reader: Reader, _ error: EtcdError) {
+        if case .ended = reader.step { return }
+        let error: EtcdError = reader.call.isChange ? Self.lostResponse(error) : error
+        let cursor: RangeCursor? = reader.cursor.take()
+        // A server that shuts down does not wait for a slow client.
+        let isPadded: Bool = reader.sentBytes > 0 && Connection.announcesLengths && !service.isDraining
+        let ends: [Int] = (cursor?.bytesBehindOpenMessages ?? []) + [0]
+        reader.step = .padding(error, missing: isPadded ? cursor?.left ?? 0 : 0, ends: ends[...])
+        pad(reader)
+    }
+
+    /// The member's reason would tell the client that its change has failed.
+    private static func lostResponse(_ error: EtcdError) -> EtcdError {
+        EtcdError(.resourceExhausted, "martlet: the change was applied, but its response is lost: \(error.message)")
+    }
+
+    private func pad(_ reader: Reader) {
+        guard case .padding(let error, let missing, let ends) = reader.step else { return }
+        let call: CallService<Connection>.Call = reader.call
+        let open: ArraySlice<Int> = ends.drop { $0 >= missing }
+        // No field has a single byte.
+        if let behind = open.first, missing - behind > 1 {
+            let piece: [UInt8] = RangePadding.piece(of: missing - behind, isRange: call.method == .range)
+            // The error waits for the last piece, too, since it drops what has not been sent.
+            reader.step = .padding(error, missing: missing - piece.count, ends: open)
+            call.connection.hold(piece.count, for: call.stream)
+            call.connection.send(call.stream, piece: piece[...], left: missing - piece.count)
+        } else {
+            call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
+            end(reader, error.code)
+        }
+        call.connection.flush()
+    }
+
+    /// The client has ended the call.
+    /// - Returns: false when the call is of another kind.
+    func cancelled(_ key: CallKey) -> Bool {
+        guard let reader = readers[key] else { return false }
+        end(reader, reader.call.deadline.map { $0 <= .now() } ?? false ? .deadlineExceeded : .cancelled)
+        return true
+    }
+
+    private func end(_ reader: Reader, _ code: GRPCCode) {
+        (reader.step, reader.cursor, readers[reader.key]) = (.ended, nil, nil)
+        service.waitingOutput.remove(reader.key)
+        reader.call.connection.endWork(requestBytes: reader.call.requestBytes)
+        count(reads: -1)
+        service.counters.finish(reader.call.method, code, bytes: reader.sentBytes, after: reader.time)
+    }
+}

@@ -43,6 +43,10 @@ public struct MemberConfiguration: Sendable {
     public var advancesInitialElectionTicks = true
     /// `--pre-vote`.
     public var preVote = true
+    /// `--leader-priority`.
+    package var leaderPriority: Int16 = 0
+    /// The election timeouts for which a voter must be fit before the first transfer to it. Tests make them fewer.
+    package var priorityWaitTimeouts: Int = 10
 
     /// `--snapshot-count`: applied entries between two snapshots on disk.
     public var snapshotCount: UInt64 = 10_000
@@ -196,6 +200,9 @@ public struct MemberConfiguration: Sendable {
         let nanoseconds = Int64(3 * electionTicks / 2) * heartbeatInterval.inNanoseconds
         return (nanoseconds + 999_999_999) / 1_000_000_000
     }
+
+    /// How long a voter must be fit before a transfer for its priority. Each attempt doubles it, up to seven times.
+    func priorityWait(after attempts: Int) -> Duration { electionTimeout * (priorityWaitTimeouts << min(attempts, 7)) }
 
     /// The timeout of a request: 5 s and two election timeouts.
     public var requestTimeout: Duration { .seconds(5) + electionTimeout * 2 }

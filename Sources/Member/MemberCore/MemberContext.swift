@@ -66,6 +66,7 @@ final class MemberContext {
         startup = .replaying(through: node.committed, last: node.lastIndex)
         startup.applied(appliedIndex, applier.cluster)
         peers = PeerRecords(startedAt: now)
+        (health.own.priority, health.own.isUnready) = (configuration.leaderPriority, true)
         metrics.clusterID = restored.clusterID
         metrics.memberID = restored.localID
         metrics.name = configuration.name

@@ -56,6 +56,10 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case readyWithHangingLog
     /// Trims the log that a fetched database needs.
     case trimBehindFetchedDatabase
+    /// Forgets its transfers for priority when it ceases to lead.
+    case forgetTransfers
+    /// Drops the proposals that followers forward during a transfer.
+    case dropForwardedProposals
 
     /// The corresponding fault of the applier, if it is one.
     package var inApplier: ApplyFault? {

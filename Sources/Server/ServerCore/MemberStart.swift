@@ -217,6 +217,7 @@ extension ServerConfiguration {
         member.hasReserve = quotaPolicy == "reserve"
         member.clearsNoSpaceAlarm = !manualNoSpaceDisarm
         member.learnerLimit = Int(clamping: maxLearners)
+        member.leaderPriority = Int16(clamping: leaderPriority)
         if snapshotCatchUpEntries > 0 { member.snapshotCatchUpEntries = UInt64(snapshotCatchUpEntries.asLimit) }
         member.historyRetention = try? historyRetention
         if compactionBatchLimit > 0 {

@@ -59,6 +59,15 @@ import martlet
         #expect(it.explicit.isEmpty)
     }
 
+    @Test func theLeaderPriorityIsASignedNumberOfSixteenBits() throws {
+        #expect(try configuration([]).member.leaderPriority == 0)
+        #expect(try configuration(["--leader-priority", "-32768"]).member.leaderPriority == .min)
+        #expect(try configuration([], ["ETCD_LEADER_PRIORITY": "32767"]).member.leaderPriority == .max)
+        for text in ["32768", "-32769", "high"] {
+            #expect(throws: (any Error).self) { try configuration(["--leader-priority=\(text)"]) }
+        }
+    }
+
     @Test func limitsOfTheClusterReachTheMember() throws {
         let plain = try configuration([]).member
         #expect(plain.learnerLimit == 1)

@@ -312,6 +312,9 @@ package enum FlagTable {
             .bool(
                 "raise-cluster-version", "false", \.raiseClusterVersion,
                 "Upgrade existing data to this version; older servers cannot open it afterwards."),
+            .signed(
+                "leader-priority", "0", \.leaderPriority,
+                "From -32768 to 32767; a leader hands over to a healthy voter with a higher one."),
             .bool(
                 "buffered-wal", "false", \.bufferedWAL,
                 "Write the WAL through the page cache, as etcd does: for a disk on which short direct writes are slow."),

@@ -5,8 +5,8 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// Transfers of leadership: for clients, and before the member stops, so that the other members need not wait for an
-/// election timeout.
+/// Transfers of leadership: for clients, for priorities, and before the member stops, so that the other members need
+/// not wait for an election timeout.
 struct LeadershipTransfers {
     private struct Transfer {
         var target: MemberID
@@ -16,6 +16,7 @@ struct LeadershipTransfers {
 
     /// Clients that wait until their target leads.
     private var transfers: [Transfer] = []
+    private var preference: LeaderPreference = LeaderPreference()
     /// Until when leadership may be handed over before the member stops.
     private var stopDeadline: Instant?
     /// Leadership has been handed over before a stop, or no member can take it: the member may be stopped.
@@ -41,10 +42,17 @@ struct LeadershipTransfers {
         context.node.transferLeadership(to: target)
     }
 
+    /// Once a tick. The other reasons for a transfer go first.
+    mutating func followPriorities(commitWait: Duration, _ context: MemberContext) {
+        preference.observe(context)
+        guard !isStopping, context.quarantine == nil else { return }
+        preference.handOver(commitWait: commitWait, context)
+    }
+
     /// The process is about to stop the member.
     mutating func prepareStop(_ context: MemberContext) {
         assert(stopDeadline == nil && !mayStop, "the member is stopped twice")
-        guard context.node.isLeader, let target = context.successor else {
+        guard context.node.isLeader, let target = preference.successor(context) ?? context.successor else {
             mayStop = true
             return
         }

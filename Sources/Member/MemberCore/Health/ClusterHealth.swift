@@ -12,6 +12,9 @@ struct ClusterHealth {
     private(set) var leaderCommit: LogIndex = .zero
     private var reports: [(member: MemberID, report: HealthReport, time: Instant)] = []
 
+    /// Whether this member or one that responds to it has a priority other than 0.
+    var hasPriorities: Bool { own.priority != 0 || reports.contains { $0.report.priority != 0 } }
+
     func stamp(_ message: inout Message) {
         if message.type == .heartbeat { message.rejectHint = LogIndex(quorum.encoded) }
         if message.type == .heartbeatResponse { message.rejectHint = LogIndex(own.encoded) }

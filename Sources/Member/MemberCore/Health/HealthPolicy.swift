@@ -123,7 +123,8 @@ struct HealthPolicy {
             let willing: [Follower] = able.filter { !$0.report.declinesLeadership }
             // A sick disk stops the cluster in the end, so then any of them is better than none.
             let candidates: [Follower] = willing.isEmpty && cause != .processor ? able : willing
-            guard better.count * 2 > voters, let target = candidates.max(by: { $0.match < $1.match }) else { continue }
+            let best: Follower? = candidates.max { ($0.match, $0.report.priority) < ($1.match, $1.report.priority) }
+            guard better.count * 2 > voters, let target = best else { continue }
             let isRepeated: Bool = lastTransfer.map { now - $0.time < Self.rest * (2 << Self.doublings) } ?? false
             lastTransfer = (now, isRepeated ? min((lastTransfer?.factor ?? 1) * 2, 1 << Self.doublings) : 1)
             return (target.id, cause)

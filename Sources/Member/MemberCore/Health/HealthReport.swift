@@ -16,19 +16,32 @@ struct HealthReport: Equatable {
     var isDown: Bool = false
     /// Its longest recent sync or wait for the processor.
     var delay: Duration = .zero
+    /// It has not caught up, is about to stop, or is slow to apply entries.
+    var isUnready: Bool = false
+    /// How many members it has no connection with.
+    var unreachedPeers: Int = 0
+    /// `--leader-priority`.
+    var priority: Int16 = 0
 
     init() {}
+
+    /// Whether it reports no trouble.
+    var isSound: Bool { !(isDiskFull || isStrained || declinesLeadership || isStalled || isDown || isUnready) }
 
     init(encoded: UInt64) {
         (isDiskFull, isStrained, declinesLeadership) = (encoded & 1 != 0, encoded & 2 != 0, encoded & 4 != 0)
         (isStalled, isMeasured, isDown) = (encoded & 8 != 0, encoded != 0, encoded & 32 != 0)
         delay = .milliseconds(encoded >> 8 & 0xFFFF)
+        (isUnready, unreachedPeers) = (encoded & 64 != 0, Int(encoded >> 56 & 15))
+        priority = Int16(truncatingIfNeeded: encoded >> 24)
     }
 
     var encoded: UInt64 {
         let milliseconds = UInt64(min(delay.inNanoseconds / 1_000_000, 0xFFFF))
         let disk: UInt64 = (isDiskFull ? 1 : 0) | (isStrained ? 2 : 0) | (isStalled ? 8 : 0) | (isDown ? 32 : 0)
-        return milliseconds << 8 | disk | (declinesLeadership ? 4 : 0) | (isMeasured ? 16 : 0)
+        let role: UInt64 = (declinesLeadership ? 4 : 0) | (isMeasured ? 16 : 0) | (isUnready ? 64 : 0)
+        let counts: UInt64 = UInt64(min(unreachedPeers, 15)) << 56 | UInt64(UInt16(bitPattern: priority)) << 24
+        return counts | milliseconds << 8 | disk | role
     }
 }
 

@@ -2,6 +2,7 @@ internal import Base
 internal import MartletApply
 internal import MartletBackend
 internal import MartletEtcdProto
+internal import MartletMembership
 internal import MartletWatch
 internal import Platform
 internal import RaftCore
@@ -86,6 +87,7 @@ extension Member {
         if health.policy.refusesClients != wasRefusing { backlogChanged() }
         report(own)
         if context.node.isLeader { lead(own, others) }
+        transfers.followPriorities(commitWait: health.commitWait.duration, context)
     }
 
     private func evidence(committed: LogIndex) -> HealthPolicy.Evidence {
@@ -109,6 +111,10 @@ extension Member {
         context.health.own.isDiskFull = own.isDiskFull
         context.health.own.isStrained = health.policy.isStrained(at: now)
         context.health.own.declinesLeadership = context.quarantine != nil || health.policy.declinesLeadership(at: now)
+        context.health.own.isUnready = state != .serving || own.applyLag >= timeout / 2 || own.starvation != nil
+        context.health.own.unreachedPeers = context.applier.cluster.members.count {
+            $0.id != context.localID && context.peers.activity(of: $0.id) == nil
+        }
         context.health.expireReports(olderThan: timeout, at: now)
     }
 

@@ -15,6 +15,7 @@ struct ProposalsAwaitingLeader {
 
     /// - Returns: false if the proposal is dropped.
     mutating func hold(_ message: Message, refusedFor reason: ProposalError, _ context: MemberContext) -> Bool {
+        if context.configuration.has(.dropForwardedProposals) { return false }
         let size: Int = message.entries.reduce(0) { $0 + $1.data.count + Self.entryBytes }
         guard reason.endsWithLeaderChange, bytes + size <= Self.byteLimit else { return false }
         var own: Message = message

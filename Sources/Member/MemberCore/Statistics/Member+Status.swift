@@ -82,6 +82,8 @@ extension Member {
         metrics.clusterVersion = context.applier.cluster.version.map { "\($0)" } ?? ""
         metrics.storageVersion = context.storageVersion
         metrics.isDowngrading = context.applier.cluster.downgrade.isEnabled
+        metrics.leaderPriority = context.configuration.leaderPriority
+        metrics.learnerLimit = context.configuration.learnerLimit
         metrics.term = context.node.term
         metrics.leader = context.node.leader
         metrics.timeWithoutLeader = metrics.hasLeader ? nil : context.leader.lostAt.map { context.now - $0 }

@@ -14,6 +14,7 @@ extension MemberStatistics {
             .init("disk_stall_seconds", .number("\(diskStall.components.seconds)")),
             .init("refuses_for_disk", .bool(refusesForDisk)),
             .init("is_installing_snapshot", .bool(isInstallingSnapshot)),
+            .init("leader_priority", .number("\(leaderPriority)")),
             .init("quarantine", quarantine.map(JSON.string) ?? .null),
         ])
     }

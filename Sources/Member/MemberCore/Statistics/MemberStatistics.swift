@@ -76,6 +76,11 @@ public struct MemberStatistics: Sendable {
     public var isCommitStalled = false
     /// Leadership transfers begun because this member was slow.
     public var slowLeaderTransfers: UInt64 = 0
+    /// Those begun because another member has a higher priority.
+    package var priorityTransfers: UInt64 = 0
+    /// `--leader-priority` and `--max-learners`.
+    package var leaderPriority: Int16 = 0
+    package var learnerLimit: Int = 0
 
     // MARK: Network
 

@@ -67,6 +67,11 @@ package struct MetricsPage: Sendable {
                 "etcd_debugging_server_alarms", "1 for each raised alarm.", 1,
                 [("server_id", String(alarm.member.rawValue)), ("alarm_type", alarm.kind.name)])
         }
+        out.gauge("martlet_server_leader_priority", "The value of --leader-priority.", Double(member.leaderPriority))
+        out.counter(
+            "martlet_server_priority_transfers_total", "Leadership transfers begun for a higher priority.",
+            member.priorityTransfers)
+        out.gauge("martlet_server_max_learners", "The value of --max-learners.", Double(member.learnerLimit))
         out.gauge(
             "martlet_server_quarantined", "1 while this member refuses clients because its data differ.",
             member.quarantine == nil ? 0 : 1)

@@ -107,6 +107,8 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var bufferedWAL: Bool = false
     /// Negative values count as 0.
     package var maxLearners: Int64 = 1
+    /// Within the range of `Int16`, as which it travels.
+    package var leaderPriority: Int64 = 0
     /// 0 is 5000.
     package var snapshotCatchUpEntries: UInt64 = 5000
     package var autoCompactionMode = "periodic"

@@ -132,6 +132,9 @@ extension ServerConfiguration {
                 "--snapshot-send-bytes-per-second must be 0 or at least \(slowest) "
                     + "(set to \(snapshotSendBytesPerSecond))")
         }
+        if Int16(exactly: leaderPriority) == nil {
+            throw ValueError("--leader-priority must be from \(Int16.min) to \(Int16.max) (set to \(leaderPriority))")
+        }
         _ = try historyRetention
         if corruptCheckTime < .zero { throw ValueError("--corrupt-check-time must not be negative") }
         if compactHashCheckTime <= .zero { throw ValueError("--compact-hash-check-time must be >0") }

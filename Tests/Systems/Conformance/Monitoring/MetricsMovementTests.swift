@@ -33,6 +33,7 @@ import Testing
         "etcd_server_is_leader", "etcd_server_is_learner", "etcd_server_quota_backend_bytes",
         "etcd_network_known_peers", "os_fd_limit", "process_max_fds", "process_start_time_seconds",
         "process_virtual_memory_max_bytes", "promhttp_metric_handler_requests_in_flight",
+        "martlet_server_leader_priority", "martlet_server_max_learners",
         // Faults.
         "etcd_server_heartbeat_send_failures_total", "etcd_server_proposals_failed_total",
         "etcd_server_read_indexes_failed_total", "etcd_server_slow_apply_total", "etcd_server_slow_read_indexes_total",
@@ -50,6 +51,7 @@ import Testing
         "etcd_server_leader_changes_seen_total", "etcd_server_learner_promote_successes", "martlet_effects_index",
         "etcd_snap_db_fsync_duration_seconds", "etcd_snap_db_save_total_duration_seconds",
         "martlet_effects_comparisons_total", "martlet_server_corruption_checks_total",
+        "martlet_server_priority_transfers_total",
         // Of the system: memory may have been there before, and a container's network may carry nothing.
         "process_virtual_memory_bytes", "process_network_receive_bytes_total", "process_network_transmit_bytes_total",
     ]

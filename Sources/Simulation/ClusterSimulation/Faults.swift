@@ -166,8 +166,9 @@ package final class Faults {
         let count = world.memberCount
         let separated = world.separatedMembers
         defer { for (i, other) in separated { world.reconnect(i, other) } }
+        world.resetLinks()
+        world.calmSince = active.isEmpty ? world.now : nil
         for sender in 0..<count {
-            for receiver in 0..<count { world.network[from: sender, to: receiver] = .init() }
             world.machines[sender].stalled = []
             world.machines[sender].hasLongTail = false
             world.machines[sender].logLatency = World.usualLogLatency

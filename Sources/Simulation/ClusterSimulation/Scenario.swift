@@ -8,7 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses, delays, runaway, renewals, holders
+    case sicknesses, delays, runaway, renewals, holders, priorities
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -21,6 +21,8 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .renewals: "Leases are renewed at the leader shortly before they end: each lasts while that member leads."
         case .holders:
             "Leases are renewed at members with unequal election timeouts: each lasts as long as its holder was told."
+        case .priorities:
+            "Members have random priorities: transfers are bounded, and fail no write; the number has no meaning."
         case .permissions: "A permission is granted and revoked: members accept and refuse changes accordingly."
         case .strangers: "Clients without credentials call every member: they get no key and change nothing."
         case .leaderMoves: "The leadership is moved; the number of clients has no meaning."
@@ -168,6 +170,12 @@ package struct Scenario: Codable, Sendable {
             // A lease with a checkpoint is not renewed at once.
             configuration.checkpointsLeases = seed % 4 == 0
         }
+        if workloads[.priorities] != nil {
+            var random = SeededGenerator(seed: configuration.peerURLs[0].utf8.reduce(seed) { $0 &* 131 &+ UInt64($1) })
+            configuration.leaderPriority = [.min, -1, 0, 0, 1, .max][random.next(below: 6)]
+            // With the full wait few transfers would meet a fault.
+            if settings != .defaults { configuration.priorityWaitTimeouts = [1, 1, 2, 4][Int(seed % 4)] }
+        }
         if workloads[.runaway] != nil {
             (configuration.quotaBytes, configuration.smallestReserve) = (Runaway.quota, Runaway.reserve)
             (configuration.hasReserve, configuration.shortestHistory) = (true, .seconds(3))
@@ -222,6 +230,7 @@ package struct Scenario: Codable, Sendable {
             case .locks: return Locks(group(), clients: clients)
             case .renewals: return LateRenewals(group(), world, clients: clients)
             case .holders: return Holders(group(), clients: clients)
+            case .priorities: return Priorities(group(), world)
             case .permissions: return Permissions(group(), clients: clients)
             case .strangers: return Strangers(group(.milliseconds(40)), world, clients: clients)
             case .leaderMoves: return LeaderMoves(group(.seconds(2)))

@@ -135,6 +135,24 @@
   workloads: {versionChanges: 1, registers: 5, bank: 2, locks: 2}
   faults: {kill: 7, isolate: 7, powerLoss: 9}
 
+- name: priorities
+  about: Members with priorities end again and again, and an operator moves the leadership against them.
+  seconds: 30
+  workloads: {priorities: 1, registers: 1, locks: 1, leaderMoves: 1}
+  faults: {kill: 10, restart: 20, powerLoss: 20}
+  faultLength: [0.02, 1]
+
+- name: sites
+  about: All faults in five members with priorities.
+  members: 5
+  workloads: {priorities: 1, registers: 2, lists: 1, locks: 2, leaderMoves: 1}
+  faults:
+    {kill: 20, powerLoss: 20, powerLossAtSync: 20, restart: 30, blackout: 60, shortReign: 20, pause: 20, isolate: 20,
+     deaf: 20, mute: 20, cutLink: 20, slowNetwork: 20, lossyNetwork: 20, slowDisk: 20, stalledDisk: 20, failedSync: 30,
+     fullDisk: 30, bitRot: 40, split: 20, clockDrift: 20, clockJump: 30, crashInSnapshot: 30, crashInRestore: 20,
+     crashInLogCut: 30, crashInStart: 20, unevenDisk: 30, unevenNetwork: 30}
+  faultLength: [0.02, 3]
+
 - name: everything
   about: All faults in five members.
   members: 5

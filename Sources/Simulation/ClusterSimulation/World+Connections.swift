@@ -19,6 +19,17 @@ extension World {
     /// A process has started, and its peers connect with it.
     func connectionsBegin(with i: Int) { for peer in members where peer != i { connectionBegins(at: peer, with: i) } }
 
+    /// Gives the links the properties that they have without a fault.
+    func resetLinks() {
+        for (sender, receiver) in machines.indices.flatMap({ i in machines.indices.map { (i, $0) } }) {
+            var link = SimulatedNetwork.Link()
+            if let (far, latency) = farMember, sender == far || receiver == far {
+                link.latency = (link.latency.lowerBound + latency)...(link.latency.upperBound + latency)
+            }
+            network[from: sender, to: receiver] = link
+        }
+    }
+
     /// Pairs of members between which messages are lost in one direction or in both.
     var separatedMembers: [(Int, Int)] {
         (0..<memberCount).flatMap { i in (0..<i).map { (i, $0) } }.filter(areSeparated)

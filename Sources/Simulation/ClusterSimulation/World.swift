@@ -66,6 +66,12 @@ package final class World {
     private var entries = SentEntries()
     /// Called when a member has become the leader.
     var onElection: ((Int) -> Void)?
+    /// Called with each line that a member logs.
+    var onLine: ((Int, LogLine) throws -> Void)?
+    /// Since when no process has begun or ended, and there has been no fault; nil during one.
+    var calmSince: Instant? = Instant(nanoseconds: 0)
+    /// A member in another site, and the time that a message takes to it or from it.
+    var farMember: (member: Int, latency: Duration)?
     /// Crashes that wait for a member to reach their operation.
     var interruptions: [Interruption] = []
     /// Called when one of them has ended a member's process.
@@ -154,7 +160,9 @@ package final class World {
             UInt64(i), member.core.term.rawValue, member.core.committedIndex.rawValue,
             text: "m\(i) term \(member.core.term) commit \(member.core.committedIndex) revision \(member.core.revision)"
         )
-        for line in member.takeLines() where line.level == .error || line.level == .warn {
+        for line in member.takeLines() {
+            try onLine?(i, line)
+            guard line.level == .error || line.level == .warn else { continue }
             log.record(UInt64(i), text: "m\(i) \(line.message) \(line.fields.map { "\($0.name)=\($0.value)" })")
         }
         if let failure = member.failure { return try processFailed(i, failure) }
@@ -303,6 +311,7 @@ package final class World {
     func begin(_ i: Int) {
         log.note("m\(i) starts")
         log.add(.started(i))
+        if calmSince != nil { calmSince = now }
         machines[i].watches = WatchServer(cluster[i].core, limits: watchLimits)
         cluster.configure(i) { $0.forcesNewCluster = false }
         cluster[i].prepareSegment()
@@ -340,6 +349,7 @@ package final class World {
         machines[i].backendLatency = former.backendLatency
         machines[i].hasLongTail = former.hasLongTail
         log.add(.ended(i))
+        if calmSince != nil { calmSince = now }
         loseCalls(at: i)
     }
 

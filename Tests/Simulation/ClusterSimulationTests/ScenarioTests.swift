@@ -37,6 +37,8 @@ import Testing
         "leases": ["locks taken", "leases renewed"],
         "renewals": ["renewals answered late"],
         "holders": ["renewals acknowledged", "promises checked"],
+        "priorities": ["transfers for priority", "transfers repeated", "writes during a transfer"],
+        "sites": ["transfers for priority"],
         "permissions": ["permitted puts", "refused puts"],
         "replacements": [
             "members added", "learners promoted", "members removed", "additions repeated", "crashInMembershipChange",
@@ -98,6 +100,19 @@ import Testing
         let scenario = try #require(Scenario.standard.first { $0.name == "holders" })
         let violation = (1...20).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
         #expect("\(try #require(violation))".contains("from an acknowledged renewal"))
+    }
+
+    @Test(
+        .enabled(if: SeededBug.areAvailable, "debug builds only"),
+        arguments: [
+            (MemberFault.forgetTransfers, "doubles the next wait"), (.dropForwardedProposals, "fails no write"),
+        ])
+    func harmByPrioritiesIsFound(fault: MemberFault, rule: String) throws {
+        var options = SimulationRun.Options()
+        options.bug = .member(fault)
+        let scenario = try #require(Scenario.standard.first { $0.name == "priorities" })
+        let violation = (1...20).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
+        #expect("\(try #require(violation))".contains(rule))
     }
 
     /// A candidate that times out during its own sync needs more runs, for which `martlet-sim bugs` has the time.

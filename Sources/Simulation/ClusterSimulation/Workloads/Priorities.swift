@@ -1,0 +1,103 @@
+internal import Base
+internal import Checkers
+internal import MartletMemberCore
+internal import Platform
+internal import Simulation
+
+/// The members have random priorities, and one may be far away. A transfer for priority must go upwards, come twice as
+/// long after the former one of its leader and target, and fail no write unless a fault meets it.
+final class Priorities: Workload {
+    /// A leader's process, and the target of its transfers.
+    private struct Pair: Hashable {
+        var leader: Int
+        var process: Int
+        var target: Int
+    }
+
+    /// After a fault has ended, members may need this long to elect a leader and to catch up.
+    private static let settling: Duration = .seconds(2)
+    /// A clock may run 5 % fast.
+    private static let tolerance: Double = 0.9
+
+    let group: ClientGroup
+    private let world: World
+    private let timeout: Duration
+    private var transfers: [Pair: (count: Int, last: Instant)] = [:]
+    /// When the newest write was sent that each member has acknowledged.
+    private var served: [Int: Instant] = [:]
+    /// The last transfer, if it began in a sound cluster and no other kind of transfer has met it.
+    private var judged: Instant?
+
+    init(_ group: ClientGroup, _ world: World) {
+        (self.group, self.world) = (group, world)
+        timeout = world.cluster.configuration(of: 0).electionTimeout
+    }
+
+    func start() {
+        world.farMember = (group.anyMember(), timeout * group.random.next(below: 4) / 20)
+        world.resetLinks()
+        world.onLine = { [unowned self] in try logged($1, at: $0) }
+        probe()
+    }
+
+    private func probe() {
+        guard !group.isStopped else { return }
+        write()
+        group.wait(timeout / 2) { [unowned self] in probe() }
+    }
+
+    private func write() {
+        let (sent, snapshots): (Instant, Int) = (world.now, world.cluster.snapshotsSent)
+        for member in world.members {
+            group.call(Requests.put("priority", "v"), at: member, timeout: .seconds(10)) { [unowned self] result in
+                if case .success = result { served[member] = max(sent, served[member] ?? sent) }
+                guard let judged, (judged + timeout / -2...judged + timeout).contains(sent), isCalm(before: judged)
+                else { return }
+                guard case .failure(let failure) = result else { return group.count("writes during a transfer") }
+                // The logs are so short that a far member may get its write in a snapshot, and cannot answer then.
+                guard world.cluster.snapshotsSent == snapshots else { return }
+                throw Violation(
+                    "a transfer for priority fails no write", "at m\(member), \(sent - judged) after it: \(failure)")
+            }
+        }
+    }
+
+    private func isCalm(before time: Instant) -> Bool { world.calmSince.map { $0 + Self.settling <= time } ?? false }
+
+    private func logged(_ line: LogLine, at leader: Int) throws {
+        guard let id = line.fields.first(where: { $0.name == "transferee-member-id" })?.value else { return }
+        judged = nil
+        guard line.message.hasSuffix("--leader-priority"),
+            let target = world.machines.indices.first(where: { "\(world.id(of: $0))" == id })
+        else { return }
+        group.count("transfers for priority")
+        try checkBound(Pair(leader: leader, process: world.machines[leader].process, target: target))
+        let isSound: Bool = world.members.allSatisfy { member in
+            world.cluster.members[member]?.core.state == .serving
+                && served[member].map { world.now - $0 <= timeout } == true
+        }
+        guard isSound, !group.isStopped else { return }
+        judged = world.now
+        // Each step of the transfer meets writes, whether the links take microseconds or a good part of a second.
+        for step in 0..<11 { group.wait(.microseconds(250 << step)) { [unowned self] in write() } }
+    }
+
+    private func checkBound(_ pair: Pair) throws {
+        let (own, other) = (world.cluster.configuration(of: pair.leader), world.cluster.configuration(of: pair.target))
+        let text: String = "from m\(pair.leader) to m\(pair.target)"
+        guard other.leaderPriority > own.leaderPriority else { throw Violation("leadership moves upwards", text) }
+        let first: Duration = own.electionTimeout * own.priorityWaitTimeouts * Self.tolerance
+        var count: Int = 0
+        // From twice the longest wait on, a member may have forgotten.
+        if let former = transfers[pair], world.now - former.last < first * 256 {
+            count = former.count
+            group.count("transfers repeated")
+            guard world.now - former.last >= first * (1 << min(count, 7)) else {
+                throw Violation(
+                    "each transfer for priority doubles the next wait",
+                    "number \(count + 1) \(text) comes \(world.now - former.last) after the former one")
+            }
+        }
+        transfers[pair] = (count + 1, world.now)
+    }
+}

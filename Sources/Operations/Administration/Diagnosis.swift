@@ -36,7 +36,7 @@ extension Examination {
     package func findings(at now: Int) -> [Finding] {
         let found: [Finding] =
             quorum + agreement + subjects.flatMap(findings(of:)) + compaction(at: now) + releases
-            + quotaPolicy + subjects.compactMap(v2API(of:))
+            + quotaPolicy + priorities + subjects.compactMap(v2API(of:))
             + certificates.compactMap { expiry(of: $0, at: now) }
         return Finding.Severity.allCases.flatMap { severity in found.filter { $0.severity == severity } }
     }
@@ -85,6 +85,31 @@ extension Examination {
         ]
     }
 
+    /// No warning if a lower one leads: that is so for a while after each restart.
+    private var priorities: [Finding] {
+        let known: [(subject: Subject, priority: Int)] = subjects.sorted { $0.name < $1.name }.compactMap { subject in
+            subject.metrics.map { (subject, $0.leaderPriority ?? 0) }
+        }
+        guard known.contains(where: { $0.priority != 0 }) else { return [] }
+        var text: String =
+            "the leader priorities are " + known.map { "\($0.subject.name)=\($0.priority)" }.joined(separator: ", ")
+        var remedy: String = "--leader-priority sets them."
+        if let (leader, own) = known.first(where: { $0.subject.metrics?["etcd_server_is_leader"] == 1 }) {
+            text += "; \(leader.name) leads"
+            let higher = known.filter { $0.priority > own && !$0.subject.isLearner }
+            if let better = higher.max(by: { $0.priority < $1.priority })?.subject {
+                text += ", though \(better.name) has a higher one"
+                remedy =
+                    (leader.metrics?.leaderPriority == nil
+                        ? "The leader's program does not know priorities"
+                        : "It takes over once it has been healthy and caught up for ten election timeouts, or longer "
+                            + "after earlier transfers")
+                    + ". To move now: `martletctl move-leader \(String(better.id, radix: 16))`."
+            }
+        }
+        return [Finding(severity: .note, check: "priority", subject: "", text: text, remedy: remedy)]
+    }
+
     private func state(of subject: Subject) -> [Finding] {
         var found: [Finding] = []
         func add(_ severity: Finding.Severity, _ check: String, _ text: String, _ remedy: String) {
@@ -120,7 +145,9 @@ extension Examination {
             return found
         }
         if subject.isLearner {
-            add(.note, "learner", "is a learner, and does not vote", "`martletctl member promote \(id)`.")
+            add(
+                .note, "learner", "is a learner, and does not vote",
+                "Unless it is a standby: `martletctl member promote \(id)`.")
         }
         if status.errors.contains(where: { $0.contains("has not caught up") }) {
             add(

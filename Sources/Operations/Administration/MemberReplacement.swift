@@ -50,13 +50,31 @@ package struct MemberReplacement: Sendable {
             if member.peerURLs.contains(where: urls.contains) {
                 throw AdministrationError("\(which) has that peer URL")
             }
-            // The new member could not be added, or would not know that one's name.
-            if old != nil, member.isLearner || member.name.isEmpty {
-                throw AdministrationError("\(which) has not joined as a voter; start and promote it, or remove it")
+            // The new member would not know that one's name.
+            if old != nil, member.name.isEmpty {
+                throw AdministrationError("\(which) has never started; start it, or remove it")
             }
         }
-        guard old == nil || !others.isEmpty else {
-            throw AdministrationError("it is the only member: add the new one, promote it, and then remove this one")
+        guard old == nil || !voters.isEmpty else {
+            throw AdministrationError("it is the only voter: add the new one, promote it, and then remove this one")
+        }
+    }
+
+    /// The voters that stay.
+    package var voters: [Member] { others.filter { !$0.isLearner } }
+
+    /// Checks that the new member can be added beside the learners that stay: the old one is gone by then.
+    /// - Parameter limit: gives the members' `--max-learners`, or nil if it is not known.
+    package func checkRoom(limit: () async -> Int?) async throws {
+        guard old != nil, let standby = others.first(where: \.isLearner) else { return }
+        let which: String = "member \(String(standby.id, radix: 16)) is a learner"
+        guard let limit = await limit() else {
+            throw AdministrationError("\(which), and no member tells its --max-learners; give it to this command")
+        }
+        guard others.count(where: \.isLearner) < limit else {
+            throw AdministrationError(
+                "\(which), and --max-learners=\(limit) has no room for another; promote or remove that one, or raise "
+                    + "the flag on all members")
         }
     }
 

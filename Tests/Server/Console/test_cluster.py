@@ -49,6 +49,12 @@ class ClusterTests(ConsoleTest):
         other.start()
         expect(self.page.locator("#banner")).to_be_empty()
 
+    def test_shows_priorities(self):
+        member = self.start(flags=["--enable-console", "--leader-priority=-7"])
+        self.open(member, "cluster")
+        self.shows("Priority")
+        expect(self.row(member).get_by_role("cell")).to_contain_text(["leader", "-7", "Martlet 0."])
+
     def test_shows_an_alarm_and_plots(self):
         member = self.start(flags=["--enable-console", "--quota-backend-bytes=1000000"])
         self.open(member, "cluster")

@@ -1,5 +1,6 @@
 internal import ArgumentParser
 internal import FoundationEssentials
+internal import MartletAdministration
 internal import MartletClient
 internal import MartletCommandSupport
 internal import MartletEtcdProto
@@ -140,11 +141,24 @@ struct MoveLeader: ClientCommand {
             guard status.leader == status.id else { continue }
             let response: Etcdserverpb_MoveLeaderResponse = try await client.call(
                 "Maintenance/MoveLeader", Etcdserverpb_MoveLeaderRequest.with { $0.targetID = target }, as: .change)
-            return try session.printer.confirm(
+            try session.printer.confirm(
                 response, nil,
                 "Leadership transferred from \(String(status.id, radix: 16)) to \(String(target, radix: 16))")
+            return await notePriority(over: target, client, try session.settings)
         }
         throw CommandFailure(.arguments, "no leader endpoint given at \(try session.settings.endpoints)")
+    }
+
+    /// The transfer has succeeded, so an error here only costs the note.
+    private func notePriority(over target: UInt64, _ client: EtcdClient, _ settings: EtcdClient.Configuration) async {
+        let list: Etcdserverpb_MemberListResponse? = try? await client.call(
+            "Cluster/MemberList", Etcdserverpb_MemberListRequest(), as: .local)
+        let voters: [Etcdserverpb_Member] = list?.members.filter { !$0.isLearner } ?? []
+        let flags: MemberFlags = await MemberFlags(at: voters.flatMap(\.clientUrls), settings)
+        guard let preferred = flags.preferred(to: target, among: voters.map(\.id)) else { return }
+        Terminal.note(
+            "Member \(String(preferred, radix: 16)) has a higher --leader-priority. That undoes the move, once it has "
+                + "been healthy for ten election timeouts or more.")
     }
 }
 

@@ -23,6 +23,7 @@ extension MemberCommands {
         @Option(help: "The new member's name; by default the old one's.") var name: String?
         @Option(help: "Where the others reach the new member; by default as the old one.") var peerUrls: String?
         @Option(help: "The time for the new member to start and catch up.") var wait: Timeout = Timeout(seconds: 3600)
+        @Option(help: "That of the members, if a learner stands by and they do not tell it.") var maxLearners: Int?
         @Flag(help: "Does not ask.") var yes: Bool = false
 
         func run(_ session: Session) async throws {
@@ -32,16 +33,19 @@ extension MemberCommands {
             let plan: MemberReplacement = try MemberReplacement(
                 of: id, name: name, peerURLs: peerUrls.map { CommaList(argument: $0).values },
                 among: try await session.client.members())
+            var settings: EtcdClient.Configuration = try session.settings
+            try await plan.checkRoom {
+                await MemberFlags(at: plan.others.flatMap(\.clientURLs), settings).learnerLimit ?? maxLearners
+            }
             let isJSON: Bool = session.printer.format == .json
             if !isJSON || !yes { (isJSON ? Terminal.note : Terminal.print)(describe(plan)) }
             if !yes { try await StandardInput.requireConsent("Replace the member?") }
-            // The given endpoints may be those of the member that leaves.
-            var settings: EtcdClient.Configuration = try session.settings
-            let leaving: [String] = plan.old?.clientURLs ?? []
+            // The given endpoints may be those of the member that leaves, or of a learner.
+            let unfit: [String] = (plan.old?.clientURLs ?? []) + plan.others.filter(\.isLearner).flatMap(\.clientURLs)
             settings.endpoints.removeAll { endpoint in
-                leaving.contains { $0 == endpoint || $0.hasSuffix("//" + endpoint) }
+                unfit.contains { $0 == endpoint || $0.hasSuffix("//" + endpoint) }
             }
-            settings.endpoints += plan.others.flatMap(\.clientURLs)
+            settings.endpoints += plan.voters.flatMap(\.clientURLs)
             let client: EtcdClient = try session.start(settings)
             do {
                 let added: Member = try await plan.exchange(at: client, until: .now + Self.patience)
@@ -53,10 +57,11 @@ extension MemberCommands {
                         ? JSON.fields(["step": .string("promoted"), "id": .string(newID)]).text
                         : "Member \(newID) has caught up, and votes.")
             } catch let error as ClientError {
-                let again: [String] = [
+                var again: [String] = [
                     "martletctl", "member", "replace", String(id, radix: 16), "--name", plan.name, "--peer-urls",
                     plan.peerURLs.joined(separator: ","),
                 ]
+                if let maxLearners { again.append("--max-learners=\(maxLearners)") }
                 throw CommandFailure(
                     .failed, "\(error)\nTo continue: \(again.map(SafeText.shellWord).joined(separator: " "))")
             }
@@ -71,7 +76,7 @@ extension MemberCommands {
             return """
                 1. Remove member \(id), \(text(old.name, old.peerURLs)), for good.
                 2. Add \(new) as a learner.
-                3. Promote it when it has caught up. Until then the cluster has \(counted(plan.others.count, "voter")).
+                3. Promote it when it has caught up. Until then the cluster has \(counted(plan.voters.count, "voter")).
                 """
         }
 

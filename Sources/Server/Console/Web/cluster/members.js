@@ -53,13 +53,15 @@ function versionOf({ report }) {
 /** @param {Overview} overview */
 export function membersTable(overview) {
   const members = overview.members.toSorted((a, b) => nameOf(a).localeCompare(nameOf(b), "en", { numeric: true }));
+  const hasPriorities = members.some(({ report }) => report?.leader_priority);
   return table(
-    ["Name", "Role", "Version", ">Lag", ">In use", "Client URLs", "ID"],
+    ["Name", "Role", ...(hasPriorities ? [">Priority"] : []), "Version", ">Lag", ">In use", "Client URLs", "ID"],
     members.map((member) => {
       const [lag, used] = [lagOf(overview, member), member.report?.size_in_use];
       return [
         [h("bdi", {}, member.name || "–"), member.id === overview.id && h("span", { class: "faint" }, " this one")],
         roleOf(overview, member),
+        ...(hasPriorities ? [member.report ? `${member.report.leader_priority ?? 0}` : "–"] : []),
         versionOf(member),
         h("span", { title: "Committed entries that it lacks" }, lag === null ? "–" : count(lag)),
         used === undefined ? "–" : size(used),

@@ -10,7 +10,7 @@ import { sampleBetween } from "./samples.js";
  * @typedef {{ etcdserver: string, martlet?: string, term?: string, leader?: string | null, committed?: string,
  *   applied?: string, matches?: Record<string, string>, size_in_use?: number, is_disk_full?: boolean,
  *   disk_stall_seconds?: number, refuses_for_disk?: boolean, is_installing_snapshot?: boolean,
- *   quarantine?: string | null }} Report
+ *   leader_priority?: number, quarantine?: string | null }} Report
  * @typedef {{ id: string, is_connected: boolean, name?: string, is_learner?: boolean, peer_urls?: string[],
  *   client_urls?: string[], report?: Report | null }} Member
  * @typedef {{ access: "granted" | "refused" | "undecided", id: string, serves_clients: boolean, has_leader: boolean,

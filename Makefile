@@ -243,6 +243,11 @@ kubeadm: image peers nodes seaweedfs ## The migration and the repairs under kube
 tutorial: programs ## Run the commands of docs/tutorial.md, and compare their output with the page (needs root)
 	Tests/Systems/tutorial $(PROGRAMS)
 
+.PHONY: sites
+sites: programs ## Run the manual's section on several sites over delayed links (needs root)
+	@command -v ip >/dev/null || .ci/deps iproute2
+	Tests/Systems/sites $(PROGRAMS)
+
 .PHONY: chart
 chart: image nodes seaweedfs $(HELM3) ## The Helm chart on real nodes; PARTS=NAMES for some parts (needs root and micromamba)
 	@command -v age-keygen >/dev/null || .ci/deps age

@@ -102,6 +102,8 @@ package struct Scenario: Codable, Sendable {
         try check(
             workloads[.delays] == nil || members > 2 && faults.isEmpty && workloads[.sicknesses] == nil, .workloads,
             "`delays` needs three members, and no other faults")
+        try check(
+            workloads[.delays] == nil || workloads[.priorities] == nil, .workloads, "`delays` allows no transfers")
         try check(seconds > 0 && seconds <= 3_600, .seconds, "a run takes more than 0 and at most 3600 s")
         try check(workloads.values.allSatisfy { (1...100).contains($0) }, .workloads, "1 to 100 clients of a kind")
         try check(
@@ -230,7 +232,8 @@ package struct Scenario: Codable, Sendable {
             case .locks: return Locks(group(), clients: clients)
             case .renewals: return LateRenewals(group(), world, clients: clients)
             case .holders: return Holders(group(), clients: clients)
-            case .priorities: return Priorities(group(), world)
+            // `sicknesses` demands quick responses.
+            case .priorities: return Priorities(group(), world, mayBeFar: workloads[.sicknesses] == nil)
             case .permissions: return Permissions(group(), clients: clients)
             case .strangers: return Strangers(group(.milliseconds(40)), world, clients: clients)
             case .leaderMoves: return LeaderMoves(group(.seconds(2)))

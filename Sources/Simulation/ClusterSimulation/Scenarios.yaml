@@ -143,7 +143,7 @@
   faultLength: [0.02, 1]
 
 - name: sites
-  about: All faults in five members with priorities.
+  about: Faults of processes, links, disks and clocks in five members with priorities.
   members: 5
   workloads: {priorities: 1, registers: 2, lists: 1, locks: 2, leaderMoves: 1}
   faults:

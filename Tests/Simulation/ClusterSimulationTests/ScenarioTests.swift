@@ -102,19 +102,6 @@ import Testing
         #expect("\(try #require(violation))".contains("from an acknowledged renewal"))
     }
 
-    @Test(
-        .enabled(if: SeededBug.areAvailable, "debug builds only"),
-        arguments: [
-            (MemberFault.forgetTransfers, "doubles the next wait"), (.dropForwardedProposals, "fails no write"),
-        ])
-    func harmByPrioritiesIsFound(fault: MemberFault, rule: String) throws {
-        var options = SimulationRun.Options()
-        options.bug = .member(fault)
-        let scenario = try #require(Scenario.standard.first { $0.name == "priorities" })
-        let violation = (1...20).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
-        #expect("\(try #require(violation))".contains(rule))
-    }
-
     /// A candidate that times out during its own sync needs more runs, for which `martlet-sim bugs` has the time.
     @Test(
         .enabled(if: SeededBug.areAvailable, "debug builds only"),

@@ -28,13 +28,13 @@ final class Priorities: Workload {
     /// The last transfer, if it began in a sound cluster and no other kind of transfer has met it.
     private var judged: Instant?
 
-    init(_ group: ClientGroup, _ world: World) {
+    init(_ group: ClientGroup, _ world: World, mayBeFar: Bool) {
         (self.group, self.world) = (group, world)
         timeout = world.cluster.configuration(of: 0).electionTimeout
+        if mayBeFar { world.farMember = (group.anyMember(), timeout * group.random.next(below: 4) / 20) }
     }
 
     func start() {
-        world.farMember = (group.anyMember(), timeout * group.random.next(below: 4) / 20)
         world.resetLinks()
         world.onLine = { [unowned self] in try logged($1, at: $0) }
         probe()

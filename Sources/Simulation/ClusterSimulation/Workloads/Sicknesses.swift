@@ -105,6 +105,7 @@ package final class Sicknesses: Workload {
         (sick, tallies) = ((member, kind, world.now), tallies.map { _ in Tally() })
         world.log.note("m\(member) falls sick: \(kind)")
         group.count("sicknesses")
+        world.calmSince = nil
         switch kind {
         case .slowSyncs:
             world.machines[member].logLatency = .milliseconds(300)...(.milliseconds(300))
@@ -160,7 +161,7 @@ package final class Sicknesses: Workload {
 
     /// Every other sickness ends with a loss of power.
     private func recover(_ member: Int) throws {
-        sick = nil
+        (sick, world.calmSince) = (nil, world.now)
         world.log.note("m\(member) recovers")
         if group.random.chance(1, in: 2) { world.crash(member, .loseUnsynced) }
         world.machines[member].stalled = []

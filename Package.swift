@@ -64,9 +64,11 @@ var targets: [Target] = [
     .systemLibrary(name: "CMartletResolv", path: "Sources/Support/CResolv"),
     .systemLibrary(name: "CMartletMalloc", path: "Sources/Support/CMalloc"),
     .systemLibrary(name: "CMartletFileSystem", path: "Sources/Support/CFileSystem"),
+    // This, MartletDialing and MartletTLSCore are what the client shares with the server. They need only the C library.
+    layer("MartletPOSIX", at: "Sources/Support/POSIX", ["Platform", "CMartletResolv"]),
     layer(
         "MartletPlatformLinux", at: "Sources/Support/PlatformLinux",
-        ["Base", "Platform", "CMartletCrypt", "CMartletResolv", "CMartletMalloc", "CMartletFileSystem"]),
+        ["Base", "Platform", "MartletPOSIX", "CMartletCrypt", "CMartletMalloc", "CMartletFileSystem"]),
     layer("PlatformSim", at: "Sources/Simulation/PlatformSim", ["Base", "Platform", "MartletPlatformLinux"]),
     layer("MartletEtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
     layer("MartletProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "MartletEtcdProto", protobuf]),
@@ -113,15 +115,19 @@ var targets: [Target] = [
             "MartletBackend", "MartletMVCC", "MartletIntegrity",
             "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore", "MartletEtcdProto", logging,
         ]),
+    layer("MartletDialing", at: "Sources/Network/Dialing", ["Base", "MartletPOSIX", nioCore, nioPosix]),
     layer(
         "MartletConnections", at: "Sources/Network/Connections",
-        ["MartletAdmission", "Base", "MartletPlatformLinux", nioCore, nioPosix, nioHTTP1, logging]),
+        ["MartletAdmission", "Base", "MartletPlatformLinux", "MartletDialing", nioCore, nioPosix, nioHTTP1, logging]),
+    layer(
+        "MartletTLSCore", at: "Sources/Network/TLSCore",
+        [
+            "Base", "Platform", "MartletPOSIX", "MartletDialing", crypto, cryptoExtras, asn1, nioCore, nioPosix, nioTLS,
+            nioSSL, logging,
+        ]),
     layer(
         "MartletTLS", at: "Sources/Network/TLS",
-        [
-            "Base", "Platform", "MartletConnections", crypto, cryptoExtras, asn1, nioCore, nioPosix, nioTLS, nioSSL,
-            logging, "MartletPlatformLinux",
-        ]),
+        ["Base", "Platform", "MartletPlatformLinux", "MartletTLSCore", crypto, asn1, nioCore, nioSSL, logging]),
     layer(
         "MartletPeerTransport", at: "Sources/Network/PeerTransport",
         [

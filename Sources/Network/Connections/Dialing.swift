@@ -1,4 +1,5 @@
 internal import Base
+@_exported public import MartletDialing
 package import MartletPlatformLinux
 package import NIOCore
 package import NIOPosix

@@ -41,6 +41,7 @@ package final class ServerTLS: Sendable {
     ) throws(TLSSetupError) {
         try settings.validate()
         self.logger = logger
+        let disk = TLSFileSource(disk)
         side = .server(endpoint: settings.flags == .peers ? "peer" : "client")
         namesAuthorities = !settings.trustedCAFile.isEmpty
         let files = CredentialFiles(settings: settings, disk: disk)
@@ -135,38 +136,6 @@ package final class ServerTLS: Sendable {
 
     /// How many connections have got a context of their own so far.
     package var connectionsWithOwnContext: Int { ownContexts.load(ordering: .relaxed) }
-}
-
-extension TLSConfiguration {
-    /// How long a closing connection waits for the peer's `close_notify`. A peer that has closed its socket, or does
-    /// not read, sends none.
-    private static let closeNotifyTimeout = TimeAmount.milliseconds(100)
-
-    /// Settings of both servers and clients.
-    mutating func set(_ settings: TLSSettings, _ suites: CipherSuites) {
-        let minimum = suites.needsTLS13 ? .tls13 : settings.minimumVersion
-        minimumTLSVersion = minimum == .tls13 ? .tlsv13 : .tlsv12
-        maximumTLSVersion = settings.maximumVersion == .tls12 ? .tlsv12 : .tlsv13
-        // Go's default has no suite without forward secrecy; NIOSSL's has.
-        cipherSuites = suites.tls12 ?? "ECDH+AESGCM:ECDH+CHACHA20:ECDH+AES256:ECDH+AES128"
-        // BoringSSL's default lacks P-521, which etcd's self-signed certificates have, and Ed25519.
-        curves = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]
-        verifySignatureAlgorithms = [
-            .ecdsaSecp256R1Sha256, .rsaPssRsaeSha256, .rsaPkcs1Sha256, .ecdsaSecp384R1Sha384, .rsaPssRsaeSha384,
-            .rsaPkcs1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha512, .rsaPkcs1Sha512, .rsaPkcs1Sha1,
-        ]
-        shutdownTimeout = Self.closeNotifyTimeout
-    }
-}
-
-extension NIOSSLContext {
-    static func make(_ configuration: TLSConfiguration) throws(TLSSetupError) -> NIOSSLContext {
-        do {
-            return try NIOSSLContext(configuration: configuration)
-        } catch {
-            throw TLSSetupError("cannot set up TLS: \(error)")
-        }
-    }
 }
 
 /// Properties of the peer of a TLS connection. To be called on the channel's event loop.

@@ -27,23 +27,7 @@ public struct LinuxDisk: Disk {
         return file
     }
 
-    public func list(_ directory: String) throws(DiskError) -> [String] {
-        guard let stream = opendir(directory) else { throw lastError("open", directory) }
-        defer { closedir(stream) }
-        var names: [String] = []
-        while true {
-            errno = 0
-            guard let entry = readdir(stream) else { break }
-            // SAFETY: d_name is a zero-terminated string inside the entry, which lives until the next readdir.
-            let name = withUnsafePointer(to: &entry.pointee.d_name) { tuple in
-                tuple.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
-            }
-            if name != "." && name != ".." { names.append(name) }
-        }
-        guard errno == 0 else { throw lastError("readdir", directory) }
-        // Swift compares strings by the Unicode scalars of their normal form; file names are bytes.
-        return names.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
-    }
+    public func list(_ directory: String) throws(DiskError) -> [String] { try SystemFiles.list(directory) }
 
     public func exists(_ path: String) throws(DiskError) -> Bool {
         var status = stat()

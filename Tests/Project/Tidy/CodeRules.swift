@@ -8,7 +8,8 @@ enum CodeRules {
 
     /// Where memory may be touched without the compiler's protection.
     static func mayBeUnsafe(_ path: String) -> Bool {
-        ["Sources/Support/PlatformLinux/", "Sources/Network/HTTP2/"].contains { path.hasPrefix($0) }
+        ["Sources/Support/POSIX/", "Sources/Support/PlatformLinux/", "Sources/Network/HTTP2/"]
+            .contains { path.hasPrefix($0) }
             || unsafeFiles.contains(path)
     }
 

@@ -14,8 +14,9 @@ enum LayerRules {
         "Base": ["CCRC32C", "Synchronization"],
         "Admission": [],
         "Platform": ["Base", "Synchronization"],
+        "POSIX": ["Platform", "CResolv", "Dispatch", "Glibc", "Musl", "Synchronization"],
         "PlatformLinux": [
-            "Base", "Platform", "CCrypt", "CResolv", "CMalloc", "CFileSystem", "Dispatch", "Glibc", "Synchronization",
+            "Base", "Platform", "POSIX", "CCrypt", "CMalloc", "CFileSystem", "Dispatch", "Glibc", "Synchronization",
         ],
         // The memory behind a simulated mapping is reserved as a real one is.
         "PlatformSim": ["Base", "Platform", "PlatformLinux", "Synchronization"],
@@ -45,12 +46,18 @@ enum LayerRules {
             "Integrity",
             "Auth", "Membership", "Apply", "MemberCore", "EtcdProto", "Logging", "Synchronization",
         ],
+        "Dialing": sockets.union(["Base", "POSIX", "FoundationEssentials"]),
         "Connections": sockets.union([
-            "Admission", "Base", "PlatformLinux", "FoundationEssentials", "Glibc", "Logging", "Synchronization",
+            "Admission", "Base", "PlatformLinux", "Dialing", "FoundationEssentials", "Glibc", "Logging",
+            "Synchronization",
+        ]),
+        "TLSCore": sockets.union([
+            "Base", "Platform", "POSIX", "Dialing", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "_CryptoExtras",
+            "Dispatch", "Glibc", "Musl", "Logging", "Synchronization",
         ]),
         "TLS": sockets.union([
-            "Base", "Platform", "Connections", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "_CryptoExtras", "Dispatch",
-            "PlatformLinux", "Glibc", "Logging", "Synchronization",
+            "Base", "Platform", "PlatformLinux", "TLSCore", "NIOSSL", "SwiftASN1", "Crypto", "Logging",
+            "Synchronization",
         ]),
         "PeerTransport": sockets.union([
             "Base", "Platform", "RaftCore", "RaftProto", "Backend", "Integrity", "Membership", "MemberCore",
@@ -191,7 +198,7 @@ enum LayerRules {
     static func importedModule(_ code: String) -> String? {
         guard code.has("import") else { return nil }
         var words = code.split(whereSeparator: { $0 == " " || $0 == "." })
-        if words.first == "@preconcurrency" { words.removeFirst() }
+        if words.first == "@preconcurrency" || words.first == "@_exported" { words.removeFirst() }
         while let first = words.first, ["public", "package", "internal", "fileprivate", "private"].contains(first) {
             words.removeFirst()
         }

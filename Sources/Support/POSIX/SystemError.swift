@@ -1,12 +1,17 @@
-internal import Glibc
-internal import Platform
+package import Platform
+
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Musl
+#endif
 
 /// The error of the last call, from `errno`. To be called before any other function of libc.
-func lastError(_ operation: String, _ path: String) -> DiskError {
+package func lastError(_ operation: String, _ path: String) -> DiskError {
     systemError(errno, operation, path)
 }
 
-func systemError(_ number: Int32, _ operation: String, _ path: String) -> DiskError {
+package func systemError(_ number: Int32, _ operation: String, _ path: String) -> DiskError {
     DiskError(reason(of: number), operation: operation, path: path)
 }
 
@@ -26,7 +31,7 @@ private func reason(of number: Int32) -> DiskError.Reason {
 }
 
 /// The kernel's text for an error number, with the first letter in lower case, as Go prints it.
-private func kernelText(_ number: Int32) -> String {
+package func kernelText(_ number: Int32) -> String {
     var buffer = [CChar](repeating: 0, count: 128)
     // SAFETY: strerror_r writes at most `count` bytes into the buffer, with a terminating zero.
     let text = buffer.withUnsafeMutableBufferPointer { buffer in
@@ -37,12 +42,4 @@ private func kernelText(_ number: Int32) -> String {
     }
     guard let first = text.first else { return "error \(number)" }
     return first.lowercased() + text.dropFirst()
-}
-
-/// Repeats `call` until no signal interrupts it.
-@inline(__always) func retryingInterrupts<R: SignedInteger>(_ call: () -> R) -> R {
-    while true {
-        let result = call()
-        if result != -1 || errno != EINTR { return result }
-    }
 }

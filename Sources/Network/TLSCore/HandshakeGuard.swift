@@ -1,18 +1,18 @@
-internal import Logging
-internal import MartletConnections
-internal import NIOCore
+package import Logging
+internal import MartletDialing
+package import NIOCore
 internal import NIOSSL
 internal import NIOTLS
 
 /// Blocks all data behind NIOSSL's handler until the handshake is done and the peer's certificate has passed the
 /// checks. Then removes itself. Used on its event loop only.
-final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
-    typealias InboundIn = ByteBuffer
-    typealias InboundOut = ByteBuffer
-    typealias OutboundIn = ByteBuffer
-    typealias OutboundOut = ByteBuffer
+package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
+    package typealias InboundIn = ByteBuffer
+    package typealias InboundOut = ByteBuffer
+    package typealias OutboundIn = ByteBuffer
+    package typealias OutboundOut = ByteBuffer
 
-    enum Side: Sendable {
+    package enum Side: Sendable {
         /// - Parameter endpoint: the kind of endpoint for the log: `client` or `peer`.
         case server(endpoint: String)
         case client
@@ -39,7 +39,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
     /// - Parameters:
     ///   - chain: the verification of the peer, if there is one.
     ///   - verified: succeeds when the peer has passed, and fails when it is refused or leaves.
-    init(
+    package init(
         side: Side, check: CertificateCheck?, chain: VerifiedChain? = nil, logger: Logger,
         verified: EventLoopPromise<Void>? = nil
     ) {
@@ -50,7 +50,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         self.logger = logger
     }
 
-    func handlerAdded(context: ChannelHandlerContext) {
+    package func handlerAdded(context: ChannelHandlerContext) {
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         timer = context.eventLoop.scheduleTask(in: .seconds(TLSLimits.handshakeSeconds)) {
             let (handler, context) = bound.value
@@ -58,12 +58,12 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         }
     }
 
-    func handlerRemoved(context: ChannelHandlerContext) {
+    package func handlerRemoved(context: ChannelHandlerContext) {
         timer?.cancel()
         timer = nil
     }
 
-    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+    package func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if case TLSUserEvent.handshakeCompleted = event, case .handshaking = state {
             begin(context)
         }
@@ -133,7 +133,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         .prefix(8).joined(separator: ",")
     }
 
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+    package func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch state {
         case .checking(var waiting):
             state = .refused
@@ -144,11 +144,11 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         }
     }
 
-    func channelReadComplete(context: ChannelHandlerContext) {
+    package func channelReadComplete(context: ChannelHandlerContext) {
         if case .open = state { context.fireChannelReadComplete() }
     }
 
-    func read(context: ChannelHandlerContext) {
+    package func read(context: ChannelHandlerContext) {
         if case .checking = state {
             wantsRead = true
         } else {
@@ -156,12 +156,12 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
         }
     }
 
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+    package func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if case .failure(let refusal) = chain?.verdict { return fail(refusal.description, context) }
         fail(HandshakeFailure.text(error), context)
     }
 
-    func channelInactive(context: ChannelHandlerContext) {
+    package func channelInactive(context: ChannelHandlerContext) {
         switch state {
         case .handshaking, .checking:
             state = .refused
@@ -178,7 +178,7 @@ final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
 /// Why a connection was not established.
 package struct TLSHandshakeError: Error, Equatable, CustomStringConvertible {
     package var description: String
-    init(_ description: String) { self.description = description }
+    package init(_ description: String) { self.description = description }
 }
 
 /// Translates the library's errors into the texts of etcd's log, where there are such.

@@ -2,7 +2,6 @@ package import Logging
 package import NIOCore
 internal import NIOPosix
 internal import NIOSSL
-package import Platform
 internal import Synchronization
 
 /// The client side of TLS: verifies servers and presents the member's certificate on request.
@@ -24,18 +23,16 @@ package final class ClientTLS: Sendable {
     ///     name no file at all, nothing is read before the first connection.
     ///   - protocols: the protocols offered by ALPN.
     ///   - system: nil for the authorities in the usual places.
-    ///   - listener: whose revocation list holds for the servers, too. A member that is dialled takes part in the
-    ///     cluster like one that dials.
     /// - Throws: when settings or files cannot be used.
     package init(
-        _ settings: TLSSettings, offering protocols: [String] = [], disk: any StampingDisk,
-        system: SystemAuthorities? = nil, revokingAs listener: ServerTLS? = nil, logger: Logger,
+        _ settings: TLSSettings, offering protocols: [String] = [], files disk: TLSFileSource,
+        system: SystemAuthorities? = nil, revoked: Reloading<RevocationList>? = nil, logger: Logger,
         now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {
         try settings.validate()
         self.logger = logger
         let files = CredentialFiles(settings: settings, disk: disk)
-        let system = system ?? SystemAuthorities(disk: disk)
+        let system = system ?? SystemAuthorities(files: disk)
         let suites = try CipherSuites(settings.cipherSuites)
         let shown = [files.clientPaths.certificate, files.clientPaths.key].filter { !$0.isEmpty }
         load = { () throws(TLSSetupError) in
@@ -66,7 +63,7 @@ package final class ClientTLS: Sendable {
         serverName = settings.serverName
         verifiesServers = !settings.trustsAllServers
         // As in etcd, the names that members require of clients are also required of the servers that they dial.
-        check = CertificateCheck(settings, revoked: listener?.check?.revoked, names: nil)
+        check = CertificateCheck(settings, revoked: revoked, names: nil)
         if !shown.isEmpty || !settings.trustedCAFile.isEmpty { _ = try self.files() }
     }
 

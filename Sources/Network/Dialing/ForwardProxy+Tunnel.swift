@@ -3,7 +3,7 @@ package import NIOCore
 
 extension ForwardProxy {
     /// Replaces a dial's own limit, since the proxy has a lookup and a dial to make, too. It is that of Go's gRPC.
-    static let tunnelTimeout: TimeAmount = .seconds(20)
+    package static let tunnelTimeout: TimeAmount = .seconds(20)
 
     /// Lets a channel that is about to connect to the proxy count as connected only once its tunnel is open, so that
     /// the connect timeout covers both. To be called after all other handlers were added.

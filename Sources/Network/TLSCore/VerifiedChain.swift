@@ -1,18 +1,18 @@
-internal import NIOCore
-internal import NIOSSL
+package import NIOCore
+package import NIOSSL
 
 /// The verification of one connection's peer. Used on the connection's event loop only.
-final class VerifiedChain {
+package final class VerifiedChain {
     private let verifier: ChainVerifier
     /// What the peer has sent, its own certificate first.
     private(set) var certificates: [NIOSSLCertificate] = []
     /// Nil before the verification, which a resumed session leaves out.
     private(set) var verdict: Result<Void, TLSHandshakeError>?
 
-    init(_ verifier: ChainVerifier) { self.verifier = verifier }
+    package init(_ verifier: ChainVerifier) { self.verifier = verifier }
 
     /// NIOSSL's callback, in place of BoringSSL's verifier.
-    func verify(_ certificates: [NIOSSLCertificate], _ promise: EventLoopPromise<NIOSSLVerificationResult>) {
+    package func verify(_ certificates: [NIOSSLCertificate], _ promise: EventLoopPromise<NIOSSLVerificationResult>) {
         self.certificates = certificates
         do throws(TLSHandshakeError) {
             try verifier.verify(certificates)
@@ -22,16 +22,5 @@ final class VerifiedChain {
             verdict = .failure(error)
             promise.succeed(.failed)
         }
-    }
-}
-
-/// A context, and what it was made of.
-struct PreparedContext: Sendable {
-    let configuration: TLSConfiguration
-    let context: NIOSSLContext
-
-    init(_ configuration: TLSConfiguration) throws(TLSSetupError) {
-        self.configuration = configuration
-        context = try NIOSSLContext.make(configuration)
     }
 }

@@ -1,6 +1,11 @@
-internal import Glibc
-internal import NIOSSL
+package import NIOSSL
 internal import SwiftASN1
+
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Musl
+#endif
 
 /// The time by which certificates are judged, in seconds since 1970.
 @Sendable package func certificateTime() -> Int { time(nil) }
@@ -8,9 +13,9 @@ internal import SwiftASN1
 /// Finds a chain from a certificate to a trusted one, by the rules of Go's `crypto/x509`.
 ///
 /// BoringSSL's verifier refuses chains that etcd accepts, and swift-certificates cannot read those with RSA-PSS.
-struct ChainVerifier: Sendable {
+package struct ChainVerifier: Sendable {
     /// What the peer's certificate has to be good for.
-    enum Purpose: Sendable {
+    package enum Purpose: Sendable {
         case server, client
 
         fileprivate var identifier: ASN1ObjectIdentifier { [1, 3, 6, 1, 5, 5, 7, 3, self == .server ? 1 : 2] }
@@ -20,7 +25,7 @@ struct ChainVerifier: Sendable {
     private static let signatureLimit: Int = 100
     private static let nameComparisonLimit: Int = 10_000
 
-    let authorities: [NIOSSLCertificate]
+    package let authorities: [NIOSSLCertificate]
     /// By subject.
     private let trusted: [ArraySlice<UInt8>: [X509Certificate]]
     private let purpose: Purpose

@@ -1,22 +1,22 @@
 internal import Base
-package import MartletPlatformLinux
+package import MartletPOSIX
 package import NIOCore
-internal import NIOSSL
+package import NIOSSL
 
 /// Further checks of the peer's certificate after it has been verified. The rules are etcd's.
-struct CertificateCheck: Sendable {
+package struct CertificateCheck: Sendable {
     private let commonNames: [String]
     private let hostNames: [String]
-    let revoked: Reloading<RevocationList>?
+    package let revoked: Reloading<RevocationList>?
     /// Never treated as revoked: serial numbers are only compared for certificates that these have issued.
-    var authorities: [NIOSSLCertificate] = []
+    package var authorities: [NIOSSLCertificate] = []
     /// nil when certificates need not match the address of the connection.
     private let names: NameService?
     /// Name or address for which the certificate must be valid; nil for any. NIOSSL's own comparison is laxer than
     /// Go's: a certificate for the address that was connected to passes for every name.
     var host: String?
 
-    init(_ settings: TLSSettings, revoked: Reloading<RevocationList>?, names: NameService?) {
+    package init(_ settings: TLSSettings, revoked: Reloading<RevocationList>?, names: NameService?) {
         commonNames = settings.allowedCommonNames
         hostNames = settings.allowedHostNames
         self.revoked = revoked

@@ -1,6 +1,10 @@
 internal import CMartletResolv
-internal import Glibc
-internal import Platform
+
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Musl
+#endif
 
 /// The C library's lookups, extended to the names that Go finds. All block: use ``NameService``.
 package enum SystemLookups {
@@ -106,9 +110,7 @@ package enum SystemLookups {
         return line.dropFirst().starts(with: first) ? Array(line.dropFirst()) : first
     }
 
-    private static func contents(of path: String) -> [UInt8] {
-        (try? LinuxDisk().open(path, .read)).flatMap { try? $0.read(at: 0, count: Int($0.size())) } ?? []
-    }
+    private static func contents(of path: String) -> [UInt8] { (try? SystemFiles.read(path, limit: .max)) ?? [] }
 
     /// - Parameter flags: how `getnameinfo` writes each of the host's addresses.
     private static func texts(
@@ -116,7 +118,7 @@ package enum SystemLookups {
     ) -> Result<Texts, NameServiceError> {
         var hints: addrinfo = addrinfo()
         (hints.ai_family, hints.ai_flags) = (family, AI_CANONNAME)
-        hints.ai_socktype = CInt(SOCK_STREAM.rawValue)
+        hints.ai_socktype = martlet_stream_socket
         // SAFETY: on success it is a linked list that stays valid until `freeaddrinfo`.
         var list: UnsafeMutablePointer<addrinfo>?
         let status: CInt = getaddrinfo(host, nil, &hints, &list)

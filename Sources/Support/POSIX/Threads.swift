@@ -1,6 +1,11 @@
-internal import Glibc
 public import Platform
 internal import Synchronization
+
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Musl
+#endif
 
 /// A running kernel thread. Detached if the handle is deinitialised before `join`.
 public final class ThreadHandle: RunningThread, @unchecked Sendable {
@@ -41,7 +46,11 @@ private final class ThreadStart {
 /// - Throws: `EAGAIN` if the process may have no more threads.
 public func spawnThread(named name: String, body: sending @escaping () -> Void) throws(DiskError) -> ThreadHandle {
     let start = Unmanaged.passRetained(ThreadStart(name: name, body: body))
-    var thread = pthread_t()
+    #if canImport(Glibc)
+        var thread = pthread_t()
+    #else
+        var thread: pthread_t! = nil
+    #endif
     // SAFETY: the pointer is the retained ThreadStart above; the new thread takes over that one reference.
     let result = pthread_create(
         &thread, nil,
@@ -66,15 +75,4 @@ private func nameCurrentThread(_ name: String) {
     guard file >= 0 else { return }
     _ = write(file, name, min(name.utf8.count, 15))
     close(file)
-}
-
-/// Kernel threads, parked on condition variables.
-public struct LinuxThreads: Threads {
-    public init() {}
-
-    public func makeParker() -> any Parking { Parker() }
-
-    public func spawn(named name: String, body: sending @escaping () -> Void) throws(DiskError) -> any RunningThread {
-        try spawnThread(named: name, body: body)
-    }
 }

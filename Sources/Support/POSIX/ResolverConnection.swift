@@ -1,6 +1,11 @@
 internal import CMartletResolv
-internal import Glibc
 internal import Synchronization
+
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Musl
+#endif
 
 /// Applies the timeout of /etc/resolv.conf to one thread's queries over TCP, for which glibc has none. When the socket
 /// is shut down, glibc goes on to the next server.

@@ -1,22 +1,24 @@
-internal import Logging
-internal import NIOSSL
+package import Logging
+package import NIOSSL
 internal import Platform
 
 /// Reads the files that the settings name. Errors give the file, its flag and the reason.
-struct CredentialFiles: Sendable {
+package struct CredentialFiles: Sendable {
     let settings: TLSSettings
-    let disk: any StampingDisk
+    let disk: TLSFileSource
+
+    package init(settings: TLSSettings, disk: TLSFileSource) { (self.settings, self.disk) = (settings, disk) }
 
     private var flags: TLSFlags { settings.flags }
 
     /// A certificate with its intermediates, and its key.
-    struct KeyPair: Sendable {
-        var chain: [NIOSSLCertificate]
-        var key: NIOSSLPrivateKey
+    package struct KeyPair: Sendable {
+        package var chain: [NIOSSLCertificate]
+        package var key: NIOSSLPrivateKey
     }
 
     /// The member's certificate as a server.
-    func serverKeyPair() throws(TLSSetupError) -> KeyPair {
+    package func serverKeyPair() throws(TLSSetupError) -> KeyPair {
         try keyPair(settings.certificateFile, settings.keyFile, flags: (flags.certificate, flags.key))
     }
 
@@ -36,7 +38,7 @@ struct CredentialFiles: Sendable {
     }
 
     /// Trusts the authorities in the configured file, which is reloaded, or else the system's.
-    func verifier(
+    package func verifier(
         for purpose: ChainVerifier.Purpose, or system: SystemAuthorities?, logger: Logger,
         now: @escaping @Sendable () -> Int
     ) throws(TLSSetupError) -> Reloading<ChainVerifier> {
@@ -45,7 +47,7 @@ struct CredentialFiles: Sendable {
             () throws(TLSSetupError) in
             let authorities: [NIOSSLCertificate] =
                 path.isEmpty
-                ? try (system ?? SystemAuthorities(disk: disk)).certificates()
+                ? try (system ?? SystemAuthorities(files: disk)).certificates()
                 : try certificates(path, flag: flags.authorities)
             if !path.isEmpty { try report(authorities.count, in: path, to: logger) }
             return ChainVerifier(authorities, for: purpose, now: now)
@@ -63,7 +65,7 @@ struct CredentialFiles: Sendable {
         logger.warning("parts of a CA file are no certificates in plain PEM, and are not trusted", metadata: fields)
     }
 
-    func revocationList() throws(TLSSetupError) -> RevocationList {
+    package func revocationList() throws(TLSSetupError) -> RevocationList {
         let path = settings.revocationListFile
         let bytes = try read(path, flag: flags.revocationList, limit: TLSLimits.revocationListBytes)
         do {
@@ -112,9 +114,7 @@ struct CredentialFiles: Sendable {
 
     private func read(_ path: String, flag: String, limit: Int) throws(TLSSetupError) -> [UInt8] {
         do throws(DiskError) {
-            let file = try disk.open(path, .read)
-            let bytes = try file.read(at: 0, count: limit + 1)
-            try file.close()
+            let bytes = try disk.read(path, limit + 1)
             if bytes.count <= limit { return bytes }
         } catch {
             throw TLSSetupError("open \(path): \(error.reason.text) (--\(flag))")

@@ -35,7 +35,7 @@ package struct TLSSettings: Sendable, Equatable {
     package var isEmpty: Bool { certificateFile.isEmpty && keyFile.isEmpty }
 
     /// Whether connections without a certificate are refused.
-    var verifiesClients: Bool { demandsClientCertificates || !trustedCAFile.isEmpty }
+    package var verifiesClients: Bool { demandsClientCertificates || !trustedCAFile.isEmpty }
 
     /// - Throws: for contradictory settings; reads no file.
     package func validate() throws(TLSSetupError) {

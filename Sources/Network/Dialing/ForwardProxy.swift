@@ -1,6 +1,6 @@
 package import Base
 internal import FoundationEssentials
-internal import MartletPlatformLinux
+internal import MartletPOSIX
 
 /// The proxy of `HTTPS_PROXY`, with the exceptions of `NO_PROXY`, as programs in Go read them.
 package struct ForwardProxy: Sendable {

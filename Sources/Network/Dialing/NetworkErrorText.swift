@@ -1,5 +1,4 @@
-internal import Glibc
-internal import MartletPlatformLinux
+internal import MartletPOSIX
 package import NIOCore
 internal import NIOPosix
 
@@ -26,10 +25,7 @@ package enum NetworkErrorText {
     }
 
     /// The system's text for an error number, starting in lower case.
-    package static func system(_ errorNumber: Int32) -> String {
-        let text = String(cString: strerror(errorNumber))
-        return text.prefix(1).lowercased() + text.dropFirst()
-    }
+    package static func system(_ errorNumber: Int32) -> String { kernelText(errorNumber) }
 
     private static func dialing(_ error: NIOConnectionError) -> String {
         if let lookup = error.dnsAError ?? error.dnsAAAAError {

@@ -1,4 +1,10 @@
-internal import Glibc
+internal import CMartletResolv
+
+#if canImport(Glibc)
+    internal import Glibc
+#else
+    internal import Musl
+#endif
 
 /// The order in which the addresses of a host are dialled: RFC 6724 section 6, with the rules that Go applies. glibc
 /// follows RFC 3484, which prefers a unique local IPv6 address to IPv4.
@@ -73,13 +79,13 @@ package enum DestinationOrder {
     /// The kernel chooses the local address when a UDP socket is connected, which sends nothing.
     static func source(for destination: String) -> String? {
         var hints: addrinfo = addrinfo()
-        (hints.ai_flags, hints.ai_socktype) = (AI_NUMERICHOST | AI_NUMERICSERV, CInt(SOCK_DGRAM.rawValue))
+        (hints.ai_flags, hints.ai_socktype) = (AI_NUMERICHOST | AI_NUMERICSERV, martlet_datagram_socket)
         // SAFETY: on success it stays valid until `freeaddrinfo`. Its address has the size of the socket's own, which
         // replaces it.
         var list: UnsafeMutablePointer<addrinfo>?
         guard getaddrinfo(destination, "9", &hints, &list) == 0, var entry = list?.pointee else { return nil }
         defer { freeaddrinfo(list) }
-        let descriptor: CInt = socket(entry.ai_family, entry.ai_socktype | CInt(SOCK_CLOEXEC.rawValue), 0)
+        let descriptor: CInt = socket(entry.ai_family, entry.ai_socktype | martlet_close_on_exec, 0)
         guard descriptor >= 0 else { return nil }
         defer { close(descriptor) }
         guard connect(descriptor, entry.ai_addr, entry.ai_addrlen) == 0,

@@ -1,5 +1,5 @@
 package import NIOSSL
-package import Platform
+internal import Platform
 internal import Synchronization
 
 /// The authorities that the machine trusts, from the same places as in Go: the first readable one of some files, and
@@ -15,12 +15,12 @@ package final class SystemAuthorities: Sendable {
 
     private let files: [String]
     private let directories: [String]
-    private let disk: any StampingDisk
+    private let disk: TLSFileSource
     private let kept = Mutex<[NIOSSLCertificate]?>(nil)
 
     /// - Parameter environment: `SSL_CERT_FILE` replaces the usual files; `SSL_CERT_DIR`, several separated by `:`,
     ///   replaces the usual directories.
-    package init(disk: any StampingDisk, environment: [String: String] = [:]) {
+    package init(files disk: TLSFileSource, environment: [String: String] = [:]) {
         func places(_ variable: String, _ usual: [String], _ separate: (String) -> [String]) -> [String] {
             guard let text = environment[variable], !text.isEmpty else { return usual }
             return separate(text)
@@ -81,9 +81,7 @@ package final class SystemAuthorities: Sendable {
                 found.note("\(path): more than \(TLSLimits.fileBytes) bytes")
                 return false
             }
-            let file = try disk.open(path, .read)
-            bytes = try file.read(at: 0, count: Int(stamp.size))
-            try file.close()
+            bytes = try disk.read(path, Int(stamp.size))
         } catch {
             if error.reason != .notFound && error.reason != .isADirectory {
                 found.note("open \(path): \(error.reason.text)")

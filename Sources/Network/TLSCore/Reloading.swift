@@ -1,12 +1,12 @@
 internal import Dispatch
-internal import Logging
+package import Logging
 internal import NIOCore
 internal import Platform
 internal import Synchronization
 
 /// A value read from files, which are read again when one of them has changed. A reload that has failed is repeated at
 /// once after another change, and otherwise at most once a second.
-final class Reloading<Value: Sendable>: Sendable {
+package final class Reloading<Value: Sendable>: Sendable {
     /// nil for a missing file.
     private typealias Stamps = [FileStamp?]
 
@@ -36,7 +36,7 @@ final class Reloading<Value: Sendable>: Sendable {
 
     private let kind: ReloadStatus.Kind
     private let paths: [String]
-    private let disk: any StampingDisk
+    private let disk: TLSFileSource
     private let logger: Logger
     private let load: @Sendable () throws(TLSSetupError) -> Value
     private let state: Mutex<State>
@@ -48,8 +48,8 @@ final class Reloading<Value: Sendable>: Sendable {
     private let isRefreshing = Atomic(false)
 
     /// - Throws: when the files cannot be used as they are now.
-    init(
-        _ kind: ReloadStatus.Kind, _ paths: [String], disk: any StampingDisk, logger: Logger,
+    package init(
+        _ kind: ReloadStatus.Kind, _ paths: [String], disk: TLSFileSource, logger: Logger,
         load: @escaping @Sendable () throws(TLSSetupError) -> Value
     ) throws(TLSSetupError) {
         self.kind = kind
@@ -64,7 +64,7 @@ final class Reloading<Value: Sendable>: Sendable {
 
     /// The newest value that could be read: certificate and key are two files, which are replaced one after the other.
     /// While one caller reads them, others wait: the former value may trust an authority that was removed long ago.
-    func latest() -> Value { refreshed(waits: true).value }
+    package func latest() -> Value { refreshed(waits: true).value }
 
     /// What the files hold now, never a former value. Fails with a `TLSSetupError` while they cannot be used.
     func current(on eventLoop: any EventLoop) -> EventLoopFuture<Value> {
@@ -77,7 +77,7 @@ final class Reloading<Value: Sendable>: Sendable {
 
     /// As of the last attempt. Begins the next one if it is due, so that a bad file shows before a client meets it.
     /// Nil if there are no files.
-    func status() -> ReloadStatus? {
+    package func status() -> ReloadStatus? {
         let known = state.withLock { $0 }
         if known.isDue(Self.stamps(paths, disk)), !isRefreshing.exchange(true, ordering: .acquiring) {
             queue.async {
@@ -135,7 +135,7 @@ final class Reloading<Value: Sendable>: Sendable {
         }
     }
 
-    private static func stamps(_ paths: [String], _ disk: any StampingDisk) -> Stamps {
+    private static func stamps(_ paths: [String], _ disk: TLSFileSource) -> Stamps {
         paths.map { try? disk.stamp($0) }
     }
 }

@@ -1,5 +1,5 @@
 internal import NIOCore
-internal import NIOSSL
+package import NIOSSL
 internal import SwiftASN1
 
 /// The names in a certificate: RFC 5280 sections 4.1.2.6 and 4.2.1.6.
@@ -26,7 +26,7 @@ package struct CertificateNames: Equatable {
         try self.init(first)
     }
 
-    init(_ certificate: NIOSSLCertificate) throws {
+    package init(_ certificate: NIOSSLCertificate) throws {
         commonName = certificate.subjectName.last { $0.type == .commonName }?.value ?? ""
         let body: DERTree? = try DERTree(certificate.toDERBytes()).children.first
         if let names = try body?.extensionValue(Self.alternativeName) { read(names) }

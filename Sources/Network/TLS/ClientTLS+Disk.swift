@@ -1,0 +1,24 @@
+package import Logging
+@_exported public import MartletTLSCore
+package import Platform
+
+extension ClientTLS {
+    /// - Parameter listener: whose revocation list holds for the servers, too. A member that is dialled takes part in
+    ///   the cluster like one that dials.
+    package convenience init(
+        _ settings: TLSSettings, offering protocols: [String] = [], disk: any StampingDisk,
+        system: SystemAuthorities? = nil, revokingAs listener: ServerTLS? = nil, logger: Logger,
+        now: @escaping @Sendable () -> Int = certificateTime
+    ) throws(TLSSetupError) {
+        try self.init(
+            settings, offering: protocols, files: TLSFileSource(disk), system: system,
+            revoked: listener?.check?.revoked,
+            logger: logger, now: now)
+    }
+}
+
+extension SystemAuthorities {
+    package convenience init(disk: any StampingDisk, environment: [String: String] = [:]) {
+        self.init(files: TLSFileSource(disk), environment: environment)
+    }
+}

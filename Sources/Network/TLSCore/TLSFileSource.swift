@@ -1,0 +1,35 @@
+internal import MartletPOSIX
+package import Platform
+
+/// Where certificates, keys and revocation lists are read from.
+package struct TLSFileSource: Sendable {
+    package static let system: TLSFileSource = TLSFileSource { _ in nil }
+
+    let read: @Sendable (_ path: String, _ limit: Int) throws(DiskError) -> [UInt8]
+    let stamp: @Sendable (_ path: String) throws(DiskError) -> FileStamp
+    let list: @Sendable (_ directory: String) throws(DiskError) -> [String]
+
+    /// - Parameter inMemory: what stands in for the file at a path; nil for the system's file.
+    package init(inMemory: @escaping @Sendable (String) -> [UInt8]?) {
+        read = { (path, limit) throws(DiskError) in
+            if let bytes = inMemory(path) { return bytes }
+            return try SystemFiles.read(path, limit: limit)
+        }
+        stamp = { path throws(DiskError) in
+            guard let bytes = inMemory(path) else { return try SystemFiles.stamp(path) }
+            return FileStamp(inode: 0, size: Int64(bytes.count), modified: Int64(bytes.hashValue))
+        }
+        list = { path throws(DiskError) in try SystemFiles.list(path) }
+    }
+
+    package init(_ disk: any StampingDisk) {
+        read = { (path, limit) throws(DiskError) in
+            let file = try disk.open(path, .read)
+            let bytes = try file.read(at: 0, count: limit)
+            try file.close()
+            return bytes
+        }
+        stamp = { path throws(DiskError) in try disk.stamp(path) }
+        list = { path throws(DiskError) in try disk.list(path) }
+    }
+}

@@ -1,0 +1,13 @@
+@_exported public import MartletPOSIX
+public import Platform
+
+/// Kernel threads, parked on condition variables.
+public struct LinuxThreads: Threads {
+    public init() {}
+
+    public func makeParker() -> any Parking { Parker() }
+
+    public func spawn(named name: String, body: sending @escaping () -> Void) throws(DiskError) -> any RunningThread {
+        try spawnThread(named: name, body: body)
+    }
+}

@@ -34,6 +34,7 @@ let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "
 let algorithms: Target.Dependency = .product(name: "AsyncAlgorithms", package: "swift-async-algorithms")
 let grpc: Target.Dependency = .product(name: "GRPCCore", package: "grpc-swift-2")
 let nioHTTP2: Target.Dependency = .product(name: "NIOHTTP2", package: "swift-nio-http2")
+let nioHPACK: Target.Dependency = .product(name: "NIOHPACK", package: "swift-nio-http2")
 let transport: Target.Dependency = .product(name: "GRPCNIOTransportHTTP2Posix", package: "grpc-swift-nio-transport")
 let metrics: Target.Dependency = .product(name: "CoreMetrics", package: "swift-metrics")
 let configuration: Target.Dependency = .product(name: "Configuration", package: "swift-configuration")
@@ -211,10 +212,11 @@ var targets: [Target] = [
         "MartletClient", at: "Sources/Client/MartletClient",
         [
             "Base", "MartletEtcdProto", protobuf, grpc, transport, nioCore, nioPosix, nioHTTP2, nioSSL, algorithms,
-            logging, lifecycle, tracing, metrics, .byName(name: "MartletTLS", condition: .when(platforms: [.linux])),
-            .byName(name: "MartletConnections", condition: .when(platforms: [.linux])),
-            .byName(name: "MartletPlatformLinux", condition: .when(platforms: [.linux])),
-        ]),
+            logging, lifecycle, tracing, metrics, nioHPACK,
+        ]
+            + ["MartletPOSIX", "MartletDialing", "MartletTLSCore"].map {
+                .byName(name: $0, condition: .when(platforms: [.linux]))
+            }),
     layer(
         "MartletClientConfiguration", at: "Sources/Client/MartletClientConfiguration",
         ["MartletClient", configuration]),
@@ -496,7 +498,7 @@ var targets: [Target] = [
         [
             "Base", "MartletClient", "MartletClientConfiguration", "MartletTesting", "MartletEtcdProto", "Checkers",
             "MartletHTTP2", "MartletProxy", "TestSupport", "LoggingTestSupport", protobuf, nioCore, nioPosix, logging,
-            lifecycle, tracing, configuration,
+            lifecycle, tracing, configuration, nioEmbedded, nioHPACK,
             .product(name: "InMemoryTracing", package: "swift-distributed-tracing"),
             .product(name: "MetricsTestKit", package: "swift-metrics"),
         ]),

@@ -1,5 +1,5 @@
 public import CoreMetrics
-package import NIOCore
+public import NIOCore
 public import Tracing
 
 extension EtcdClient {
@@ -31,14 +31,31 @@ extension EtcdClient {
         public var tracer: (any Tracer)?
         /// Gets the client's metrics; nil as for ``tracer``.
         public var metrics: (any MetricsFactory)?
-        /// Nil for NIO's shared ones. A thread's sockets belong to its network namespace.
-        package var eventLoops: (any EventLoopGroup)?
+        /// The event loops of the connections, which must be NIOPosix's and outlast the client; nil for NIO's shared
+        /// ones.
+        public var eventLoopGroup: (any EventLoopGroup)?
+        /// Replaces the name service and the forward proxy in tests.
+        package var resolver: (@Sendable (_ host: String) throws -> [String])?
 
         /// Settings without TLS and log-in.
         public init(endpoints: [String] = ["127.0.0.1:2379"]) { self.endpoints = endpoints }
     }
 
-    /// Files in PEM format. A renewed certificate and its key are used from the next connection on.
+    /// Certificates or a key in PEM format that the program holds in memory. They are never printed.
+    public struct PEM: Sendable, CustomReflectable {
+        let text: @Sendable () -> String
+
+        /// The blocks of all these texts.
+        public init(_ texts: String...) { text = { texts.joined(separator: "\n") } }
+
+        /// For certificates that are renewed.
+        /// - Parameter current: called for each new connection, on an event loop. It must not block.
+        public init(current: @escaping @Sendable () -> String) { text = current }
+
+        public var customMirror: Mirror { Mirror(self, children: []) }
+    }
+
+    /// Certificates in PEM format, in files or in memory. Renewed ones are used from the next connection on.
     public struct TLS: Sendable {
         /// The root authorities of the servers' certificates; nil for the system's.
         public var trustedAuthoritiesFile: String?
@@ -46,6 +63,10 @@ extension EtcdClient {
         public var certificateFile: String?
         /// The key of that certificate.
         public var keyFile: String?
+        /// In place of ``trustedAuthoritiesFile``.
+        public var trustedAuthorities: PEM?
+        /// In place of ``certificateFile`` and ``keyFile``: the certificate, its chain and its key.
+        public var identity: PEM?
         /// The name that the servers' certificates have; nil for the host of each endpoint.
         public var serverName: String?
         /// Accepts any server. For tests.
@@ -56,6 +77,11 @@ extension EtcdClient {
             self.trustedAuthoritiesFile = trustedAuthoritiesFile
             self.certificateFile = certificateFile
             self.keyFile = keyFile
+        }
+
+        /// Takes them from memory.
+        public init(trustedAuthorities: PEM?, identity: PEM? = nil) {
+            (self.trustedAuthorities, self.identity) = (trustedAuthorities, identity)
         }
     }
 

@@ -32,18 +32,21 @@ import Testing
             (frame(1, 0, 3, four), frame(1, 0, 5, four)), (frame(9, 4, 3, four), frame(9, 4, 5, four)),
             (frame(0, 1, 3, eight), frame(0, 1, 5, eight)), (frame(3, 0, 3, four), []),
             (frame(3, 0, 7, four), nil), (frame(3, 0, 7, four), []), (frame(8, 0, 0, four), nil),
+            (frame(7, 0, 0, [0xFF, 0xFF, 0xFF, 0xFF] + four), []), (frame(7, 0, 0, [0x80, 0, 0, 5] + eight), []),
+            (frame(7, 0, 0, [0, 0, 0, 7] + four), []), (frame(7, 0, 0, four), nil),
         ]
         for seed in UInt64(0)..<200 {
             var (random, filter) = (SeededGenerator(seed: seed), FrameFilter())
             #expect(!filter.hasCalls)
             for piece in Self.pieces(of: sent + frame(3, 0, 5, four), &random) { filter.sent(piece) }
-            #expect(filter.hasCalls)
+            #expect(filter.hasCalls && filter.lastOpened == 7 && filter.lastTaken == nil)
             var (passed, answers) = ([UInt8](), ByteBuffer())
             for piece in Self.pieces(of: cases.flatMap(\.received), &random) {
                 passed += filter.received(piece, answers: &answers).readableBytesView
             }
             #expect(passed == cases.flatMap { $0.passed ?? $0.received }, "seed \(seed)")
             #expect(Array(answers.readableBytesView) == frame(6, 1, 0, eight) && !filter.hasCalls, "seed \(seed)")
+            #expect(filter.lastTaken == 5, "seed \(seed)")
         }
     }
 
@@ -69,8 +72,8 @@ import Testing
                 filter.sent(piece)
                 passed += filter.received(piece, answers: &answers).readableBytes
             }
-            // Only pings and resets may be held back.
-            let kept = frames.filter { $0[3] != 3 && $0[3] != 6 }.joined().count
+            // Only pings, resets and GOAWAY may be held back.
+            let kept = frames.filter { ![3, 6, 7].contains($0[3]) }.joined().count
             #expect((kept...frames.joined().count).contains(passed), "seed \(seed)")
         }
     }

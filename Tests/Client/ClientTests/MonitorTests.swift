@@ -10,11 +10,13 @@ private final class FakeEndpoint: MonitoredEndpoint {
         var isSuspect: Bool = false
         var isReceiving: Bool = false
         var probes: Int = 0
+        var timeUnreachable: Duration = .zero
     }
 
     let state: Locked<State> = Locked(State())
 
     var probes: Int { state.value.probes }
+    var timeUnreachable: Duration { state.value.timeUnreachable }
     var isSuspect: Bool { state.value.isSuspect }
 
     func isReceiving(within time: Duration) -> Bool { state.value.isReceiving }
@@ -86,6 +88,19 @@ private struct Scene {
         #expect(calls.allSatisfy { $0.moves.value == moves } && scene.members[0].isSuspect)
         scene.clock.advance(by: .seconds(3))
         #expect(scene.members[0].probes == 1, "an endpoint has one probe open")
+    }
+
+    @Test func anEndpointThatHasLongBeenUnreachableIsSeldomProbedUnlessACallNeedsIt() {
+        for member in scene.members[1...] { member.state.change { ($0.isSuspect, $0.answer) = (true, .fails) } }
+        scene.members[2].state.change { $0.timeUnreachable = .seconds(1_200) }
+        scene.monitor.wake()
+        scene.clock.advance(by: .seconds(50))
+        #expect(scene.members[1].probes > 30 && scene.members[2].probes == 2)
+        scene.members[0].state.change { $0.delay = nil }
+        scene.members[2].state.change { $0.answer = .serves(term: 2) }
+        let call: FakeCall = scene.begin(.repeatable)
+        scene.clock.advance(by: .seconds(2))
+        #expect(call.moves.value == [2])
     }
 
     @Test func noCallMovesWhileAllMembersAreSlow() {

@@ -60,7 +60,7 @@ import Testing
                 loop = group.next()
                 let refusing = isRefused ? ["127.0.0.1:\(LoopbackPorts.next())"] : []
                 var configuration = EtcdClient.Configuration(endpoints: refusing + [members[0].endpoint])
-                (configuration.eventLoops, configuration.timeout) = (group, patience)
+                (configuration.eventLoopGroup, configuration.timeout) = (group, patience)
                 try await withClient(configuration) { client in
                     try await client.withLease(timeToLive: patience) { _ in }
                 }

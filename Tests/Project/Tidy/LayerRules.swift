@@ -107,11 +107,11 @@ enum LayerRules {
             "Checkers", "ClusterSimulation", "Simulation", "TestSupport", "ArgumentParser", "Foundation",
             "Synchronization",
         ],
-        // It uses Connections, TLS and PlatformLinux on Linux alone.
+        // It uses POSIX, Dialing and TLSCore on Linux alone.
         "MartletClient": [
             "Base", "EtcdProto", "SwiftProtobuf", "GRPCCore", "GRPCNIOTransportHTTP2Posix", "AsyncAlgorithms",
             "NIOCore", "NIOSSL", "Logging", "ServiceLifecycle", "Synchronization", "FoundationEssentials", "Foundation",
-            "NIOPosix", "NIOHTTP2", "Tracing", "CoreMetrics", "Connections", "TLS", "PlatformLinux",
+            "NIOPosix", "NIOHTTP2", "Tracing", "CoreMetrics", "NIOHPACK", "POSIX", "Dialing", "TLSCore",
         ],
         "MartletClientConfiguration": ["MartletClient", "Configuration"],
         "MartletTesting": ["MartletClient", "MartletServer", "Logging", "FoundationEssentials"],

@@ -30,7 +30,7 @@ final class Attempt: Sendable {
     private static let unconnected: RPCError = RPCError(code: .unavailable, message: "no connection yet")
 
     let endpoint: Endpoint
-    let link: Link
+    let dial: Dial
     let start: ContinuousClock.Instant = .now
     private let metadata: Metadata
     private let deadline: ContinuousClock.Instant
@@ -49,7 +49,7 @@ final class Attempt: Sendable {
     ) {
         (self.monitor, self.oversight, self.isUrgent) = (monitor, oversight, isUrgent)
         self.endpoint = endpoint
-        link = endpoint.linkForCall()
+        dial = endpoint.dialForCall()
         self.metadata = metadata
         self.deadline = deadline
         maxRequestBytes = configuration.maxRequestBytes
@@ -62,7 +62,7 @@ final class Attempt: Sendable {
 
     /// Another call at the same member, with the same token.
     init(following other: Attempt) {
-        (endpoint, link, metadata, deadline) = (other.endpoint, other.link, other.metadata, other.deadline)
+        (endpoint, dial, metadata, deadline) = (other.endpoint, other.dial, other.metadata, other.deadline)
         (options, maxRequestBytes, oversight) = (other.options, other.maxRequestBytes, other.oversight)
         (monitor, isUrgent) = (other.monitor, other.isUrgent)
     }
@@ -151,7 +151,7 @@ final class Attempt: Sendable {
             response.fail(RPCError(code: .deadlineExceeded, message: "no response in time"))
         }
         let connecting: Scheduled<Void>? =
-            link.connectedSince != nil
+            dial.link?.connectedSince != nil
             ? nil
             : loop.scheduleTask(in: TimeAmount(Self.patience)) {
                 if self.end() == .connecting { response.fail(Self.unconnected) }
@@ -181,7 +181,8 @@ final class Attempt: Sendable {
         // That is a stream, which etcd's proxy cancels as soon as the requests end.
         let endsLate = method == Self.renewal
         let descriptor = Self.descriptor(method, endsLate ? .bidirectionalStreaming : .unary)
-        return try await link.transport.withStream(descriptor: descriptor, options: options) { stream, _ in
+        let transport: Link.Transport = try await dial.client().transport
+        return try await transport.withStream(descriptor: descriptor, options: options) { stream, _ in
             try beginSending()
             var metadata = metadata
             metadata.addString(Self.timeout(deadline - .now), forKey: "grpc-timeout")
@@ -236,7 +237,7 @@ final class Attempt: Sendable {
         defer { endOversight() }
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { [self, options] in
-                try await link.grpc.bidirectionalStreaming(
+                try await dial.client().grpc.bidirectionalStreaming(
                     request: request, descriptor: Self.descriptor(method, .bidirectionalStreaming),
                     serializer: Verbatim(), deserializer: Verbatim(), options: options
                 ) { response in

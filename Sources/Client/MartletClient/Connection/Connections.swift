@@ -190,6 +190,7 @@ package final class Connections: Sendable {
             }
             // A stream has worked for most of its time.
             endpoint.hasFailed(callBegunAt: stage == .delivered ? .now : attempt.start, isSilent: verdict.isSilent)
+            endpoints.warnIfAllFail(after: verdict.error)
             monitor.wake()
         } else if kind.needsLeader {
             endpoint.hasServed()

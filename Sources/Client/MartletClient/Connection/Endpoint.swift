@@ -1,23 +1,27 @@
 package import Base
 internal import GRPCCore
 internal import Logging
-internal import NIOCore
-internal import NIOPosix
 internal import Synchronization
 
-/// The address of one member, whether it serves, and the link to it.
+/// The address of one member, whether it serves, and when it is dialled again.
 final class Endpoint: MonitoredEndpoint {
     /// What the client does for all its endpoints.
     struct Hooks {
-        /// Runs a link until it has been shut down.
-        let run: @Sendable (Link) -> Void
+        /// Runs a dial until its link has ended.
+        let run: @Sendable (Dial) -> Void
         /// A connection that had worked has been lost.
         let disconnected: @Sendable () -> Void
+        /// The endpoint of this name serves after it has failed.
+        let recovered: @Sendable (String) -> Void
     }
 
     private struct State {
-        var link: Link
+        var dial: Dial
         var calls: Int = 0
+        /// When the first of the dials began that have brought no link.
+        var diallingSince: ContinuousClock.Instant = .now
+        /// Keeps the clients of a member that has failed from dialling in step.
+        var jitter: Double = 1
         /// When the first of the calls began that have failed since the last success.
         var failingSince: ContinuousClock.Instant?
         /// The last of them got no response.
@@ -27,86 +31,98 @@ final class Endpoint: MonitoredEndpoint {
 
     /// NIO traps when a connection has used up its 2^30 numbers for streams.
     private static let maxCallsOfLink: Int = 1 << 28
+    /// The pause after a failed dial. It stays short, since a member that restarts is back within seconds.
+    private static let backoff: ClosedRange<Duration> = .milliseconds(100)...(.seconds(1))
 
     let name: String
-    let isSecure: Bool
     let isLocal: Bool
-    let executor: LoopExecutor
+    let route: Route
     private let state: Mutex<State>
-    private let dial: @Sendable () throws -> Link
-    private let run: @Sendable (Link) -> Void
+    private let hooks: Hooks
     private let longestFailure: Duration
-    private let connectTimeout: Duration
 
     init(_ name: String, _ configuration: EtcdClient.Configuration, logger: Logger, _ hooks: Hooks) throws {
         let url = try endpointURL(name)
-        self.name = name
-        isSecure = url.isSecure || (configuration.tls != nil && !name.lowercased().hasPrefix("http://"))
+        (self.name, self.hooks) = (name, hooks)
+        let isSecure = url.isSecure || (configuration.tls != nil && !name.lowercased().hasPrefix("http://"))
         isLocal =
             url.isUnixSocket || ["localhost", "::1", "::", "0.0.0.0"].contains(url.host) || url.host.hasPrefix("127.")
-        executor = LoopExecutor.of((configuration.eventLoops ?? MultiThreadedEventLoopGroup.singleton).next())
+        route = try Route(to: url, isSecure: isSecure, configuration, logger: logger)
         longestFailure = max(configuration.keepaliveTimeout.bounded, .seconds(1)) * 0.9
-        connectTimeout = configuration.connectTimeout
-        let tls = configuration.tls ?? EtcdClient.TLS()
-        let handshake = isSecure ? try tls.handshake(offering: ["h2"], logger: logger) : nil
-        dial = { [executor] in
-            try Link(to: url, configuration, handshake, on: executor, disconnected: hooks.disconnected)
-        }
-        run = hooks.run
-        state = Mutex(State(link: try dial()))
+        state = Mutex(State(dial: Dial(route, disconnected: hooks.disconnected)))
     }
 
-    func start() { run(link) }
+    var isSecure: Bool { route.isSecure }
+    var executor: LoopExecutor { route.executor }
+    private var dial: Dial { state.withLock { $0.dial } }
+
+    func start() { hooks.run(dial) }
 
     /// Open calls finish, and those that wait for a connection fail.
     func shutDown() {
         state.withLock { $0.isShutDown = true }
-        link.retire()
+        dial.retire()
     }
 
-    var link: Link { state.withLock { $0.link } }
-
-    func linkForCall() -> Link {
+    /// Only calls and probes cause dials. During the pause after a failed one they get its error at once.
+    func dialForCall() -> Dial {
         redial { state in
             state.calls += 1
-            return state.calls > Self.maxCallsOfLink
+            switch state.dial.outcome {
+            case nil: return false
+            case .linked(let link, _): return link.connectedSince == nil || state.calls > Self.maxCallsOfLink
+            case .failed(_, let end):
+                let pause = min(
+                    max((end - state.diallingSince) * 0.6, Self.backoff.lowerBound), Self.backoff.upperBound)
+                return ContinuousClock.now >= end + pause * state.jitter
+            }
         }
     }
 
     /// It gets calls only when all others are suspect, too.
-    var isSuspect: Bool { state.withLock { $0.failingSince != nil } }
+    var isSuspect: Bool { failingSince != nil }
+
+    var failingSince: ContinuousClock.Instant? { state.withLock { $0.failingSince } }
+
+    var timeUnreachable: Duration { state.withLock { $0.dial.link == nil ? .now - $0.diallingSince : .zero } }
 
     /// A call is answered there, if only with a refusal.
-    var isResponsive: Bool { state.withLock { !$0.isSilent && $0.link.connectedSince != nil } }
+    var isResponsive: Bool { state.withLock { !$0.isSilent && $0.dial.link?.connectedSince != nil } }
 
-    func isReceiving(within time: Duration) -> Bool { link.isReceiving(within: time) }
+    func isReceiving(within time: Duration) -> Bool { dial.link?.isReceiving(within: time) ?? false }
 
-    func hasServed() { state.withLock { ($0.failingSince, $0.isSilent) = (nil, false) } }
+    func hasServed() {
+        let hadFailed: Bool = state.withLock { state in
+            state.isSilent = false
+            return state.failingSince.take() != nil
+        }
+        if hadFailed { hooks.recovered(name) }
+    }
 
     /// An endpoint that keeps failing is dialled anew: a balancer or its name may then lead to another member.
-    /// grpc-swift does not look a name up again while its address refuses connections.
     func hasFailed(callBegunAt start: ContinuousClock.Instant, isSilent: Bool) {
         redial { state in
             let since = state.failingSince ?? start
             (state.failingSince, state.isSilent) = (since, isSilent)
-            guard let connected = state.link.connectedSince else {
-                return ContinuousClock.now - max(since, state.link.made) >= connectTimeout
-            }
+            guard let connected = state.dial.link?.connectedSince else { return false }
             return ContinuousClock.now - max(since, connected) >= longestFailure
         }
     }
 
-    /// - Returns: the link to use from now on.
-    @discardableResult private func redial(if isDue: (inout State) -> Bool) -> Link {
+    /// - Returns: the dial to use from now on.
+    @discardableResult private func redial(if isDue: (inout State) -> Bool) -> Dial {
         let (former, current) = state.withLock { state in
-            let former = state.link
-            // With the settings that have worked before, it cannot fail.
-            if isDue(&state), !state.isShutDown, let link = try? dial() { (state.link, state.calls) = (link, 0) }
-            return (former, state.link)
+            let former = state.dial
+            guard isDue(&state), !state.isShutDown else { return (former, former) }
+            if former.link != nil { state.diallingSince = .now }
+            state.dial = Dial(route, disconnected: hooks.disconnected)
+            (state.calls, state.jitter) = (0, .random(in: 0.8...1.2))
+            return (former, state.dial)
         }
         if former !== current {
-            run(current)
-            former.retire()
+            hooks.run(current)
+            // A link that its server has ended still has to report its loss.
+            if former.link?.connectedSince != nil { former.retire() }
         }
         return current
     }

@@ -10,18 +10,30 @@ final class Endpoints: Sendable {
         var turn: Int = .random(in: 0..<1 << 16)
     }
 
+    /// Whether the log's last word is that all endpoints fail.
+    private final class Outage: Sendable {
+        let isReported: Atomic<Bool> = Atomic(false)
+    }
+
+    /// Longer than most elections.
+    private static let shortestOutage: Duration = .seconds(2)
+
+    private let outage: Outage = Outage()
     private let given: [Endpoint]
     private let state: Mutex<State> = Mutex(State())
     private let make: @Sendable (String) throws -> Endpoint
-    private let links: AsyncStream<Link>
+    private let dials: AsyncStream<Dial>
     private let logger: Logger
 
     init(_ configuration: EtcdClient.Configuration, logger: Logger, disconnected: @escaping @Sendable () -> Void) throws
     {
         guard !configuration.endpoints.isEmpty else { throw ClientError(.configuration, "no endpoint") }
-        let (links, sink) = AsyncStream<Link>.makeStream()
-        let hooks = Endpoint.Hooks(run: { sink.yield($0) }, disconnected: disconnected)
-        self.links = links
+        let (dials, sink) = AsyncStream<Dial>.makeStream()
+        let hooks = Endpoint.Hooks(run: { sink.yield($0) }, disconnected: disconnected) { [outage] name in
+            guard outage.isReported.exchange(false, ordering: .relaxed) else { return }
+            logger.info("an endpoint serves again", metadata: ["endpoint": "\(name)"])
+        }
+        self.dials = dials
         make = { try Endpoint($0, configuration, logger: logger, hooks) }
         given = try configuration.endpoints.map(make)
         self.logger = logger
@@ -53,11 +65,22 @@ final class Endpoints: Sendable {
         return usable[turn % usable.count]
     }
 
+    /// Warns once, until an endpoint has served again: mirrors and locks keep trying, and throw nothing.
+    func warnIfAllFail(after error: ClientError) {
+        let (all, onset): ([Endpoint], ContinuousClock.Instant) = (all, .now - Self.shortestOutage)
+        guard all.allSatisfy({ $0.failingSince.map { $0 <= onset } ?? false }),
+            !outage.isReported.exchange(true, ordering: .relaxed)
+        else { return }
+        logger.warning("all endpoints fail", metadata: ["endpoints": "\(all.map(\.name))", "error": "\(error)"])
+    }
+
     /// Keeps the connections until it is cancelled.
     func run() async {
         await withTaskCancellationHandler {
             await withDiscardingTaskGroup { group in
-                for await link in links { group.addTask { await link.run() } }
+                for await dial in dials {
+                    group.addTask(executorPreference: dial.route.executor.urgent) { await dial.run() }
+                }
             }
         } onCancel: {
             for endpoint in all { endpoint.shutDown() }

@@ -7,6 +7,9 @@ package import NIOCore
 /// - 200 resets in 10 s. Such a server resets a stream whose end it has not read when it answers.
 /// - A frame on a stream that the client has reset, unless that is among the last 32. Cancelling many calls does that.
 ///
+/// It also keeps GOAWAY. After one, NIO ends the connection for any stream that has yet to be opened, and with it the
+/// calls that the server would finish.
+///
 /// It reads only the heads of frames (RFC 9113 section 4.1), in both directions of a client's connection.
 package struct FrameFilter {
     private enum Kind: UInt8 { case data = 0, headers = 1, reset = 3, ping = 6, goAway = 7, continuation = 9 }
@@ -49,7 +52,10 @@ package struct FrameFilter {
     /// The server does not speak HTTP/2, which NIO will report.
     private var isForeign: Bool = false
     package private(set) var hasReceivedFrame: Bool = false
-    package private(set) var hasReceivedGoAway: Bool = false
+    /// The highest stream that the client has opened.
+    package private(set) var lastOpened: UInt32 = 0
+    /// The highest stream that the server may still take; nil before a GOAWAY.
+    package private(set) var lastTaken: UInt32?
 
     package init() {}
 
@@ -69,7 +75,10 @@ package struct FrameFilter {
             guard let head = Head(outgoingHead) else { continue }
             outgoingHead.clear()
             unsent = head.length
-            if head.kind == .headers { open.insert(head.stream) }
+            if head.kind == .headers {
+                open.insert(head.stream)
+                lastOpened = max(lastOpened, head.stream)
+            }
             if head.kind == .reset {
                 open.remove(head.stream)
                 lastReset = head.stream
@@ -110,8 +119,11 @@ package struct FrameFilter {
         // Such a frame still counts for flow control and the table of headers. NIO does that for a recent reset.
         case .data, .headers: if stream != 0, !open.contains(stream) { stream = lastReset ?? stream }
         case .continuation: stream = continued ?? stream
-        case .goAway: hasReceivedGoAway = true
-        case .ping, nil: break
+        case .goAway where stream == 0:
+            guard head.length >= 8, let last = frame.getInteger(at: Head.size, as: UInt32.self) else { break }
+            lastTaken = min(lastTaken ?? .max, last & 0x7FFF_FFFF)
+            return
+        case .ping, .goAway, nil: break
         }
         if head.endsStream { open.remove(head.stream) }
         continued = head.isContinued ? stream : nil

@@ -3,8 +3,7 @@ package import NIOCore
 
 #if os(Linux)
     internal import FoundationEssentials
-    internal import MartletPlatformLinux
-    internal import MartletTLS
+    internal import MartletTLSCore
 #else
     internal import Base
     internal import NIOSSL
@@ -21,9 +20,26 @@ extension EtcdClient.TLS {
         guard (certificateFile == nil) == (keyFile == nil) else {
             throw ClientError(.configuration, "a client's certificate and its key go together")
         }
+        guard trustedAuthorities == nil || trustedAuthoritiesFile == nil, identity == nil || keyFile == nil else {
+            throw ClientError(.configuration, "a certificate is given both as a file and in memory")
+        }
         do { return try load(protocols, logger) } catch {
-            let files = [trustedAuthoritiesFile, certificateFile, keyFile].compactMap(\.self)
+            let files = [paths.authorities, paths.certificate, keyFile].compactMap(\.self)
             throw ClientError(.configuration, "cannot use \(files) for TLS: \(error)")
+        }
+    }
+
+    /// What is in memory has the name of its property.
+    private var paths: (authorities: String?, certificate: String?, key: String?) {
+        let own: String? = identity.map { _ in "TLS.identity" }
+        let authorities: String? = trustedAuthorities.map { _ in "TLS.trustedAuthorities" }
+        return (authorities ?? trustedAuthoritiesFile, own ?? certificateFile, own ?? keyFile)
+    }
+
+    /// Nil for a file.
+    private func text(at path: String) -> [UInt8]? {
+        (path == paths.authorities ? trustedAuthorities : path == paths.key ? identity : nil).map {
+            Array($0.text().utf8)
         }
     }
 
@@ -35,11 +51,12 @@ extension EtcdClient.TLS {
                 throw ClientError(.configuration, "a path is empty")
             }
             var settings = TLSSettings()
-            (settings.certificateFile, settings.keyFile) = (certificateFile ?? "", keyFile ?? "")
-            settings.trustedCAFile = trustedAuthoritiesFile ?? ""
+            (settings.certificateFile, settings.keyFile) = (paths.certificate ?? "", paths.key ?? "")
+            settings.trustedCAFile = paths.authorities ?? ""
             settings.trustsAllServers = unsafeSkipsVerification
-            let system = SystemAuthorities(disk: LinuxDisk(), environment: ProcessInfo.processInfo.environment)
-            let tls = try ClientTLS(settings, offering: protocols, disk: LinuxDisk(), system: system, logger: logger)
+            let system = SystemAuthorities(files: .system, environment: ProcessInfo.processInfo.environment)
+            let files = TLSFileSource(inMemory: { text(at: $0) })
+            let tls = try ClientTLS(settings, offering: protocols, files: files, system: system, logger: logger)
             return { try tls.install(on: $0, host: $1) }
         }
     #else
@@ -76,13 +93,15 @@ extension EtcdClient.TLS {
                 .ecdsaSecp256R1Sha256, .ecdsaSecp384R1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha256,
                 .rsaPssRsaeSha384, .rsaPssRsaeSha512, .rsaPkcs1Sha256, .rsaPkcs1Sha384, .rsaPkcs1Sha512,
             ]
-            if let path = trustedAuthoritiesFile {
-                tls.trustRoots = .certificates(try NIOSSLCertificate.fromPEMFile(path))
+            func certificates(_ path: String) throws -> [NIOSSLCertificate] {
+                try text(at: path).map(NIOSSLCertificate.fromPEMBytes) ?? NIOSSLCertificate.fromPEMFile(path)
             }
-            if let path = certificateFile {
-                tls.certificateChain = try NIOSSLCertificate.fromPEMFile(path).map { .certificate($0) }
+            if let path = paths.authorities { tls.trustRoots = .certificates(try certificates(path)) }
+            if let path = paths.certificate { tls.certificateChain = try certificates(path).map { .certificate($0) } }
+            if let path = paths.key {
+                let key = try text(at: path).map { try NIOSSLPrivateKey(bytes: $0, format: .pem) }
+                tls.privateKey = .privateKey(try key ?? NIOSSLPrivateKey(file: path, format: .pem))
             }
-            if let path = keyFile { tls.privateKey = .privateKey(try NIOSSLPrivateKey(file: path, format: .pem)) }
             if unsafeSkipsVerification { tls.certificateVerification = .none }
             return try NIOSSLContext(configuration: tls)
         }

@@ -2,7 +2,7 @@ internal import NIOCore
 internal import NIOHTTP2
 internal import NIOSSL
 
-/// Ends a connection that has gone silent, or has never spoken. It stands between TLS and HTTP/2.
+/// Ends a connection that has gone silent, has never spoken, or has drained. It stands between TLS and HTTP/2.
 ///
 /// grpc-swift's own keepalive stops for good when the last call ends, unless it may ping without calls, for which etcd
 /// ends the connection.
@@ -12,7 +12,7 @@ final class Keepalive: ChannelDuplexHandler {
     typealias OutboundIn = IOData
     typealias OutboundOut = IOData
 
-    enum Event { case established, receiving, goingAway, closed }
+    enum Event { case established, receiving, draining, closed((any Error)?) }
 
     struct Silence: Error, CustomStringConvertible {
         var description: String { "the member does not answer on its connection" }
@@ -34,8 +34,13 @@ final class Keepalive: ChannelDuplexHandler {
     private var waitingAnswerBytes: Int = 0
     private var needsFlush: Bool = false
     private var hasConnected: Bool = false
+    private var isClosed: Bool = false
+    private var firstError: (any Error)?
+    private var context: ChannelHandlerContext?
+    private var streams: [ObjectIdentifier: CallStream] = [:]
+    /// It takes no new calls, and closes after the last one.
+    private(set) var isDraining: Bool = false
 
-    /// - Parameter report: gets no event before the server's first frame.
     init(_ configuration: EtcdClient.Configuration, report: @escaping (Event) -> Void) {
         interval = configuration.keepaliveInterval.map { TimeAmount($0.bounded) }
         timeout = TimeAmount(configuration.keepaliveTimeout.bounded)
@@ -43,12 +48,15 @@ final class Keepalive: ChannelDuplexHandler {
         self.report = report
     }
 
-    func handlerAdded(context: ChannelHandlerContext) { arm(.now() + connectTimeout, context) }
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        arm(.now() + connectTimeout, context)
+    }
 
     func handlerRemoved(context: ChannelHandlerContext) {
         timer?.cancel()
-        needsFlush = false
-        if filter.hasReceivedFrame { report(.closed) }
+        (needsFlush, self.context) = (false, nil)
+        report(.closed(firstError))
         // grpc-swift's handler and its idle timer retain each other until `channelInactive`. NIO sends that event only
         // after a connect has succeeded, so each refused connection would leak.
         if !hasConnected {
@@ -61,8 +69,19 @@ final class Keepalive: ChannelDuplexHandler {
         context.fireChannelActive()
     }
 
+    func channelInactive(context: ChannelHandlerContext) {
+        (isClosed, isDraining) = (true, true)
+        report(.draining)
+        context.fireChannelInactive()
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        firstError = firstError ?? error
+        context.fireErrorCaught(error)
+    }
+
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let (isFirst, wasGoingAway) = (!filter.hasReceivedFrame, filter.hasReceivedGoAway)
+        let (isFirst, lastTaken) = (!filter.hasReceivedFrame, filter.lastTaken)
         var answers = ByteBuffer()
         let frames = filter.received(Self.unwrapInboundIn(data), answers: &answers)
         if filter.hasReceivedFrame {
@@ -73,7 +92,6 @@ final class Keepalive: ChannelDuplexHandler {
             }
             if isFirst { report(.established) }
             if filter.isInsideFrame { report(.receiving) }
-            if filter.hasReceivedGoAway, !wasGoingAway { report(.goingAway) }
         }
         waitingAnswerBytes = context.channel.isWritable ? 0 : waitingAnswerBytes + answers.readableBytes
         if answers.readableBytes > 0, waitingAnswerBytes <= Self.maxWaitingAnswerBytes {
@@ -81,6 +99,7 @@ final class Keepalive: ChannelDuplexHandler {
             flush(context: context)
         }
         if frames.readableBytes > 0 { context.fireChannelRead(Self.wrapInboundOut(frames)) }
+        if filter.lastTaken != lastTaken { drain() }
     }
 
     func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
@@ -118,19 +137,43 @@ final class Keepalive: ChannelDuplexHandler {
     }
 
     private func check(_ context: ChannelHandlerContext) {
-        if awaitsAnswer { return abort(context) }
+        if awaitsAnswer { return abort() }
         guard let interval, filter.hasCalls, lastRead + interval <= .now() else { return awaitSilence(context) }
         awaitsAnswer = true
         arm(.now() + timeout, context)
         context.writeAndFlush(Self.wrapOutboundOut(.byteBuffer(FrameFilter.ping())), promise: nil)
     }
 
-    private func abort(_ context: ChannelHandlerContext) {
+    func abort() {
+        guard let context else { return }
         // TLS would wait for the other side to confirm the end.
         let socket = try? context.pipeline.syncOperations.context(handlerType: NIOSSLClientHandler.self)
-        context.fireErrorCaught(Silence())
+        firstError = firstError ?? Silence()
         (socket ?? context).close(promise: nil)
     }
+
+    // MARK: Calls
+
+    func add(_ stream: CallStream) { streams[ObjectIdentifier(stream)] = stream }
+
+    func remove(_ stream: CallStream) {
+        streams[ObjectIdentifier(stream)] = nil
+        closeIfDrained()
+    }
+
+    /// False for a stream above that of a GOAWAY, and for one whose first frame has not left before the end.
+    func mayHaveTaken(_ stream: UInt32) -> Bool {
+        stream <= filter.lastTaken ?? .max && (stream <= filter.lastOpened || !isClosed)
+    }
+
+    func drain() {
+        isDraining = true
+        report(.draining)
+        for stream in streams.values { stream.refuseIfUntaken() }
+        closeIfDrained()
+    }
+
+    private func closeIfDrained() { if isDraining, !isClosed, streams.isEmpty { context?.channel.close(promise: nil) } }
 }
 
 extension EtcdClient.Configuration {

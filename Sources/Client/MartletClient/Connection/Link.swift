@@ -1,122 +1,125 @@
-internal import Base
 internal import GRPCCore
 internal import GRPCNIOTransportHTTP2Posix
 internal import NIOCore
 internal import Synchronization
 
-#if os(Linux)
-    internal import MartletConnections
-#endif
-
-/// A gRPC client for one address, which decides on TLS and on the name that the certificate must have. It connects
-/// again by itself, and may for a moment have two connections.
+/// One connection to one literal address. grpc-swift only makes calls on it: its own channel would connect again
+/// without a new lookup, to an address that may be another cluster's by then.
 final class Link: Sendable {
-    typealias Transport = HTTP2ClientTransport.Posix
+    typealias Transport = HTTP2ClientTransport.WrappedChannel
 
-    private final class Record: Sendable {
-        struct State {
-            /// Those on which a server has answered.
-            var connections: Int = 0
-            var connected: ContinuousClock.Instant = .now
-            var goAways: Int = 0
-            /// When a read last ended inside a frame.
-            var receiving: ContinuousClock.Instant?
-            var isRetired: Bool = false
-        }
-
-        let state: Mutex<State> = Mutex(State())
+    struct Client: Sendable {
+        let transport: Transport
+        let grpc: GRPCClient<Transport>
     }
 
-    let transport: Transport
-    let grpc: GRPCClient<Transport>
-    let made: ContinuousClock.Instant = .now
-    private let executor: LoopExecutor
-    private let record: Record = Record()
-
-    init(
-        to url: ServerURL, _ configuration: EtcdClient.Configuration, _ handshake: Handshake?,
-        on executor: LoopExecutor,
-        disconnected: @escaping @Sendable () -> Void
-    ) throws {
-        var settings = Transport.Config.defaults
-        // A member that restarts is back within seconds.
-        settings.backoff = .init(initial: .milliseconds(100), max: .seconds(2), multiplier: 1.6, jitter: 0.2)
-        settings.connection.keepalive = nil
-        // Its timer would delay each lone call.
-        settings.connection.flushCoalescing = nil
-        settings.http2.authority = configuration.tls?.serverName
-        settings.http2.maxFrameSize = FrameFilter.maxFrameBytes
-        // A socket is named as `host:port`.
-        let socket = url.host.split(separator: "/").last?.prefix { $0 != ":" }
-        let host = configuration.tls?.serverName ?? (url.isUnixSocket ? String(socket ?? "") : url.host)
-        var (target, resolvers): (any ResolvableTarget, NameResolverRegistry) = (Self.target(url), .defaults)
-        #if os(Linux)
-            let proxy: ForwardProxy? = try ForwardProxy.ofProcess.flatMap {
-                try !url.isUnixSocket && $0.carries(.grpc, to: url.host, port: url.port) ? $0 : nil
-            }
-            if proxy != nil || target is ResolvableTargets.DNS {
-                target = HostTarget(
-                    host: proxy?.host ?? url.host, port: proxy?.port ?? url.port, authority: url.address)
-                resolvers.registerFactory(HostTarget.Factory())
-            }
-        #endif
-        settings.channelDebuggingCallbacks.onCreateTCPConnection = { [record] channel in
-            channel.eventLoop.submit {
-                let keepalive = Keepalive(configuration) { event in
-                    let isLost = record.state.withLock { state in
-                        switch event {
-                        case .established: (state.connections, state.connected) = (state.connections + 1, .now)
-                        case .receiving: state.receiving = .now
-                        case .goingAway: state.goAways += 1
-                        case .closed: state.connections -= 1
-                        }
-                        return event == .closed && !state.isRetired
-                    }
-                    if isLost { disconnected() }
-                }
-                try channel.pipeline.syncOperations.addHandler(keepalive, position: .first)
-                try handshake?(channel, host)
-                #if os(Linux)
-                    try proxy?.tunnel(channel, to: url.host, port: url.port)
-                #endif
-            }
-        }
-        transport = try Transport(
-            target: target, transportSecurity: handshake == nil ? .plaintext : .customSecure,
-            config: settings, resolverRegistry: resolvers,
-            eventLoopGroup: executor.loop)
-        self.executor = executor
-        grpc = GRPCClient(transport: transport)
+    private struct State {
+        var channel: (any Channel)?
+        /// The other side has accepted the TCP connection.
+        var isAccepted: Bool = false
+        /// When the server's first frame came; nil before, and once the link takes no new calls.
+        var connected: ContinuousClock.Instant?
+        /// When a read last ended inside a frame.
+        var receiving: ContinuousClock.Instant?
+        var isRetired: Bool = false
     }
 
-    private static func target(_ url: ServerURL) -> any ResolvableTarget {
-        if url.isUnixSocket {
-            .unixDomainSocket(path: url.host, authority: url.host.split(separator: "/").last.map(String.init))
-        } else if !IPAddress.isValid(url.host) {
-            .dns(host: url.host, port: url.port)
-        } else if url.host.contains(":") {
-            .ipv6(address: url.host, port: url.port)
-        } else {
-            .ipv4(address: url.host, port: url.port)
-        }
+    private static let unanswered: RPCError = RPCError(
+        code: .unavailable,
+        message: "the server has closed the connection before completing the HTTP/2 connection preface")
+
+    let address: String
+    private let route: Route
+    private let disconnected: @Sendable () -> Void
+    private let state: Mutex<State> = Mutex(State())
+
+    /// - Parameter disconnected: called when a connection that had worked is lost.
+    init(to address: String, _ route: Route, disconnected: @escaping @Sendable () -> Void) {
+        (self.address, self.route, self.disconnected) = (address, route, disconnected)
     }
 
-    /// Nil while it has no connection.
-    var connectedSince: ContinuousClock.Instant? { record.state.withLock { $0.connections > 0 ? $0.connected : nil } }
+    var isAccepted: Bool { state.withLock { $0.isAccepted } }
 
-    /// How often a server has sent new calls to another connection.
-    var goAways: Int { record.state.withLock { $0.goAways } }
+    /// Nil unless it takes new calls.
+    var connectedSince: ContinuousClock.Instant? { state.withLock { $0.isRetired ? nil : $0.connected } }
 
     /// Whether responses have lately arrived in pieces, as large ones do.
     func isReceiving(within time: Duration) -> Bool {
-        record.state.withLock { $0.receiving }.map { .now - $0 < time } ?? false
+        state.withLock { $0.receiving }.map { .now - $0 < time } ?? false
     }
 
-    /// Until it is retired. NIO opens a socket on the thread that asks for it, which is to be the event loop's.
-    func run() async { await withTaskExecutorPreference(executor.urgent) { try? await grpc.runConnections() } }
+    /// Returns when the connection has ended.
+    /// - Parameter report: called once, when the server has answered or the attempt has failed.
+    func run(report: @escaping @Sendable (Result<Client, any Error>) -> Void) async {
+        let answered: EventLoopPromise<Void> = route.executor.loop.makePromise()
+        do {
+            let transport = try await Transport.wrapping(config: settings) { configure in
+                try await route.connect(to: address) { channel in
+                    channel.eventLoop.makeCompletedFuture { try self.prepare(channel, answered) }
+                        .flatMap { configure(channel) }
+                }
+            }
+            state.withLock { $0.isAccepted = true }
+            let client = Client(transport: transport, grpc: GRPCClient(transport: transport))
+            answered.futureResult.whenComplete { report($0.map { client }) }
+            try? await client.grpc.runConnections()
+        } catch {
+            answered.fail(error)
+            report(.failure(error))
+        }
+    }
 
-    func retire() {
-        record.state.withLock { $0.isRetired = true }
-        grpc.beginGracefulShutdown()
+    /// Open calls finish. grpc-swift's own graceful shutdown would forget the calls that wait for its first frame.
+    func retire() { end { $0.drain() } }
+
+    func abort() { end { $0.abort() } }
+
+    private func end(_ how: @escaping @Sendable (Keepalive) -> Void) {
+        let channel: (any Channel)? = state.withLock { state in
+            state.isRetired = true
+            return state.channel
+        }
+        guard let channel else { return }
+        channel.eventLoop.execute { (try? channel.pipeline.syncOperations.handler(type: Keepalive.self)).map(how) }
+    }
+
+    private var settings: Transport.Config {
+        .defaults { settings in
+            settings.connection.keepalive = nil
+            // Its timer would delay each lone call.
+            settings.connection.flushCoalescing = nil
+            settings.http2.authority = route.authority
+            settings.http2.maxFrameSize = FrameFilter.maxFrameBytes
+            settings.channelDebuggingCallbacks.onCreateHTTP2Stream = { [isSecure = route.isSecure] stream in
+                stream.eventLoop.makeCompletedFuture { try CallStream.install(on: stream, isSecure: isSecure) }
+            }
+        }
+    }
+
+    private func prepare(_ channel: any Channel, _ answered: EventLoopPromise<Void>) throws {
+        try state.withLock { state in
+            if state.isRetired { throw CancellationError() }
+            state.channel = channel
+        }
+        var hasWorked: Bool = false
+        let keepalive = Keepalive(route.configuration) { [self] event in
+            switch event {
+            case .established:
+                hasWorked = true
+                state.withLock { $0.connected = .now }
+                answered.succeed()
+            case .receiving: state.withLock { $0.receiving = .now }
+            case .draining: state.withLock { $0.connected = nil }
+            case .closed(let error):
+                let isRetired: Bool = state.withLock { state in
+                    (state.channel, state.connected) = (nil, nil)
+                    return state.isRetired
+                }
+                if hasWorked, !isRetired { disconnected() }
+                answered.fail(error ?? Self.unanswered)
+            }
+        }
+        try channel.pipeline.syncOperations.addHandler(keepalive)
+        try route.wrap(channel)
     }
 }

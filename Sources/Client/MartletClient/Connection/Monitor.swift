@@ -3,6 +3,8 @@ internal import Synchronization
 /// What `Monitor` asks of an endpoint, and tells it.
 package protocol MonitoredEndpoint: AnyObject, Sendable {
     var isSuspect: Bool { get }
+    /// For how long all dials have failed.
+    var timeUnreachable: Duration { get }
     func isReceiving(within time: Duration) -> Bool
     func hasFailed(callBegunAt start: ContinuousClock.Instant, isSilent: Bool)
 }
@@ -78,7 +80,11 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     private static var longestPatience: Duration { .milliseconds(500) }
     /// A stream that has to move interrupts all its watches.
     private static var patienceOfIdleStreams: Duration { .seconds(2) }
-    private static var probeInterval: Duration { .seconds(1) }
+
+    /// For a suspect endpoint. It grows, because each probe of a member that was retired costs a lookup.
+    private static func probeInterval(of endpoint: Endpoint) -> Duration {
+        min(max(.seconds(1), endpoint.timeUnreachable / 10), .seconds(30))
+    }
 
     private let clock: any ClientClock
     private let endpoints: @Sendable () -> [Endpoint]
@@ -180,7 +186,7 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         let all: [Endpoint] = endpoints()
         state.probes = state.probes.filter { id, _ in all.contains { ObjectIdentifier($0) == id } }
         for endpoint in all where all.count > 1 {
-            if endpoint.isSuspect { probe(endpoint, after: Self.probeInterval, &state, &review) }
+            if endpoint.isSuspect { probe(endpoint, after: Self.probeInterval(of: endpoint), &state, &review) }
             examine(endpoint, beside: all.filter { $0 !== endpoint }, &state, &review)
         }
         if state.calls.values.contains(where: { $0.since != nil }) { return Self.tick }

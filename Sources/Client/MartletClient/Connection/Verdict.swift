@@ -31,6 +31,8 @@ struct Verdict {
     private static let unserved: [String] = [
         "etcdserver: no leader", "rpc not supported for learner", "too many requests", "raft proposal dropped",
         "etcdserver: not capable", "there is no connection available",
+        // grpc-swift's text for REFUSED_STREAM.
+        "RST_STREAM frame (0x7",
     ]
     /// etcd's proxy passes these on without their status.
     private static let passing: [String] = [
@@ -94,7 +96,7 @@ extension RPCError {
         switch error {
         case let status as RPCError: self = status
         case is Monitor<Endpoint>.Move: self.init(code: .unavailable, message: Verdict.overtaken)
-        // The endpoint is that of a member which has left the cluster.
+        // The link has ended.
         case let error as RuntimeError: self.init(code: .unavailable, message: error.message)
         default: return nil
         }

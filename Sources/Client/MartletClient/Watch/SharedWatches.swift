@@ -163,7 +163,6 @@ final class SharedWatches: Sendable {
     private func check(_ stream: StreamID, of opening: Attempt, reading key: ByteString) async throws {
         let (settings, endpoint) = (connections.configuration, opening.endpoint)
         guard let interval = settings.keepaliveInterval?.bounded else { return try await Latch().wait() }
-        let goAways = opening.link.goAways
         var due = ContinuousClock.now
         while true {
             try await Task.sleep(until: due + interval)
@@ -182,7 +181,7 @@ final class SharedWatches: Sendable {
             // A stream to a proxy outlasts a restore.
             if point.contradicts(reached) { throw ClientError(.unavailable, "\(endpoint.name) has another history") }
             // Behind a balancer the answer was then perhaps another member's.
-            guard endpoint.link === opening.link, opening.link.goAways == goAways else {
+            guard opening.dial.link?.connectedSince != nil else {
                 throw ClientError(.unavailable, "\(endpoint.name): the connection has been replaced")
             }
             guard !change({ $0.table.isStuck(stream) }) else {

@@ -65,7 +65,9 @@ final class DrillBackups: Sendable {
         settings.tls = .init(
             trustedAuthoritiesFile: drill.security.authority, certificateFile: drill.security.client.certificate,
             keyFile: drill.security.client.key)
-        (settings.eventLoops, settings.timeout) = (try await NetworkLoops.loop(in: drill.faulty.network), .seconds(2))
+        (settings.eventLoopGroup, settings.timeout) = (
+            try await NetworkLoops.loop(in: drill.faulty.network), .seconds(2)
+        )
         client = try EtcdClient(settings, logger: Logger(label: "drill") { _ in SwiftLogNoOpLogHandler() })
     }
 

@@ -55,7 +55,7 @@ final class DrillClients: Sendable {
             if fronts?.proxies.contains(endpoints[0]) == true {
                 (settings.tls, settings.credentials) = (nil, .password(user: "root", password: "root"))
             }
-            settings.eventLoops = loop
+            settings.eventLoopGroup = loop
             return try EtcdClient(settings, logger: Logger(label: "drill") { _ in SwiftLogNoOpLogHandler() })
         }
         (self.row, self.fronts) = (row, fronts)

@@ -51,7 +51,7 @@ import Testing
         try await run.withCluster { faulty, disk, directory in
             var settings = EtcdClient.Configuration(
                 endpoints: faulty.cluster.members[1...].compactMap(\.server?.endpoint))
-            settings.eventLoops = try await NetworkLoops.loop(in: faulty.network)
+            settings.eventLoopGroup = try await NetworkLoops.loop(in: faulty.network)
             let writer = try EtcdClient(settings, logger: Logger(label: "states") { _ in SwiftLogNoOpLogHandler() })
             try await withThrowingTaskGroup(of: Void.self) { group in
                 group.addTask { await writer.run() }

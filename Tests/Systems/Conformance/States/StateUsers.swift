@@ -42,7 +42,7 @@ final class StateUsers: Sendable {
         let loop: any EventLoop = try await NetworkLoops.loop(in: faulty.network)
         func client(_ endpoints: [String]) throws -> EtcdClient {
             var settings: EtcdClient.Configuration = EtcdClient.Configuration(endpoints: endpoints)
-            settings.eventLoops = loop
+            settings.eventLoopGroup = loop
             if run.hasUsers { settings.credentials = .password(user: "root", password: StateRun.password) }
             return try EtcdClient(settings, logger: Logger(label: "states") { _ in SwiftLogNoOpLogHandler() })
         }

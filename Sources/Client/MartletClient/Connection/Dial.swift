@@ -1,0 +1,121 @@
+internal import GRPCCore
+internal import NIOCore
+internal import Synchronization
+
+/// One lookup of an endpoint's name, the race of its addresses (RFC 8305), and the link that has answered first.
+final class Dial: Sendable {
+    enum Outcome {
+        case linked(Link, Link.Client)
+        case failed(RPCError, at: ContinuousClock.Instant)
+    }
+
+    private enum Event {
+        case found(Result<[String], any Error>)
+        case ended(Link, Result<Link.Client, any Error>)
+        case due
+    }
+
+    /// The head start of each address, which is Go's.
+    private static let stagger: TimeAmount = .milliseconds(300)
+    /// While no address answers. The address of a pod that is gone loses packets, and its record changes later.
+    private static let lookupInterval: TimeAmount = .seconds(1)
+
+    let route: Route
+    private let disconnected: @Sendable () -> Void
+    private let decision: Mutex<Outcome?> = Mutex(nil)
+    private let decided: Latch = Latch()
+    private let events: AsyncStream<Event>
+    private let sink: AsyncStream<Event>.Continuation
+
+    init(_ route: Route, disconnected: @escaping @Sendable () -> Void) {
+        (self.route, self.disconnected) = (route, disconnected)
+        (events, sink) = AsyncStream<Event>.makeStream()
+    }
+
+    /// Nil while it is in progress.
+    var outcome: Outcome? { decision.withLock { $0 } }
+
+    var link: Link? { if case .linked(let link, _) = outcome { link } else { nil } }
+
+    /// Waits for the outcome.
+    func client() async throws -> Link.Client {
+        while true {
+            switch outcome {
+            case .linked(_, let client): return client
+            case .failed(let error, _): throw error
+            case nil: try await decided.wait()
+            }
+        }
+    }
+
+    /// Returns when its link has ended. NIO opens a socket on the thread that asks for it, so run it on the event loop.
+    func run() async { await withDiscardingTaskGroup { await race(in: &$0) } }
+
+    /// Open calls finish, and those that wait for a connection fail.
+    func retire() {
+        fail(RPCError(code: .unavailable, message: "the endpoint is no longer in use"))
+        link?.retire()
+    }
+
+    private func race(in group: inout DiscardingTaskGroup) async {
+        let lastLookup: ContinuousClock.Instant = .now + route.configuration.connectTimeout
+        var (open, untried): ([Link], ArraySlice<String>) = ([], [])
+        var failure: (error: any Error, isOfServer: Bool)?
+        var timer: Scheduled<Void>?
+        defer {
+            timer?.cancel()
+            for loser in open where loser !== link { loser.abort() }
+        }
+        if outcome == nil { route.lookUp { [sink] in sink.yield(.found($0)) } }
+        for await event in events where outcome == nil {
+            switch event {
+            case .found(.success(let addresses)):
+                // An address that the name has left may go to another cluster before its next SYN.
+                let stale: [Link] = open.filter { !$0.isAccepted && !addresses.contains($0.address) }
+                for link in stale { link.abort() }
+                open.removeAll { link in stale.contains { $0 === link } }
+                untried =
+                    Self.alternating(addresses).filter { address in !open.contains { $0.address == address } }[...]
+            case .found(.failure(let error)): failure = failure ?? (error, false)
+            case .ended(let link, let result):
+                guard open.contains(where: { $0 === link }) else { continue }
+                switch result {
+                case .success(let client): return decide(.linked(link, client))
+                // A server's refusal of a certificate says more than the failure of the name's other address.
+                case .failure(let error): if failure?.isOfServer != true { failure = (error, link.isAccepted) }
+                }
+                open.removeAll { $0 === link }
+            case .due where untried.isEmpty:
+                if ContinuousClock.now < lastLookup { route.lookUp { [sink] in sink.yield(.found($0)) } }
+                continue
+            case .due: break
+            }
+            if let address = untried.popFirst() {
+                let link = Link(to: address, route, disconnected: disconnected)
+                open.append(link)
+                group.addTask { [sink] in await link.run { sink.yield(.ended(link, $0)) } }
+            }
+            if open.isEmpty { break }
+            timer?.cancel()
+            timer = route.executor.loop.scheduleTask(in: untried.isEmpty ? Self.lookupInterval : Self.stagger) {
+                [sink] in sink.yield(.due)
+            }
+        }
+        fail(RPCError(code: .unavailable, message: "no address to connect to", cause: failure?.error))
+    }
+
+    /// Between IPv4 and IPv6, beginning with the family of the first.
+    private static func alternating(_ all: [String]) -> [String] {
+        let (ipv6, ipv4): ([String], [String]) = (all.filter { $0.contains(":") }, all.filter { !$0.contains(":") })
+        let families: [[String]] = all.first == ipv6.first ? [ipv6, ipv4] : [ipv4, ipv6]
+        return all.indices.flatMap { place in families.compactMap { $0.dropFirst(place).first } }
+    }
+
+    private func fail(_ error: RPCError) { decide(.failed(error, at: .now)) }
+
+    private func decide(_ outcome: Outcome) {
+        decision.withLock { $0 = $0 ?? outcome }
+        decided.open()
+        sink.finish()
+    }
+}

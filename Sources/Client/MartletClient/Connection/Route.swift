@@ -1,0 +1,100 @@
+internal import Base
+internal import GRPCCore
+internal import GRPCNIOTransportHTTP2Posix
+internal import Logging
+internal import NIOCore
+internal import NIOPosix
+
+#if os(Linux)
+    internal import MartletDialing
+    internal import MartletPOSIX
+#endif
+
+/// What all connections to one endpoint have in common. The certificate's check, SNI and `:authority` take the
+/// endpoint's name, whichever address is dialled.
+struct Route: Sendable {
+    let configuration: EtcdClient.Configuration
+    let executor: LoopExecutor
+    private let url: ServerURL
+    private let handshake: Handshake?
+    #if os(Linux)
+        private let proxy: ForwardProxy?
+    #endif
+
+    init(to url: ServerURL, isSecure: Bool, _ configuration: EtcdClient.Configuration, logger: Logger) throws {
+        let loop: any EventLoop = (configuration.eventLoopGroup ?? MultiThreadedEventLoopGroup.singleton).next()
+        guard ClientBootstrap(validatingGroup: loop) != nil else {
+            throw ClientError(.configuration, "the event loops must be those of a MultiThreadedEventLoopGroup")
+        }
+        (self.url, self.configuration, executor) = (url, configuration, LoopExecutor.of(loop))
+        let tls = configuration.tls ?? EtcdClient.TLS()
+        handshake = isSecure ? try tls.handshake(offering: ["h2"], logger: logger) : nil
+        #if os(Linux)
+            let isDirect: Bool = url.isUnixSocket || configuration.resolver != nil
+            proxy = try ForwardProxy.ofProcess.flatMap {
+                try !isDirect && $0.carries(.grpc, to: url.host, port: url.port) ? $0 : nil
+            }
+        #endif
+    }
+
+    var isSecure: Bool { handshake != nil }
+
+    /// The member, or the forward proxy before it.
+    private var target: (host: String, port: Int) {
+        #if os(Linux)
+            if let proxy { return (proxy.host, proxy.port) }
+        #endif
+        return (url.host, url.port)
+    }
+
+    /// The file name of a Unix socket, which has the form `host:port`.
+    private var socketName: String? { url.isUnixSocket ? String(url.host.split(separator: "/").last ?? "") : nil }
+
+    /// Percent-encoded (RFC 3986 section 3.2).
+    var authority: String {
+        let plain = "-._~!$&'()*+,;=:@[]0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz".utf8
+        return (configuration.tls?.serverName ?? socketName ?? url.address).utf8.map {
+            plain.contains($0) ? String(Unicode.Scalar($0)) : "%" + Hexadecimal.text([$0]).uppercased()
+        }.joined()
+    }
+
+    /// - Parameter reply: gets the addresses to dial, once and on any thread.
+    func lookUp(_ reply: @escaping @Sendable (Result<[String], any Error>) -> Void) {
+        let host: String = target.host
+        if url.isUnixSocket || IPAddress.isValid(host) { return reply(.success([host])) }
+        if let resolver = configuration.resolver { return reply(Result { try resolver(host) }) }
+        #if os(Linux)
+            // grpc-swift's resolver has one queue for the process, where a name without an answer blocks all others.
+            NameService.system.addresses.ask(host) { reply($0.mapError { $0 }) }
+        #else
+            Task {
+                do {
+                    let names = NameResolvers.DNS().resolver(for: .init(host: host, port: nil)).names
+                    let found = try await names.first { _ in true }?.endpoints.flatMap(\.addresses) ?? []
+                    reply(.success(found.compactMap { $0.ipv4?.host ?? $0.ipv6?.host }))
+                } catch {
+                    reply(.failure(error))
+                }
+            }
+        #endif
+    }
+
+    /// - Parameter address: one that ``lookUp(_:)`` has found.
+    func connect<Output: Sendable>(
+        to address: String, _ prepare: @escaping @Sendable (any Channel) -> EventLoopFuture<Output>
+    ) async throws -> Output {
+        let remote: NIOCore.SocketAddress =
+            url.isUnixSocket
+            ? try .init(unixDomainSocketPath: address) : try .init(ipAddress: address, port: target.port)
+        return try await ClientBootstrap(group: executor.loop).connect(to: remote, channelInitializer: prepare)
+    }
+
+    /// Puts TLS and the proxy's tunnel before the handlers that a channel has.
+    func wrap(_ channel: any Channel) throws {
+        let host = configuration.tls?.serverName ?? socketName.map { String($0.prefix { $0 != ":" }) } ?? url.host
+        try handshake?(channel, host)
+        #if os(Linux)
+            try proxy?.tunnel(channel, to: url.host, port: url.port)
+        #endif
+    }
+}

@@ -1,4 +1,5 @@
 internal import AsyncAlgorithms
+internal import ServiceLifecycle
 
 /// Values that a client fetches as they are asked for. Each iteration makes its own calls, and ends them when it ends.
 ///
@@ -69,6 +70,18 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
                 return nil
             }
         }
+    }
+
+    /// The same values, which end when the `ServiceGroup` of the task that reads them shuts down.
+    public func untilGracefulShutdown() -> Responses<Element> {
+        Responses(pulling: {
+            var values = cancelOnGracefulShutdown().makeAsyncIterator()
+            return {
+                if let value = try await values.next() { return value }
+                try Task.checkCancellation()
+                return nil
+            }
+        })
     }
 
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(step: begin()) }

@@ -8,14 +8,20 @@ public struct Ownership: Sendable, Hashable {
     /// cluster should refuse requests with a lower number than it has seen. Not so where several hold at once: readers,
     /// and those of a semaphore.
     public let fencingRevision: Int64
+    /// That of the client that holds it.
+    var namespace: ByteString?
 
     /// A value for tests of a program.
     public init(key: ByteString, lease: Lease, fencingRevision: Int64) {
         (self.key, self.lease, self.fencingRevision) = (key, lease, fencingRevision)
     }
 
-    /// Makes a ``Transaction`` fail if it is no longer held.
-    public var isHeld: Condition { .createRevision(of: key, .equal, fencingRevision) }
+    /// Makes a ``Transaction`` fail if it is no longer held, in whichever namespace that is committed.
+    public var isHeld: Condition {
+        var condition = Condition.createRevision(of: key, .equal, fencingRevision)
+        condition.namespace = namespace
+        return condition
+    }
 }
 
 extension EtcdClient {

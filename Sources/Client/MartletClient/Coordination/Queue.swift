@@ -49,7 +49,9 @@ extension EtcdClient {
             let entered = try await persisting { try await commit(entry, as: .idempotent) }
             let created = entered.entries.first?.first?.createRevision ?? entered.revision
             return try await Race().run {
-                try await body(Ownership(key: key, lease: lease, fencingRevision: created))
+                var own = Ownership(key: key, lease: lease, fencingRevision: created)
+                own.namespace = namespace
+                return try await body(own)
             } against: {
                 var revision = entered.revision
                 while true {

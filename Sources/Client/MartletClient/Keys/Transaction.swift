@@ -7,6 +7,8 @@ public struct Condition: Sendable, Hashable {
     public enum Relation: Sendable { case equal, notEqual, less, greater }
 
     fileprivate let key: ByteString
+    /// The namespace of the key, if it is not that of the client that commits.
+    var namespace: ByteString?
     /// Without its key.
     fileprivate var compare: Etcdserverpb_Compare = Etcdserverpb_Compare()
 
@@ -69,13 +71,14 @@ public struct Transaction: Sendable, Hashable {
         case get(KeyRange)
         /// Writes a key.
         case put(ByteString, ByteString, lease: LeaseID? = nil)
-        /// Deletes keys.
+        /// Deletes keys, and returns them unless the transaction is ``Transaction/withoutDeletedEntries()``.
         case delete(KeyRange)
     }
 
     fileprivate var conditions: [Condition] = []
     fileprivate var success: [Operation] = []
     fileprivate var failure: [Operation] = []
+    fileprivate var returnsDeleted: Bool = true
 
     /// An empty transaction.
     public init() {}
@@ -97,6 +100,9 @@ public struct Transaction: Sendable, Hashable {
 
     /// Adds a list of steps for that case.
     public func otherwise(_ operations: [Operation]) -> Transaction { changed { $0.failure += operations } }
+
+    /// Its deletes return no ``TransactionResult/entries``, so they need no permission to read and fetch no values.
+    public func withoutDeletedEntries() -> Transaction { changed { $0.returnsDeleted = false } }
 
     private func changed(_ change: (inout Transaction) -> Void) -> Transaction {
         var copy: Transaction = self
@@ -133,10 +139,11 @@ extension EtcdClient {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.compare = transaction.conditions.map { condition in
             var compare: Etcdserverpb_Compare = condition.compare
-            compare.key = (namespace + condition.key).data
+            compare.key = ((condition.namespace ?? namespace) + condition.key).data
             return compare
         }
-        (request.success, request.failure) = (transaction.success.map(step), transaction.failure.map(step))
+        request.success = transaction.success.map { step($0, returnsDeleted: transaction.returnsDeleted) }
+        request.failure = transaction.failure.map { step($0, returnsDeleted: transaction.returnsDeleted) }
         let response: Etcdserverpb_TxnResponse = try await call("KV/Txn", request, as: kind)
         return TransactionResult(
             succeeded: response.succeeded, revision: response.header.revision,
@@ -145,14 +152,14 @@ extension EtcdClient {
             })
     }
 
-    private func step(_ operation: Transaction.Operation) -> Etcdserverpb_RequestOp {
+    private func step(_ operation: Transaction.Operation, returnsDeleted: Bool) -> Etcdserverpb_RequestOp {
         .with { step in
             switch operation {
             case .get(let keys): step.requestRange = rangeRequest(keys)
             case .put(let key, let value, let lease): step.requestPut = putRequest(key, value, lease)
             case .delete(let keys):
                 step.requestDeleteRange = deleteRequest(keys)
-                step.requestDeleteRange.prevKv = true
+                step.requestDeleteRange.prevKv = returnsDeleted
             }
         }
     }

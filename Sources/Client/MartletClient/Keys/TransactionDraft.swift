@@ -53,7 +53,7 @@ public struct TransactionDraft: ~Copyable, Sendable {
         let steps = writes.sorted { $0.key < $1.key }.map { key, written -> Transaction.Operation in
             written.map { .put(key, $0.value, lease: $0.lease) } ?? .delete(.key(key))
         }
-        return Transaction().when(unchanged).then(steps)
+        return Transaction().when(unchanged).then(steps).withoutDeletedEntries()
     }
 }
 

@@ -278,7 +278,7 @@ nghttp2: testbuild $(NEW_NGHTTP2) ## The tests of HTTP/2 with a newer nghttp2 th
 DRILL_SECONDS ?= 1380
 .PHONY: drill
 drill: programs peers testbuild ## Release programs through faults that last (under 30 min, needs root); DRILL_SEED=N, DRILL_ONLY=PATTERN, DRILL_SURROUNDINGS=WORDS
-	@for tool in ip:iproute2 curl openssl strace; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
+	@for tool in ip:iproute2 curl nginx openssl strace; do command -v $${tool%:*} >/dev/null || .ci/deps $${tool#*:}; done
 	MARTLET_BINARY=$(CURDIR)/$(PROGRAMS)/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
 	    .build/debug/martletPackageTests.xctest --testing-library swift-testing --filter '^Conformance\.DrillTests/'
 

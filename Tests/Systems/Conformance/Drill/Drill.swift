@@ -37,6 +37,7 @@ struct Drill {
     /// - Returns: the figures of the run.
     static func run(_ row: DrillRow, seed: UInt64) async throws -> String {
         if row.isCompared { return try await compare(row) }
+        if let trouble = row.clientTrouble { return try await with(row) { try await $0.compareClients(trouble) } }
         if row.fault == .nameServers { return try await runWithSickNameServers(row) }
         return try await with(row) { drill in
             try await DrillHolders.with(drill.cluster, in: drill.faulty.network) {

@@ -33,6 +33,11 @@ final class DrillNetwork {
             // All addresses of the member's own namespace.
             members[member].arguments += ["--listen-peer-urls", "https://0.0.0.0:\(ports[member])"]
             advertise(member, in: &members[member])
+            guard row.clientTrouble != nil else { continue }
+            // These clients use the members' peer addresses.
+            members[member].arguments += ["--listen-client-urls", "https://0.0.0.0:\(members[member].clientPort)"]
+            let route = "route add \(Self.subnet(of: member)) via \(TestNetwork.host(member))"
+            try await ip([route], in: network.clientWrapper)
         }
     }
 
@@ -115,8 +120,23 @@ final class DrillNetwork {
     /// The command prefix that runs a program on a member's host. `ip netns exec` keeps its mounts private.
     func wrapper(_ member: Int) -> [String] {
         guard row.surroundings.hasNames else { return network.wrapper(member) }
+        return network.wrapper(member) + resolving(as: member)
+    }
+
+    /// The command prefix that runs a program on the clients' host, with the name servers.
+    var clientWrapper: [String] { network.clientWrapper + resolving(as: 0) }
+
+    /// For a client in this process, which cannot have a `resolv.conf` of its own.
+    var resolver: @Sendable (String) throws -> [String] {
+        { [zone] name in
+            try String(contentsOfFile: zone, encoding: .utf8).split(separator: "\n").map { $0.split(separator: " ") }
+                .filter { $0[1] == name }.map { String($0[0]) }
+        }
+    }
+
+    private func resolving(as member: Int) -> [String] {
         let mounts = #"for file in resolv.conf nsswitch.conf; do mount -n --bind "$0/$file" /etc/$file; done"#
-        return network.wrapper(member) + ["/bin/sh", "-ec", mounts + #"; exec "$@""#, "\(directory)/etc\(member)"]
+        return ["/bin/sh", "-ec", mounts + #"; exec "$@""#, "\(directory)/etc\(member)"]
     }
 
     private func startNameServers() async throws {

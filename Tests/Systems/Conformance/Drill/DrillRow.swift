@@ -39,6 +39,9 @@ struct DrillRow {
         case nextIfReady = "next restarted if ready"
     }
 
+    /// What happens to the endpoints in a row that compares Swift's client with Go's.
+    enum ClientTrouble: String, CaseIterable { case newAddresses = "new addresses", proxy }
+
     var part: Part
     var fault: Fault
     var outcome: Outcome
@@ -54,6 +57,7 @@ struct DrillRow {
     var hasFewPuts: Bool = false
 
     var nameService: DrillNameService = DrillNameService()
+    var clientTrouble: ClientTrouble?
     var surroundings: DrillSurroundings = DrillSurroundings()
 
     /// The row in the surroundings of a run, as far as it can have them.
@@ -61,6 +65,7 @@ struct DrillRow {
         var row = self
         row.surroundings = surroundings
         if fault == .nameServers { row.surroundings.hasNames = true }
+        if clientTrouble != nil { row.surroundings = DrillSurroundings(hasNames: true, hasNewAddresses: true) }
         // These rows demand a handover, and what follows it. Beside etcd a starved leader stays, and under an etcd
         // leader a sick disk has other outcomes: docs/operating/degraded-members.md.
         if part == .leader, [.starved, .hangingDisk, .fullDataDisk].contains(fault) {
@@ -82,6 +87,7 @@ struct DrillRow {
     var sweepsPauses: Bool { [.pausing, .pausingLinks].contains(fault) }
 
     var name: String {
+        if let clientTrouble { return "clients, \(clientTrouble.rawValue)" }
         guard fault != .nameServers else { return nameService.name }
         return (isCompared ? "compared, " : isEtcd ? "etcd's " : "") + "\(part.rawValue), \(fault.rawValue)"
             + (isHeavy ? ", heavy" : "") + (hasFewPuts ? ", few puts" : "") + (restart.map { ", \($0.rawValue)" } ?? "")
@@ -184,6 +190,11 @@ struct DrillRow {
     /// A holder needs 11 s to give up a lease of 10.
     static let ofNameServers: [DrillRow] = DrillNameService.sick.map {
         DrillRow(part: .follower, fault: .nameServers, outcome: .served, seconds: 12, nameService: $0)
+    }
+
+    /// Their name service is sound. They last for longer than a lease of 10 s.
+    static let ofClients: [DrillRow] = ClientTrouble.allCases.map {
+        DrillRow(part: .follower, fault: .nameServers, outcome: .served, seconds: 12, clientTrouble: $0)
     }
 
     static let all: [DrillRow] = [

@@ -26,7 +26,7 @@ import Testing
         let words = Self.environment["DRILL_SURROUNDINGS"] ?? ""
         let surroundings = try DrillSurroundings(seed: seed, overriddenBy: words)
         var random = SeededGenerator(seed: seed)
-        let known = [DrillRow.ofNameServers, DrillRow.all, DrillRow.compared, DrillRow.ofEtcd]
+        let known = [DrillRow.ofNameServers + DrillRow.ofClients, DrillRow.all, DrillRow.compared, DrillRow.ofEtcd]
         let tables = known.map { table in
             table.filter { $0.name.contains(pattern) }.shuffled(using: &random).map { $0.placed(in: surroundings) }
         }

@@ -5,7 +5,7 @@ import MartletServer
 
 // Three instances of a program, each with a member of its own, take turns as the leader.
 LoggingSystem.bootstrap { _ in SwiftLogNoOpLogHandler() }
-let directory: String = FileManager.default.temporaryDirectory.appending(path: "martlet-\(UUID())").path
+let directory = FileManager.default.temporaryDirectory.appending(path: "martlet-\(UUID())").path
 defer { try? FileManager.default.removeItem(atPath: directory) }
 
 struct Office: Codable {
@@ -15,10 +15,12 @@ struct Office: Codable {
 
 func lead(as name: String, with client: EtcdClient) async throws {
     try await client.withLeadership(of: "scheduler", as: ByteString(name)) { leadership in
-        let term: Int = (try await client.get("office", as: Office.self)?.term ?? 0) + 1
-        let office: ByteString = try ByteString(encoding: Office(term: term, holder: name))
-        let change: Transaction = Transaction().when(leadership.isHeld).then(.put("office", office))
-        if try await client.commit(change).succeeded { print("\(name) leads in term \(term)") }
+        let former = try await client.get("office", as: Office.self)
+        let office = Office(term: (former?.term ?? 0) + 1, holder: name)
+        let result = try await client.commit(
+            Transaction().when(leadership.isHeld).then(.put("office", ByteString(encoding: office)))
+        )
+        if result.succeeded { print("\(name) leads in term \(office.term)") }
     }
 }
 
@@ -39,9 +41,9 @@ var peers: [String: EmbeddedMember.Address] = [:]
 for name in ["a", "b", "c"] { peers[name] = try EmbeddedMember.Address(reserving: "http://127.0.0.1:0") }
 try await withThrowingTaskGroup { group in
     for name in peers.keys {
-        var configuration: EmbeddedMember.Configuration = .init(name: name, dataDirectory: "\(directory)/\(name)")
+        var configuration = EmbeddedMember.Configuration(name: name, dataDirectory: "\(directory)/\(name)")
         configuration.cluster = .founding(peers)
-        let member: EmbeddedMember = EmbeddedMember(configuration)
+        let member = EmbeddedMember(configuration)
         group.addTask { try await member.run() }
         group.addTask { try await runInstance(name, on: member) }
     }

@@ -1,7 +1,7 @@
 internal import Base
 public import MartletEtcdProto
 
-/// A user as stored in bucket `authUsers`: `authpb.User`. Format: docs/formats/backend.md, "Users and roles".
+/// A user as stored in bucket `authUsers`: `authpb.User`. Format: docs/formats/backend.md, "Buckets".
 public struct UserRecord: Sendable, Equatable {
     public var name: [UInt8]
     /// bcrypt text; empty for a user without a password.

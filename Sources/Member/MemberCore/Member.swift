@@ -223,7 +223,7 @@ package final class Member {
         // The rows of changes that are not published yet are needed.
         if !hasUnpublishedEvents {
             compaction.removeHistory(
-                behind: &ranges, isUrgent: defragmentation.isRequested || space.isScarce(context), context)
+                behind: &ranges, isAwaited: defragmentation.isRequested, isUrgent: space.isScarce(context), context)
         }
         let survey: SurveyFetch? = reserve?.survey(context)
         integrity.computeHashes(context)

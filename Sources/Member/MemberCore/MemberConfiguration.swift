@@ -276,6 +276,8 @@ public enum MemberLimits {
     /// How long a compaction waits for a response in parts before it recalls it. One that finds no room in memory then
     /// keeps its history until its client has taken nothing for as long.
     package static let pinDuration: Duration = .seconds(300)
+    /// The client's pause that ends such a response if a client waits for the compaction or for a defragmentation.
+    package static let awaitedPinDuration: Duration = .seconds(30)
     /// How long a sink has to begin taking a recalled response into memory, and to ask for each further part.
     package static let recallDuration: Duration = .seconds(5)
     /// Ranges that other threads read at a time. The member reads the others itself.

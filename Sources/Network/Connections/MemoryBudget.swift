@@ -2,6 +2,16 @@ public import MartletAdmission
 public import NIOCore
 internal import Synchronization
 
+/// Calls in progress whose responses have rows.
+public struct ReadCounts: Equatable, Sendable {
+    /// Those for single keys.
+    public var short: Int = 0
+    /// Those for ranges of keys, and responses in parts.
+    public var long: Int = 0
+
+    public init() {}
+}
+
 /// What the clients of all event loops hold together. Usable from any thread.
 public final class MemoryBudget: Sendable {
     public let parts: ClientLimits.Budget
@@ -9,19 +19,25 @@ public final class MemoryBudget: Sendable {
     private let responses: Atomic<Int> = Atomic(0)
     private let unasked: Atomic<Int> = Atomic(0)
     private let oversized: Atomic<Int> = Atomic(0)
-    private let readers: Atomic<Int> = Atomic(0)
+    private let shortReads: Atomic<Int> = Atomic(0)
+    private let longReads: Atomic<Int> = Atomic(0)
     /// By ``MemoryShare``, the most stalled bytes of one of its clients.
     fileprivate let stalled: Mutex<[ObjectIdentifier: Int]> = Mutex([:])
 
     public init(limit: Int) { parts = ClientLimits.Budget(bytes: limit) }
 
     /// Counts reads in progress; negative ones when they have ended.
-    public func add(readers count: Int) { readers.add(count, ordering: .relaxed) }
+    public func add(_ reads: ReadCounts) {
+        shortReads.add(reads.short, ordering: .relaxed)
+        longReads.add(reads.long, ordering: .relaxed)
+    }
 
-    /// See ``MemoryLevel/window(readers:holding:)``.
-    /// - Parameter uncounted: the caller's readers that it has not added yet.
-    public func window(uncounted: Int = 0, holding own: Int = 0) -> Int {
-        MemoryLevel(parts, held: held).window(readers: readers.load(ordering: .relaxed) + uncounted, holding: own)
+    /// See ``MemoryLevel/window(readers:holding:)``. A burst of short reads does not narrow the windows of long ones.
+    /// - Parameter uncounted: the caller's reads that it has not added yet.
+    public func window(isLong: Bool = true, uncounted: ReadCounts = ReadCounts(), holding own: Int = 0) -> Int {
+        let long: Int = longReads.load(ordering: .relaxed) + uncounted.long
+        let short: Int = isLong ? 0 : shortReads.load(ordering: .relaxed) + uncounted.short
+        return MemoryLevel(parts, held: held).window(readers: long + short, holding: own)
     }
 
     fileprivate var held: Holdings {

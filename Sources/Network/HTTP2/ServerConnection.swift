@@ -42,6 +42,7 @@ public final class ServerConnection {
     private(set) var blocked: (bytes: Int, since: NIODeadline)? {
         didSet { loop.memory.add(Holdings(responses: (blocked?.bytes ?? 0) - (oldValue?.bytes ?? 0))) }
     }
+    private var hasBeenBlocked: Bool = false
     /// Slots of responses that were queued since the last write.
     private var unsentResponses: [Int] = []
     /// The headers being received, and the slot of their stream; -1 when they are ignored.
@@ -234,9 +235,7 @@ public final class ServerConnection {
         do throws(HTTP2Error) {
             var unsent = Session.Unsent.anyFrames
             while unsent != .nothing && context.channel.isWritable && context.channel.isActive {
-                loop.output.clear()
-                unsent = try session.fill(&loop.output, limit: configuration.maxWriteBytes)
-                if loop.output.readableBytes > 0 { context.writeAndFlush(NIOAny(loop.output), promise: nil) }
+                unsent = try writeFrames(to: context)
                 if unsent != .anyFrames, resetRefusedStreams() { unsent = .anyFrames }
             }
             if loop.output.capacity > 2 * configuration.maxWriteBytes { loop.output = ByteBuffer() }
@@ -254,6 +253,19 @@ public final class ServerConnection {
         reportDrained()
     }
 
+    private func writeFrames(to context: ChannelHandlerContext) throws(HTTP2Error) -> Session.Unsent {
+        // The channel of a slow client would keep the loop's large buffer for a short part.
+        let isShort: Bool = hasBeenBlocked && account.held.responses < configuration.maxWriteBytes / 2
+        let shared: ByteBuffer? =
+            isShort
+            ? exchange(&loop.output, with: context.channel.allocator.buffer(capacity: account.held.responses)) : nil
+        defer { if let shared { loop.output = shared } }
+        loop.output.clear()
+        let unsent: Session.Unsent = try session.fill(&loop.output, limit: configuration.maxWriteBytes)
+        if loop.output.readableBytes > 0 { context.writeAndFlush(NIOAny(loop.output), promise: nil) }
+        return unsent
+    }
+
     /// Records how much data waits for the client, and since when.
     private func updateBacklog() {
         measureChannel()
@@ -267,6 +279,7 @@ public final class ServerConnection {
     func measureChannel() {
         guard let channel = context?.channel, !channel.isWritable else { return }
         let bytes: Int = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
+        hasBeenBlocked = true
         blocked = (bytes, blocked.flatMap { bytes < $0.bytes ? nil : $0.since } ?? now)
     }
 

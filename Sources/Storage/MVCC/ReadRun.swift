@@ -90,6 +90,9 @@ public final class ReadRun {
     /// Bytes of the response that are in memory.
     public var byteCount: Int { response.bodies.count + response.orderBytes + message.count }
 
+    /// Whether all of a long response has been measured, so that the next step ends the run without reading.
+    public var isMeasured: Bool { rest != nil && response.isRead }
+
     /// After the run has ended: the encoded response or its first piece, which is removed from the run.
     public func takeResponse() -> [UInt8] {
         precondition(undecided == nil && response.isRead, "the response of a run that has not ended")

@@ -31,6 +31,8 @@ public enum ClientLimits {
     public static let smallResponseBytes: Int = callBytes / 2
     /// The largest *window* of a reader: the bytes of its response that are read at a time.
     public static let largestWindow: Int = 1 << 20
+    /// The window of a change's response while the change is applied. A longer response continues in its call's own.
+    public static let appliedWindow: Int = 4 * smallestPart
     /// The least window for the further parts of a response, and for a watch. Each part costs a request to the member.
     public static let smallestPart: Int = 2 * frameBytes
     /// The window of a stream while its connection is above its share. Short calls still arrive whole.

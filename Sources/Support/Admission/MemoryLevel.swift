@@ -45,13 +45,13 @@ public struct MemoryLevel: Sendable {
     /// The least share of short requests, so that calls which wait for a leader seldom keep a status behind them.
     var shortShare: Int { free(held.requests) / 16 }
 
-    /// The window of a reader. The windows of all readers together take a sixteenth of a share, so that the next one
+    /// The window of a reader. The windows of all readers together take an eighth of a share, so that the next one
     /// finds room. A response of up to two windows is sent whole.
     /// - Parameters:
     ///   - readers: the reads in progress, of all clients.
     ///   - own: the bytes of responses that the reader's connection holds.
     public func window(readers: Int, holding own: Int) -> Int {
-        let part: Int = (share(held.responses) - own) / (16 * max(16, readers))
+        let part: Int = (share(held.responses) - own) / (8 * max(32, readers))
         return min(max(part, ClientLimits.smallResponseBytes / 2), ClientLimits.largestWindow)
     }
 

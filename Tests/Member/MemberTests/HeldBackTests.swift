@@ -91,7 +91,7 @@ import Testing
         let revision = cluster[0].core.revision
         cluster[0].post([ClientRequest(callID: 3, body: try isPhysical ? physical(revision) : KV.compact(at: revision))]
         )
-        try cluster.pass(.seconds(10))
+        try cluster.pass(MemberLimits.awaitedPinDuration + .seconds(2))
         #expect(cluster[0].isCompacting == !isPhysical && cluster[0].responses[3] != nil)
         let rest = try ask(.rangePart(try #require(cluster[0].cursors[2])), at: 0, cluster)
         #expect((rest == .failure(.compacted)) == isPhysical)

@@ -275,7 +275,6 @@ import Testing
         #expect(member.run { !$0.isCompacting })
     }
 
-    /// An urgent compaction waits only for a sink that takes the rest into memory.
     @Test("A response that moves keeps its history, however long it takes", arguments: [false, true])
     func movingResponse(isPhysical: Bool) throws {
         var (member, compaction, rest, response): (SimulatedMember, ClientRequest, RangeCursor?, [UInt8]) =
@@ -285,11 +284,9 @@ import Testing
         compaction.body = .compaction(try request.serializedBytes())
         member.post([compaction])
         while let next = rest {
-            member.clock.advance(isPhysical ? MemberLimits.recallDuration / 2 : MemberLimits.pinDuration / 2)
+            member.clock.advance(isPhysical ? MemberLimits.awaitedPinDuration / 2 : MemberLimits.pinDuration / 2)
             #expect(!member.run(upTo: .milliseconds(300)) { $0.responses[3] != nil && !$0.isCompacting })
-            var part = ClientRequest(callID: 1, body: .rangePart(next))
-            if isPhysical { part.window = ClientRequest.unlimitedWindow }
-            member.post([part])
+            member.post([ClientRequest(callID: 1, body: .rangePart(next))])
             #expect(member.run { $0.responses[1] != nil })
             response += try #require(member.takeResponse(1)).get()
             rest = member.cursors[1]

@@ -88,6 +88,18 @@ import Testing
         #expect(connection.workBytes == 0)
     }
 
+    /// Each first part is held without asking, so a burst must not get full windows.
+    @Test(arguments: [false, true]) func theWindowsOfABurstStayWithinTheMemory(isChange: Bool) throws {
+        let put = Etcdserverpb_RequestOp.with { $0.requestPut.key = Data("k".utf8) }
+        let txn = Etcdserverpb_TxnRequest.with {
+            $0.success = (isChange ? [put] : []) + [.with { $0.requestRange = Self.range }]
+        }
+        var calls = try (1...3000).map { call($0, .txn, try txn.serializedBytes()) }
+        service.receive(&calls, on: connection)
+        let windows = member.submissions.joined().map { Int($0.window) }
+        #expect(windows.first == 1 << 20 && 2 * windows.reduce(0, +) < 384 << 20)
+    }
+
     @Test func aSortedStreamIsOneMessageInPieces() throws {
         var range = Self.range
         range.sortTarget = .mod

@@ -57,6 +57,10 @@ struct RangeReads {
         func read() -> AwaitedRead {
             AwaitedRead(address: address, deadline: deadline, age: age, body: body, caller: caller)
         }
+        if case .rangePart(let cursor) = body {
+            pinnedRevisions.notePart(of: cursor.pin, for: address, at: context.now)
+            replaced?.pins.notePart(of: cursor.pin, for: address, at: context.now)
+        }
         if budget.isSpent || replacedStore(for: body) == nil && cold.mustFetch(for: read(), context) {
             return append(read(), context)
         }
@@ -162,8 +166,6 @@ struct RangeReads {
         read.replacedStore = replacedStore(for: read.body)
         let store: KeyValueStore = read.replacedStore ?? context.applier.store
         let isHeld: Bool = read.replacedStore != nil || pinnedRevisions.contains(cursor.pin)
-        pinnedRevisions.notePart(of: cursor.pin, for: read.address, at: context.now)
-        replaced?.pins.notePart(of: cursor.pin, for: read.address, at: context.now)
         if cursor.isBeginning {
             return begin(read, context) { _, _, _, _ throws(StoreError) in
                 try store.beginRange(at: cursor, isHeld: isHeld)
@@ -205,6 +207,7 @@ struct RangeReads {
         if let run {
             assert(run.revision <= context.applier.store.currentRevision, "a read of a future revision has begun")
             var read = read
+            if run.isMeasured { return step(run, of: &read, context) }
             read.run = run
             append(read, context)
         } else if let age = read.age {
@@ -254,8 +257,12 @@ struct RangeReads {
         }
         read.rows = .unchecked
         guard let run = read.run.take() else { return beginQueued(read, context) }
+        step(run, of: &read, context)
+    }
+
+    private mutating func step(_ run: ReadRun, of read: inout AwaitedRead, _ context: MemberContext) {
         do throws(StoreError) {
-            guard try step(run, of: read, context) else {
+            guard try readSlice(of: run, read, context) else {
                 read.run = run
                 return queue.putBack(read)
             }
@@ -264,10 +271,13 @@ struct RangeReads {
                 read.address, taking: read.isNested ? NestedTxn.innerResponse(of: response[...]) : response)
             if let rest = run.takeRest() {
                 context.responses.continueLast(of: read.address.sink, at: rest)
-                if read.replacedStore == nil {
+                if let store = read.replacedStore {
+                    if replaced == nil { replaced = (store, RevisionPins()) }
+                    if replaced?.store === store {
+                        replaced?.pins.insert(rest.pin, of: read.address.sink, at: context.now)
+                    }
+                } else {
                     pinnedRevisions.insert(rest.pin, of: read.address.sink, at: context.now)
-                } else if read.replacedStore === replaced?.store {
-                    replaced?.pins.insert(rest.pin, of: read.address.sink, at: context.now)
                 }
             }
             if let age = read.age { context.responses.bindLast(of: read.address.sink, to: age) }
@@ -277,8 +287,8 @@ struct RangeReads {
     }
 
     /// - Returns: whether the response is complete.
-    private mutating func step(
-        _ run: ReadRun, of read: AwaitedRead, _ context: MemberContext
+    private mutating func readSlice(
+        of run: ReadRun, _ read: AwaitedRead, _ context: MemberContext
     ) throws(StoreError) -> Bool {
         let (store, window): (KeyValueStore, Int) = (read.replacedStore ?? context.applier.store, window(of: read))
         guard cold.isCold(at: context.now) else { return try run.step(in: store, &budget, keeping: window) }
@@ -310,7 +320,7 @@ struct RangeReads {
     /// - Parameter isUrgent: whether the disk or the memory is needed. The responses then continue on the current
     ///   store, if that has their history.
     mutating func releaseReplacedStore(isUrgent: Bool, _ context: MemberContext) {
-        _ = replaced?.pins.recall(before: .max, isUrgent: false, context)
+        _ = replaced?.pins.recall(before: .max, patience: MemberLimits.pinDuration, context)
         if isUrgent || replaced?.pins.isNeeded(before: .max) == false { replaced = nil }
     }
 
@@ -337,9 +347,9 @@ struct RangeReads {
         assert(queue.count == 0, "a read waits that was to be refused")
     }
 
-    /// A compaction no longer waits for slow clients: see ``RevisionPins/recall(before:isUrgent:_:)``.
-    mutating func recallResponses(before revision: Int64, isUrgent: Bool, _ context: MemberContext) {
-        let count: Int = pinnedRevisions.recall(before: revision, isUrgent: isUrgent, context)
+    /// A compaction no longer waits for slow clients: see ``RevisionPins/recall(before:patience:_:)``.
+    mutating func recallResponses(before revision: Int64, patience: Duration, _ context: MemberContext) {
+        let count: Int = pinnedRevisions.recall(before: revision, patience: patience, context)
         guard count > 0 else { return }
         context.log(
             .warn, "a compaction no longer waits for slow clients; their ranges fail",

@@ -53,9 +53,9 @@ struct RevisionPins {
     }
 
     /// Recalls the responses that need history from before `revision`, and gives up those that stay in the way.
-    /// - Parameter isUrgent: whether to give up a response without room although its client reads.
+    /// - Parameter patience: how long the client of a response without room may take no part.
     /// - Returns: how many it has given up.
-    mutating func recall(before revision: Int64, isUrgent: Bool, _ context: MemberContext) -> Int {
+    mutating func recall(before revision: Int64, patience: Duration, _ context: MemberContext) -> Int {
         let now: Instant = context.now
         guard lastRecall.map({ now - $0 >= Self.recallInterval }) ?? true else { return 0 }
         lastRecall = now
@@ -64,7 +64,7 @@ struct RevisionPins {
             guard let pin = entry.pin, pin.revision < revision else { continue }
             let recalled: Instant = entry.recalled ?? now
             if now - recalled >= MemberLimits.recallDuration,
-                isUrgent || now - entry.lastPart >= MemberLimits.pinDuration
+                now - entry.lastPart >= patience
             {
                 entries[key] = nil
                 abandoned += 1

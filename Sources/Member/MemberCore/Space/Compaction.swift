@@ -38,17 +38,21 @@ struct Compaction {
     /// Removes a slice of history.
     /// - Parameters:
     ///   - ranges: those that need the history delay its removal. No new one needs it.
-    ///   - isUrgent: whether the space is needed, so that it does not wait for slow clients.
-    mutating func removeHistory(behind ranges: inout RangeReads, isUrgent: Bool, _ context: MemberContext) {
+    ///   - isAwaited: whether a defragmentation waits for the removal.
+    ///   - isUrgent: whether the space is needed. Only then does it cut off a client that reads.
+    mutating func removeHistory(
+        behind ranges: inout RangeReads, isAwaited: Bool, isUrgent: Bool, _ context: MemberContext
+    ) {
         let store = context.applier.store
         guard store.isCompacting, context.now >= nextSlice else { return }
         nextSlice = context.now + context.configuration.compactionPause
         let begun = begun ?? context.now
         self.begun = begun
         if let revision = store.compactingRevision, !context.configuration.has(.compactPastReader) {
-            let isUrgent: Bool = isUrgent || !waiting.isEmpty
-            if isUrgent || context.now - begun >= MemberLimits.pinDuration {
-                ranges.recallResponses(before: revision, isUrgent: isUrgent, context)
+            let isAwaited: Bool = isAwaited || !waiting.isEmpty
+            if isUrgent || isAwaited || context.now - begun >= MemberLimits.pinDuration {
+                let patience: Duration = isAwaited ? MemberLimits.awaitedPinDuration : MemberLimits.pinDuration
+                ranges.recallResponses(before: revision, patience: isUrgent ? .zero : patience, context)
             }
             if ranges.needsHistory(before: revision) { return }
         }

@@ -42,9 +42,10 @@ package final class CallService<Connection: CallConnection> {
         var traceParent: String?
         /// A streamed range in another order than that of the keys: the member takes it for a unary range.
         var isSortedStream = false
-        var isRead: Bool = false
+        /// Whether its response may have a range of keys.
+        var isLong: Bool = false
         var isChange: Bool = false
-        /// See ``ClientRequest/window``.
+        /// See ``ClientRequest/window``; 0 if it does not count as a read.
         var window: Int = 0
         /// For the log.
         var message: [UInt8] = []
@@ -221,10 +222,10 @@ extension CallService {
             handed.message = call.message
             handed.origin = origin
             if limits.audit != nil, let change = body.canonicalChange { handed.message = change }
-            (handed.isRead, handed.isChange) = (body.readsKeys, body.changesKeys)
+            (handed.isLong, handed.isChange) = (readsMany || method == .deleteRange, body.changesKeys)
             // The audit log takes a change's keys from its whole response.
-            if handed.isRead || handed.isChange && method != .put && limits.audit == nil {
-                handed.window = reads.window(on: connection)
+            if body.readsKeys || handed.isChange && method != .put && limits.audit == nil {
+                handed.window = reads.window(on: connection, isLong: handed.isLong)
             }
             if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
             let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
@@ -250,7 +251,7 @@ extension CallService {
 
     /// Assigns an ID to a call that goes to the member.
     private func register(_ call: Call) -> UInt64 {
-        if call.isRead { reads.count(reads: 1) }
+        if call.window > 0 { reads.count(reads: 1, isLong: call.isLong) }
         call.connection.beginWork(requestBytes: call.requestBytes)
         return pendingCalls.insert(.call(call))
     }
@@ -267,7 +268,7 @@ extension CallService {
     }
 
     private func unregister(_ call: Call) {
-        if call.isRead { reads.count(reads: -1) }
+        if call.window > 0 { reads.count(reads: -1, isLong: call.isLong) }
         call.connection.endWork(requestBytes: call.requestBytes)
         if !cancellable.isEmpty { cancellable[CallKey(connection: call.connection.id, stream: call.stream)] = nil }
     }
@@ -435,11 +436,11 @@ extension CallService {
                 workOut(work, for: call)
                 return
             } else if response.next != nil || call.method == .rangeStream {
-                reads.begin(call, with: bytes[response.range], next: response.next, now)
+                reads.begin(call, with: ReadCalls<Connection>.part(response, in: bytes), next: response.next, now)
                 if call.method == .rangeStream { return }
             } else {
-                // It keeps to its window, for which there was room.
-                if call.isRead, response.range.count > ClientLimits.smallResponseBytes {
+                // There was room for its window.
+                if response.range.count > ClientLimits.smallResponseBytes, response.range.count / 2 <= call.window {
                     call.connection.hold(response.range.count + ClientLimits.narrowWindow, for: call.stream)
                 }
                 call.connection.respond(call.stream, message: bytes[response.range])

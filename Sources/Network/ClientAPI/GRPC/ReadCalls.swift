@@ -37,14 +37,16 @@ final class ReadCalls<Connection: CallConnection> {
         fileprivate var hasRoomForRest: Bool = false
         /// What has been asked of the member.
         fileprivate var window: Int = 0
+        /// What it has in `orders`.
+        fileprivate var orderBytes: Int = 0
 
         fileprivate init(_ call: CallService<Connection>.Call, after time: TimeAmount) {
             (self.call, self.time) = (call, time)
             key = CallKey(connection: call.connection.id, stream: call.stream)
         }
 
-        /// The bytes that it keeps besides the parts that have been sent.
-        fileprivate var keptBytes: Int { (cursor?.orderBytes ?? 0) + (hasRoomForRest ? cursor?.left ?? 0 : 0) }
+        /// The room that it keeps for parts that have not been read.
+        fileprivate var keptBytes: Int { hasRoomForRest ? cursor?.left ?? 0 : 0 }
     }
 
     fileprivate enum Step {
@@ -60,25 +62,28 @@ final class ReadCalls<Connection: CallConnection> {
 
     private unowned let service: CallService<Connection>
     private var readers: [CallKey: Reader] = [:]
-    /// The reads in progress, and how many of them the memory budget knows of.
-    private var count: (all: Int, published: Int) = (0, 0)
+    /// The reads in progress, and the change that the memory budget does not know of.
+    private var reads: Int = 0
+    private var uncounted: ReadCounts = ReadCounts()
+    /// By client, the bytes for the order of sorted results. They count as unasked, so that no part waits for them.
+    private var orders: [UInt32: Int] = [:]
+    private lazy var memory: MemoryShare = MemoryShare(of: service.limits.memory, on: service.eventLoop)
 
     init(_ service: CallService<Connection>) { self.service = service }
 
     // MARK: Windows
 
     /// Counts a read that begins (1) or ends (-1).
-    func count(reads: Int) {
-        count.all += reads
-        let change: Int = count.all - count.published
-        guard abs(change) >= Self.countedTogether || count.all == 0 && change != 0 else { return }
-        service.limits.memory.add(readers: change)
-        count.published = count.all
+    func count(reads change: Int, isLong: Bool = true) {
+        reads += change
+        if isLong { uncounted.long += change } else { uncounted.short += change }
+        guard abs(uncounted.short) + abs(uncounted.long) >= (reads == 0 ? 1 : Self.countedTogether) else { return }
+        service.limits.memory.add(exchange(&uncounted, with: ReadCounts()))
     }
 
     /// See ``ClientRequest/window``.
-    func window(on connection: Connection) -> Int {
-        service.limits.memory.window(uncounted: count.all - count.published, holding: connection.heldResponses)
+    func window(on connection: Connection, isLong: Bool = true) -> Int {
+        service.limits.memory.window(isLong: isLong, uncounted: uncounted, holding: connection.heldResponses)
     }
 
     // MARK: Plans
@@ -90,7 +95,7 @@ final class ReadCalls<Connection: CallConnection> {
         var limit: Int = service.limits.memory.parts.keptRange
         switch service.pendingCalls[callID] {
         case .call(let call)?:
-            (request, limit) = (self.request(callID, call, plan.beginning, window: call.window), call.window)
+            (request, limit) = (self.request(callID, call, plan.beginning, window: call.window), 2 * call.window)
         case .part(let reader)?:
             request = self.request(callID, reader.call, plan.beginning, window: reader.window)
             limit = 2 * max(min(reader.window, ClientLimits.largestWindow), plan.beginning.partBytes)
@@ -126,10 +131,7 @@ final class ReadCalls<Connection: CallConnection> {
         readers[reader.key] = reader
         call.connection.beginWork(requestBytes: call.requestBytes)
         count(reads: 1)
-        // Twice the order, so that calls which each keep theirs leave room for their parts.
-        if let order = next?.orderBytes, order > ClientLimits.smallResponseBytes,
-            !call.connection.reserve(2 * order, for: call.stream)
-        {
+        if let order = next?.orderBytes, order > ClientLimits.smallResponseBytes, !keep(order, for: reader) {
             service.refused(.responseMemory)
             return fail(reader, EtcdError(.resourceExhausted, GRPCStatus.tooManyQueuedBytes.message))
         }
@@ -140,12 +142,27 @@ final class ReadCalls<Connection: CallConnection> {
         send((message + part)[...], next: next, to: reader)
     }
 
+    /// - Returns: false if the client's other sorted ranges leave no room for this one's order.
+    private func keep(_ order: Int, for reader: Reader) -> Bool {
+        let client: UInt32 = reader.call.connection.client(of: reader.call.stream)
+        let (others, share): (Int, Int) = (orders[client] ?? 0, memory.level.unaskedShare)
+        guard others + order <= share || orders.isEmpty else { return false }
+        (orders[client], reader.orderBytes) = (others + order, order)
+        memory.add(Holdings(unasked: order))
+        return true
+    }
+
     /// Takes the member's response to the request for a further part.
     func receive(_ response: ResponseBatch.Response, _ bytes: [UInt8], for reader: Reader) {
         guard case .awaitingMember = reader.step else { return }
         if let error = response.error { return fail(reader, service.reported(error, to: reader.call, at: .now())) }
         service.observe(reader.call, response, bytes, .now(), isPart: true)
-        send(bytes[response.range], next: response.next, to: reader)
+        send(Self.part(response, in: bytes), next: response.next, to: reader)
+    }
+
+    /// A copy, if the part would keep a much larger array in memory while it waits for the client.
+    static func part(_ response: ResponseBatch.Response, in bytes: [UInt8]) -> ArraySlice<UInt8> {
+        response.range.count < bytes.capacity / 4 ? Array(bytes[response.range])[...] : bytes[response.range]
     }
 
     private func send(_ part: ArraySlice<UInt8>, next: RangeCursor?, to reader: Reader) {
@@ -285,6 +302,11 @@ final class ReadCalls<Connection: CallConnection> {
         service.waitingOutput.remove(reader.key)
         reader.call.connection.endWork(requestBytes: reader.call.requestBytes)
         count(reads: -1)
+        if reader.orderBytes > 0 {
+            let client: UInt32 = reader.call.connection.client(of: reader.call.stream)
+            orders[client] = orders[client].flatMap { $0 > reader.orderBytes ? $0 - reader.orderBytes : nil }
+            memory.add(Holdings(unasked: -reader.orderBytes))
+        }
         service.counters.finish(reader.call.method, code, bytes: reader.sentBytes, after: reader.time)
     }
 }

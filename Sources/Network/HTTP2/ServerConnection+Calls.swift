@@ -9,7 +9,7 @@ extension ServerConnection {
     func didBeginRequest(_ stream: StreamID) {
         isSilent = false
         headSlot = -1
-        guard !isSentAway else { return }
+        guard !isSentAway, !hasNamedLastStream else { return }
         guard openStreams + 1 <= configuration.maxOpenStreamsPerLoop - (loop.openStreams + 1) else {
             loop.service.refused(.streams)
             session.submitReset(stream, error: ErrorCode.refusedStream)

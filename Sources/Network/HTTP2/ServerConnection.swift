@@ -79,6 +79,9 @@ public final class ServerConnection {
     private var keepalivePingSent: NIODeadline?
     private var awaitsDrainAcknowledgement = false
     private var isDraining = false
+    /// A GOAWAY that names the last stream is queued. nghttp2 takes later streams until it has been sent, but their
+    /// clients will repeat them.
+    private(set) var hasNamedLastStream: Bool = false
     /// GOAWAY with an error is queued; further input is ignored.
     private(set) var isSentAway = false
 
@@ -368,7 +371,7 @@ public final class ServerConnection {
 
     private func endDrainNotice() {
         guard awaitsDrainAcknowledgement, context != nil else { return }
-        awaitsDrainAcknowledgement = false
+        (awaitsDrainAcknowledgement, hasNamedLastStream) = (false, true)
         session.submitGoAway(error: ErrorCode.noError, debug: "graceful_stop")
     }
 

@@ -66,7 +66,13 @@ import Testing
         let ping = try #require(frames.first { $0.type == 6 })
         let answered = try await send(Call.unary(1, TestService.Method.echo.path, [5]))
         #expect(CallResult(answered).grpc == "0")
-        let last = try await send(Frame.ping(ping.payload, ack: true))
+        // A client will repeat the call behind its answer, so that one must not be served.
+        let late = Call.unary(3, TestService.Method.hold.path, [6])
+        let last = try await send(Frame.ping(ping.payload, ack: true) + late)
+        #expect(
+            try await channel.testingEventLoop.executeInContext {
+                box.value.held.isEmpty && box.value.cancelled.isEmpty
+            })
         #expect(last.goAway?.error == 0)
         #expect(last.goAway?.text == "graceful_stop")
         #expect(last.first { $0.type == 7 }?.payload.prefix(4) == [0, 0, 0, 1])

@@ -234,14 +234,17 @@ extension MemberContext {
 // MARK: - Members
 
 extension MemberContext {
-    /// The other voter whose connection has been up longest, among those with a sound disk if there are any.
+    /// Among the other voters with a sound disk, if there are any, the one with the highest priority, and then with the
+    /// longest connection.
     var successor: MemberID? {
         let voters = node.configuration.voters.ids
-        let sick = health.reports(of: voters).filter { $0.report.isDiskFull || $0.report.isStrained }.map(\.member)
-        var best: (id: MemberID, rank: (isSick: Int, since: Instant))?
+        let reports: [(member: MemberID, report: HealthReport)] = health.reports(of: voters)
+        var best: (id: MemberID, rank: (isSick: Int, lowness: Int, since: Instant))?
         for id in voters where id != localID {
             guard let since = peers.activity(of: id) else { continue }
-            let rank = (sick.contains(id) ? 1 : 0, since)
+            let report: HealthReport? = reports.first { $0.member == id }?.report
+            let isSick: Bool = report.map { $0.isDiskFull || $0.isStrained } ?? health.hasPriorities
+            let rank = (isSick ? 1 : 0, -Int(report?.priority ?? 0), since)
             if best.map({ rank < $0.rank }) ?? true { best = (id, rank) }
         }
         return best?.id

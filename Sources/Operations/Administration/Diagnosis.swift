@@ -116,13 +116,14 @@ extension Examination {
             found.append(Finding(severity: severity, check: check, subject: subject.name, text: text, remedy: remedy))
         }
         let id: String = String(subject.id, radix: 16)
+        let replaced: String = (subject.id == 0 ? "ID" : id) + (subject.isLearner ? " --learner" : "")
         // A member in quarantine refuses log-ins, so it may give no status. Its metrics may have another port.
         if subject.metrics?["martlet_server_quarantined"] == 1
             || subject.status?.errors.contains(where: { $0.hasPrefix(EtcdError.quarantined.message) }) == true
         {
             add(
                 .error, "corruption", "is in quarantine: its data differ from those of the other members",
-                "Replace it: `martletctl member replace \(subject.id == 0 ? "ID" : id)`.")
+                "Replace it: `martletctl member replace \(replaced)`.")
         }
         guard let status = subject.status else {
             if !subject.hasStarted {
@@ -139,7 +140,7 @@ extension Examination {
                     .error, "unreachable", "does not answer: \(subject.failure)",
                     knowsMembers
                         ? "Start it. If it runs, restart it, and check the network to it."
-                            + (hasQuorum ? " If its data are lost: `martletctl member replace \(id)`." : "")
+                            + (hasQuorum ? " If its data are lost: `martletctl member replace \(replaced)`." : "")
                         : "Start it, or check --endpoints, its scheme, --cacert, --cert and --key.")
             }
             return found

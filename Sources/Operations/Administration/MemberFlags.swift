@@ -26,8 +26,14 @@ package struct MemberFlags: Sendable {
         self.init(pages.compactMap(\.self))
     }
 
-    /// `--max-learners`; nil if no member tells it, as etcd and Martlet before 0.5.0 do not.
-    package var learnerLimit: Int? { pages.values.compactMap { $0["martlet_server_max_learners"] }.min().map(Int.init) }
+    /// The lowest `--max-learners` of these members. Each applies an addition by its own flag, so one that refuses it
+    /// would go on with other members than the rest.
+    /// - Parameter given: the user's word for all members, which counts for those that do not tell.
+    /// - Returns: nil if one does not tell it, as etcd and Martlet before 0.5.0 do not, and none is given.
+    package func learnerLimit(of members: [UInt64], given: Int?) -> Int? {
+        let told: [Int] = members.compactMap { pages[$0]?["martlet_server_max_learners"].map(Int.init) }
+        return told.count == members.count || given != nil ? (told + [given ?? .max]).min() : nil
+    }
 
     /// The voter to which a leader will hand over for its priority, if any.
     package func preferred(to leader: UInt64, among voters: [UInt64]) -> UInt64? {

@@ -68,8 +68,13 @@ package struct MemberReplacement: Sendable {
     package func checkRoom(limit: () async -> Int?) async throws {
         guard old != nil, let standby = others.first(where: \.isLearner) else { return }
         let which: String = "member \(String(standby.id, radix: 16)) is a learner"
+        // The learner may be that of another replacement.
+        guard voters.count > 1 || old?.isLearner == true else {
+            throw AdministrationError("\(which), and only one voter would stay; promote or remove that one first")
+        }
         guard let limit = await limit() else {
-            throw AdministrationError("\(which), and no member tells its --max-learners; give it to this command")
+            throw AdministrationError(
+                "\(which), and not all members tell their --max-learners; give this command the lowest of them")
         }
         guard others.count(where: \.isLearner) < limit else {
             throw AdministrationError(

@@ -82,6 +82,37 @@ import Testing
         #expect(cluster[2].core.revision == 211)
     }
 
+    /// As over a narrow link between the sites, the former leader takes most of a second to pass a write on.
+    @Test func aWriteThatIsPassedOnSlowlyStillSucceeds() throws {
+        let cluster = try started([-1, -1, 0])
+        try cluster.pass(.milliseconds(4_500))
+        var delayed: [Message] = []
+        cluster.transport = { transmission in
+            guard case .message(let message) = transmission.content, message.type == .propose, transmission.from == 1
+            else { return try transmission.arrive() }
+            delayed.append(message)
+        }
+        cluster[1].post([ClientRequest(callID: 7, body: try KV.put("k", "v"))])
+        try #require(try wait(for: 2, cluster) != nil && delayed.count == 1)
+        try cluster.pass(.milliseconds(800))
+        cluster[0].receive(.messages(delayed))
+        try #require(try cluster.run { $0[1].responses[7] != nil })
+        _ = try cluster[1].responses[7]?.get()
+    }
+
+    /// Twice in each five seconds its appends arrive late.
+    @Test func aLossyLinkOnlyDelaysTheTransfer() throws {
+        let cluster = try started([0, 0, 1])
+        for round in 1...4 as ClosedRange<UInt64> where cluster.leader == 0 {
+            cluster.stopReading(2, room: 10_000)
+            cluster[0].post([ClientRequest(callID: round, body: try KV.put("k", "v"))])
+            try cluster.pass(.milliseconds(350))
+            cluster.resumeReading(2)
+            try cluster.pass(.milliseconds(2_150))
+        }
+        #expect(cluster.leader == 2)
+    }
+
     @Test func eachTransferDoublesTheWaitForThatMember() throws {
         let cluster = try started([0, 1, 1])
         let first = try cluster.run(upTo: .seconds(6)) { $0.leader == 1 || $0.leader == 2 }

@@ -27,7 +27,12 @@ import Testing
     }
 
     @Test func theLowestLimitOnLearnersCounts() {
-        #expect(MemberFlags(pages([nil, 0, 0])).learnerLimit == 3 && MemberFlags(pages([nil])).learnerLimit == nil)
+        let flags = MemberFlags(pages([nil, 0, 0]))
+        #expect(flags.learnerLimit(of: [2, 3], given: nil) == 3 && flags.learnerLimit(of: [2, 3], given: 1) == 1)
+        // Member 1 is etcd, and member 4 does not answer.
+        #expect(
+            flags.learnerLimit(of: [1, 2], given: nil) == nil && flags.learnerLimit(of: [2, 4], given: nil) == nil)
+        #expect(flags.learnerLimit(of: [1, 2], given: 9) == 3)
     }
 
     @Test func aReplacementNeedsRoomBesideAStandby() async throws {
@@ -40,6 +45,8 @@ import Testing
         await #expect(throws: AdministrationError.self) { try await plan.checkRoom { 1 } }
         await #expect(throws: AdministrationError.self) { try await plan.checkRoom { nil } }
         try await MemberReplacement(of: 3, name: nil, peerURLs: nil, among: members.dropLast()).checkRoom { nil }
+        let second = try MemberReplacement(of: 3, name: nil, peerURLs: nil, among: members.suffix(3))
+        await #expect(throws: AdministrationError.self) { try await second.checkRoom { 2 } }
         #expect(throws: AdministrationError.self) {
             try MemberReplacement(of: 3, name: nil, peerURLs: nil, among: members.suffix(2))
         }

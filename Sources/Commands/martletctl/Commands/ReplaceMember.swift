@@ -23,7 +23,9 @@ extension MemberCommands {
         @Option(help: "The new member's name; by default the old one's.") var name: String?
         @Option(help: "Where the others reach the new member; by default as the old one.") var peerUrls: String?
         @Option(help: "The time for the new member to start and catch up.") var wait: Timeout = Timeout(seconds: 3600)
-        @Option(help: "That of the members, if a learner stands by and they do not tell it.") var maxLearners: Int?
+        @Option(help: "The lowest of all members, if a learner stands by and some do not tell it.") var maxLearners:
+            Int?
+        @Flag(help: "Leaves the new member a learner, as for a standby.") var learner: Bool = false
         @Flag(help: "Does not ask.") var yes: Bool = false
 
         func run(_ session: Session) async throws {
@@ -35,7 +37,8 @@ extension MemberCommands {
                 among: try await session.client.members())
             var settings: EtcdClient.Configuration = try session.settings
             try await plan.checkRoom {
-                await MemberFlags(at: plan.others.flatMap(\.clientURLs), settings).learnerLimit ?? maxLearners
+                await MemberFlags(at: plan.others.flatMap(\.clientURLs), settings).learnerLimit(
+                    of: plan.others.map(\.id), given: maxLearners)
             }
             let isJSON: Bool = session.printer.format == .json
             if !isJSON || !yes { (isJSON ? Terminal.note : Terminal.print)(describe(plan)) }
@@ -50,6 +53,7 @@ extension MemberCommands {
             do {
                 let added: Member = try await plan.exchange(at: client, until: .now + Self.patience)
                 if added.isLearner { announce(added, plan, asJSON: isJSON) }
+                if learner { return }
                 try await plan.promote(added.id, at: client, until: .now + min(wait.duration, .seconds(1 << 30)))
                 let newID: String = String(added.id, radix: 16)
                 Terminal.print(
@@ -61,6 +65,7 @@ extension MemberCommands {
                     "martletctl", "member", "replace", String(id, radix: 16), "--name", plan.name, "--peer-urls",
                     plan.peerURLs.joined(separator: ","),
                 ]
+                if learner { again.append("--learner") }
                 if let maxLearners { again.append("--max-learners=\(maxLearners)") }
                 throw CommandFailure(
                     .failed, "\(error)\nTo continue: \(again.map(SafeText.shellWord).joined(separator: " "))")
@@ -72,11 +77,15 @@ extension MemberCommands {
                 "\(SafeText.word(name.utf8)) at \(SafeText.word(urls.joined(separator: ",").utf8))"
             }
             let (id, new): (String, String) = (String(plan.oldID, radix: 16), text(plan.name, plan.peerURLs))
-            guard let old = plan.old else { return "Member \(id) is gone. Promote \(new) when it has caught up." }
+            guard let old = plan.old else {
+                return "Member \(id) is gone." + (learner ? "" : " Promote \(new) when it has caught up.")
+            }
+            let promotion: String =
+                "\n3. Promote it when it has caught up. Until then the cluster has \(counted(plan.voters.count, "voter"))."
+                + (old.isLearner ? " The old one does not vote; for a standby, give --learner." : "")
             return """
                 1. Remove member \(id), \(text(old.name, old.peerURLs)), for good.
-                2. Add \(new) as a learner.
-                3. Promote it when it has caught up. Until then the cluster has \(counted(plan.voters.count, "voter")).
+                2. Add \(new) as a learner.\(learner ? "" : promotion)
                 """
         }
 
@@ -94,8 +103,7 @@ extension MemberCommands {
                     .text
                     : """
                     Member \(id) is added. Start it with an empty data directory, its other flags, and:
-                      \(flags.map(SafeText.shellWord).joined(separator: " "))
-                    Waiting for it to catch up.
+                      \(flags.map(SafeText.shellWord).joined(separator: " "))\(learner ? "" : "\nWaiting for it to catch up.")
                     """)
         }
     }

@@ -16,8 +16,10 @@ struct LeaderPreference {
         var start: LogIndex
         var lag: IndexWait = IndexWait()
         var report: HealthReport = HealthReport()
-        /// Since when it has been connected, caught up and healthy; nil if it is not.
+        /// Since when it has been connected, caught up and healthy; nil if it is not. Slow ticks move that on.
         var fitSince: Instant?
+        /// Its lag and its delay are short enough for a transfer now.
+        var isQuick: Bool = false
     }
 
     /// The longest lag of a target, in election timeouts. It has to catch up and be elected before raft gives up the
@@ -25,6 +27,10 @@ struct LeaderPreference {
     private static let longestLag: Double = 0.45
     /// The longest sync or wait for the processor of a target, in election timeouts.
     private static let longestDelay: Double = 0.25
+
+    /// A tick in which a voter is not quick adds so many to its wait. A link that loses a packet now and then only
+    /// delays the transfer; a voter that is slow in every fifth tick never gets it.
+    private static let slowTickCost: Int = 5
 
     /// Ascending by ID. Empty except on a leader that knows of a priority other than 0.
     private var voters: [Voter] = []
@@ -46,11 +52,15 @@ struct LeaderPreference {
             voter.lag.update(reached: progress.match, target: context.node.lastIndex, at: context.now)
             guard let connected = context.peers.activity(of: id),
                 let report = context.health.reports(of: [id]).first?.report,
-                report.isSound, report.delay <= timeout * Self.longestDelay,
+                // One that reaches fewer members than this leader would cut their clients off.
+                report.isSound, report.unreachedPeers <= context.health.own.unreachedPeers,
                 progress.silentTicks <= context.configuration.electionTicks / 2,
-                progress.match >= voter.start, voter.lag.duration <= timeout * Self.longestLag
+                progress.match >= voter.start, voter.lag.duration < timeout
             else { return voter }
-            (voter.report, voter.fitSince) = (report, max(fitSince, connected))
+            voter.isQuick =
+                report.delay <= timeout * Self.longestDelay && voter.lag.duration <= timeout * Self.longestLag
+            let cost: Duration = context.configuration.heartbeatInterval * (voter.isQuick ? 0 : Self.slowTickCost)
+            (voter.report, voter.fitSince) = (report, max(min(fitSince + cost, context.now), connected))
             return voter
         }
     }
@@ -66,21 +76,27 @@ struct LeaderPreference {
         }
     }
 
-    /// The fit voters, each with the time from which it may get the leadership. One that reaches fewer members than
-    /// this leader would cut their clients off.
-    private func candidates(_ context: MemberContext) -> [(id: MemberID, priority: Int16, due: Instant)] {
-        voters.compactMap { voter in
-            guard let since = voter.fitSince, context.peers.activity(of: voter.id) != nil,
-                voter.report.unreachedPeers <= context.health.own.unreachedPeers
-            else { return nil }
-            let wait: Duration = context.configuration.priorityWait(after: attempts[voter.id]?.count ?? 0)
-            return (voter.id, voter.report.priority, since + wait)
+    /// The fit voters, each with the time from which it may get the leadership; the best one last. Among equals, a
+    /// Martlet that is known to be well goes before a member that reports nothing.
+    private func candidates(_ context: MemberContext) -> [(id: MemberID, priority: Int16, due: Instant, isQuick: Bool)]
+    {
+        let fit: [(voter: Voter, due: Instant)] = voters.compactMap { voter in
+            guard let since = voter.fitSince, context.peers.activity(of: voter.id) != nil else { return nil }
+            return (voter, since + context.configuration.priorityWait(after: attempts[voter.id]?.count ?? 0))
         }
+        return fit.sorted { a, b in
+            (a.voter.report.priority, a.voter.report.isMeasured ? 1 : 0, b.due)
+                < (b.voter.report.priority, b.voter.report.isMeasured ? 1 : 0, a.due)
+        }
+        .map { ($0.voter.id, $0.voter.report.priority, $0.due, $0.voter.isQuick) }
     }
 
-    /// For a leader that stops: the voter with the highest priority among those that are fit now.
+    /// For a leader that stops: the target of its transfer under way, or the best of the voters that are fit now.
     func successor(_ context: MemberContext) -> MemberID? {
-        candidates(context).max { ($0.priority, $1.due) < ($1.priority, $0.due) }?.id
+        let transferee: MemberID = context.node.status.basic.transferee
+        let isForPriority: Bool =
+            attempts[transferee].map { context.now - $0.last <= context.configuration.electionTimeout } ?? false
+        return isForPriority ? transferee : candidates(context).last?.id
     }
 
     /// Begins a transfer if a voter of a higher priority has been fit for long enough.
@@ -89,7 +105,7 @@ struct LeaderPreference {
         let (own, timeout) = (context.configuration.leaderPriority, context.configuration.electionTimeout)
         // The best voter may be due a moment after another one, which would then have to hand over again.
         let better = candidates(context).filter { $0.priority > own && $0.due <= context.now + timeout }
-        guard let target = better.max(by: { ($0.priority, $1.due) < ($1.priority, $0.due) }), target.due <= context.now,
+        guard let target = better.last, target.due <= context.now, target.isQuick,
             !context.health.quorum.isStrained, commitWait <= timeout * Self.longestLag,
             context.node.status.basic.transferee == .none
         else { return }

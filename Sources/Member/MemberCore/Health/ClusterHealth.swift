@@ -10,6 +10,8 @@ struct ClusterHealth {
     private(set) var quorum: QuorumHealth = QuorumHealth(encoded: 0)
     /// The commit index in the leader's last append, also if this member could not take the entries.
     private(set) var leaderCommit: LogIndex = .zero
+    /// The last term that has begun with a transfer, in a cluster with priorities.
+    private(set) var handedOverTerm: Term?
     private var reports: [(member: MemberID, report: HealthReport, time: Instant)] = []
 
     /// Whether this member or one that responds to it has a priority other than 0.
@@ -22,6 +24,9 @@ struct ClusterHealth {
 
     /// - Parameter term: this member's, after raft has seen the message.
     mutating func received(_ message: Message, in term: Term, at now: Instant) {
+        // Of all votes only those for a transfer have a context.
+        let isTransfer: Bool = message.type == .timeoutNow || message.type == .vote && !message.context.isEmpty
+        if isTransfer, quorum.hasPriorities { handedOverTerm = term }
         guard message.term == term else { return }
         switch message.type {
         case .append: leaderCommit = message.commit
@@ -58,7 +63,7 @@ struct ClusterHealth {
     ///   - isSilent: whether another voter has not responded for long.
     mutating func conclude(as leader: MemberID, of voters: [MemberID], isSilent: (MemberID) -> Bool) {
         let others: [(member: MemberID, report: HealthReport)] = reports(of: voters)
-        quorum.down = 0
+        (quorum.down, quorum.hasPriorities) = (0, hasPriorities)
         for (place, id) in voters.enumerated() {
             let isReported: Bool = others.contains { $0.member == id && $0.report.isDown }
             if id == leader ? own.isDown : isReported || isSilent(id) { quorum.down |= 1 << place }

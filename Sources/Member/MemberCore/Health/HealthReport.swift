@@ -51,12 +51,15 @@ struct QuorumHealth: Equatable {
     var hasSpace: Bool = false
     /// No quorum keeps up, so clients would gain nothing by going to another member.
     var isStrained: Bool = false
+    /// A member has a `--leader-priority` other than 0.
+    var hasPriorities: Bool = false
     /// A bit for each voter that counts for no quorum, in the order of their IDs.
     var down: UInt32 = 0
 
     init(encoded: UInt64) {
         (hasSpace, isStrained, down) = (encoded & 1 != 0, encoded & 2 != 0, UInt32(truncatingIfNeeded: encoded >> 8))
+        hasPriorities = encoded & 4 != 0
     }
 
-    var encoded: UInt64 { UInt64(down) << 8 | (hasSpace ? 1 : 0) | (isStrained ? 2 : 0) }
+    var encoded: UInt64 { UInt64(down) << 8 | (hasSpace ? 1 : 0) | (isStrained ? 2 : 0) | (hasPriorities ? 4 : 0) }
 }

@@ -92,8 +92,12 @@ extension MemberContext {
 
     /// A change that a former leader had and that is not applied with its successor's first entry is lost, unless a
     /// member is still passing it on. Its client learns soon that the outcome is unknown, and can go on.
+    ///
+    /// A transfer for priority is between sites, where passing on a large change takes many round trips.
     func limitProposalsOfFormerTerms() {
-        guard hasLeader, hasAppliedOwnTerm, node.applied == node.committed else { return }
+        guard hasLeader, hasAppliedOwnTerm, node.applied == node.committed, health.handedOverTerm != node.term else {
+            return
+        }
         proposals.limit(before: node.term, to: now + configuration.electionTimeout / 2)
     }
 

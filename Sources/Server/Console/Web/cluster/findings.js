@@ -18,16 +18,17 @@ const stopWriter =
 /** @param {Overview} overview @param {Member} member @returns {Generator<Finding>} */
 function* ofMember(overview, member) {
   const [name, { id, report }] = [nameOf(member), member];
+  const replace = `martletctl member replace ${id}${member.is_learner ? " --learner" : ""}`;
   if (member.name === "" && isDown(member)) {
     const remedy = `Start it, or run \`martletctl member remove ${id}\`.`;
     yield { kind: "warning", text: `${name} was added, but has not started.`, remedy };
   } else if (isDown(member)) {
-    const replacement = overview.has_leader ? ` If its data are lost: \`martletctl member replace ${id}\`.` : "";
+    const replacement = overview.has_leader ? ` If its data are lost: \`${replace}\`.` : "";
     const remedy = `Start it, or check the network.${replacement}`;
     yield { kind: "warning", text: `${name} does not answer at its peer URL.`, remedy };
   } else if (report?.quarantine || (id === overview.id && overview.is_quarantined)) {
     const remedy =
-      `Take it out of the clients' endpoints. Then run \`martletctl member replace ${id}\`, or start it ` +
+      `Take it out of the clients' endpoints. Then run \`${replace}\`, or start it ` +
       "with `--resync-corrupt-member`.";
     yield { kind: "error", text: `${name} is in quarantine: ${report?.quarantine ?? "its data differ"}.`, remedy };
   } else if (report?.is_disk_full) {

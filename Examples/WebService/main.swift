@@ -16,6 +16,8 @@ final class Settings: Service {
         self.client = client
     }
 
+    var isLoaded: Bool { state.withLock { $0.revision > 0 } }
+
     subscript(name: ByteString) -> ByteString? {
         state.withLock { $0.entries[name]?.value }
     }
@@ -65,7 +67,8 @@ let settings = Settings(client: client.namespaced("web/settings/"))
 
 let router = Router()
 router.get("greeting") { [settings] _, _ in
-    "\(settings["greeting"] ?? "Hello")\n"
+    guard settings.isLoaded else { throw HTTPError(.serviceUnavailable) }
+    return "\(settings["greeting"] ?? "Hello")\n"
 }
 let application = Application(
     router: router,

@@ -134,11 +134,13 @@ extension EtcdClient {
 
     /// A backup of one member, in pieces. It is whole if the iteration ends without an error.
     public func snapshot() -> Responses<ByteString> {
-        Responses(producing: { yield in
-            try await call("Maintenance/Snapshot", Etcdserverpb_SnapshotRequest(), as: .local) {
-                (response: Etcdserverpb_SnapshotResponse) in
-                try await yield(ByteString(bytes: response.blob))
-            }
-        })
+        Responses(
+            isFinite: true,
+            producing: { yield in
+                try await call("Maintenance/Snapshot", Etcdserverpb_SnapshotRequest(), as: .local) {
+                    (response: Etcdserverpb_SnapshotResponse) in
+                    try await yield(ByteString(bytes: response.blob))
+                }
+            })
     }
 }

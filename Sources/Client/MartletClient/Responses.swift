@@ -21,7 +21,12 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
 
     private let begin: @Sendable () -> Next
 
-    init(pulling begin: @escaping @Sendable () -> Next) { self.begin = begin }
+    /// Whether its end tells the reader that it has everything.
+    private var isFinite: Bool = false
+
+    init(isFinite: Bool = false, pulling begin: @escaping @Sendable () -> Next) {
+        (self.begin, self.isFinite) = (begin, isFinite)
+    }
 
     /// These values, and then the end or an error. For tests of a program.
     public init(_ elements: [Element], throwing error: (any Error)? = nil) {
@@ -44,9 +49,11 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
 
     /// - Parameter produce: runs in a task of its own; `yield` returns when the value has been taken.
     init(
+        isFinite: Bool = false,
         producing produce:
             @escaping @Sendable (_ yield: @escaping @Sendable (Element) async throws -> Void) async throws -> Void
     ) {
+        self.isFinite = isFinite
         begin = {
             let channel: AsyncThrowingChannel<Element, any Error> = AsyncThrowingChannel()
             let producer: Producer = Producer(
@@ -72,16 +79,20 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
         }
     }
 
-    /// The same values, which end when the `ServiceGroup` of the task that reads them shuts down.
+    /// The same values, which end when the `ServiceGroup` of the task that reads them shuts down. A list and a snapshot
+    /// throw `CancellationError` then, so that nobody takes their beginning for the whole.
     public func untilGracefulShutdown() -> Responses<Element> {
-        Responses(pulling: {
-            var values = cancelOnGracefulShutdown().makeAsyncIterator()
-            return {
-                if let value = try await values.next() { return value }
-                try Task.checkCancellation()
-                return nil
-            }
-        })
+        Responses(
+            isFinite: isFinite,
+            pulling: {
+                var values = cancelOnGracefulShutdown().makeAsyncIterator()
+                return {
+                    if let value = try await values.next() { return value }
+                    if isFinite, Task.isShuttingDownGracefully { throw CancellationError() }
+                    try Task.checkCancellation()
+                    return nil
+                }
+            })
     }
 
     public func makeAsyncIterator() -> AsyncIterator { AsyncIterator(step: begin()) }

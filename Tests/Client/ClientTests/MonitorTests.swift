@@ -90,6 +90,14 @@ private struct Scene {
         #expect(scene.members[0].probes == 1, "an endpoint has one probe open")
     }
 
+    @Test func anEndpointThatHasLongBeenUnreachableIsProbedWhileAllOthersRefuse() {
+        for member in scene.members { member.state.change { ($0.isSuspect, $0.answer) = (true, .refuses) } }
+        scene.members[2].state.change { ($0.timeUnreachable, $0.answer) = (.seconds(1_200), .fails) }
+        scene.monitor.wake()
+        scene.clock.advance(by: .seconds(10))
+        #expect(scene.members[2].probes > 5)
+    }
+
     @Test func anEndpointThatHasLongBeenUnreachableIsSeldomProbedUnlessACallNeedsIt() {
         for member in scene.members[1...] { member.state.change { ($0.isSuspect, $0.answer) = (true, .fails) } }
         scene.members[2].state.change { $0.timeUnreachable = .seconds(1_200) }

@@ -21,9 +21,12 @@ import Testing
     @Test func aLockGuardsATransactionInAnyNamespace() async throws {
         try await withCluster(.martlet) { _, root in
             let clients = [root, root.namespaced("a/"), root.namespaced("b/")]
-            for holder in clients {
+            for (place, holder) in clients.enumerated() {
+                let isRoot = place == 0
                 let guarded = try await holder.withLock("job") { lock in
                     let guarded = Transaction().when(lock.isHeld)
+                    let made = Ownership(key: lock.key, lease: lock.lease, fencingRevision: lock.fencingRevision)
+                    if isRoot { #expect(lock == made && lock.isHeld == made.isHeld) }
                     for client in clients {
                         let result = try await client.commit(guarded)
                         #expect(result.succeeded)
@@ -80,6 +83,33 @@ import Testing
             try await eventually { outside.last != nil }
             outside.task.cancel()
             await #expect(throws: CancellationError.self) { try await outside.task.value }
+        }
+    }
+
+    private struct Lister: Service {
+        let client: EtcdClient
+        let hasBegun: Locked<Bool>
+
+        func run() async throws {
+            for try await _ in client.list(.all, pageSize: 1).untilGracefulShutdown() {
+                hasBegun.change { $0 = true }
+                try await gracefulShutdown()
+                try await Task.sleep(for: .milliseconds(20))
+            }
+        }
+    }
+
+    @Test func aListThatAShutdownCutsDoesNotEndAsIfItWereWhole() async throws {
+        try await withCluster(.martlet) { _, client in
+            for number in 0..<20 { try await client.put(ByteString("\(number)"), "") }
+            let hasBegun = Locked(false)
+            let group = ServiceGroup(
+                services: [Lister(client: client, hasBegun: hasBegun)],
+                logger: Logger(label: "group") { _ in RecordedLog() })
+            let running = Task { try await group.run() }
+            try await eventually { hasBegun.value }
+            await group.triggerGracefulShutdown()
+            await #expect(throws: CancellationError.self) { try await running.value }
         }
     }
 

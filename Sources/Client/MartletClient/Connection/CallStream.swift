@@ -58,11 +58,15 @@ final class CallStream: ChannelDuplexHandler {
         context.write(Self.wrapOutboundOut(.headers(request)), promise: promise)
     }
 
+    /// Of a call without an answer. A stream gets it when its first frame is flushed.
+    var number: UInt32? {
+        (try? unanswered?.channel.syncOptions?.getOption(HTTP2StreamChannelOptions.streamID)).map { UInt32(Int32($0)) }
+    }
+
     func refuseIfUntaken() {
         guard connection.isDraining, let context = unanswered else { return }
-        // A stream gets its number when its first frame is flushed. Closing it drops the frames that wait for that.
-        let number: HTTP2StreamID? = try? context.channel.syncOptions?.getOption(HTTP2StreamChannelOptions.streamID)
-        if let number, connection.mayHaveTaken(UInt32(Int32(number))) { return }
+        // Closing a stream drops the frames that wait for its number.
+        if let number, connection.mayHaveTaken(number) { return }
         unanswered = nil
         context.fireChannelRead(Self.wrapInboundOut(.rstStream(.refusedStream)))
         context.fireChannelReadComplete()

@@ -70,13 +70,13 @@ final class Dial: Sendable {
         for await event in events where outcome == nil {
             switch event {
             case .found(.success(let addresses)):
-                // An address that the name has left may go to another cluster before its next SYN.
-                let stale: [Link] = open.filter { !$0.isAccepted && !addresses.contains($0.address) }
-                for link in stale { link.abort() }
-                open.removeAll { link in stale.contains { $0 === link } }
+                abortStale(&open, keeping: addresses)
                 untried =
                     Self.alternating(addresses).filter { address in !open.contains { $0.address == address } }[...]
-            case .found(.failure(let error)): failure = failure ?? (error, false)
+            case .found(.failure(let error)):
+                failure = failure ?? (error, false)
+                // The name of a pod that is gone has no record until its successor has an address.
+                if Route.isUnknownHost(error) { abortStale(&open, keeping: []) }
             case .ended(let link, let result):
                 guard open.contains(where: { $0 === link }) else { continue }
                 switch result {
@@ -102,6 +102,13 @@ final class Dial: Sendable {
             }
         }
         fail(RPCError(code: .unavailable, message: "no address to connect to", cause: failure?.error))
+    }
+
+    /// An address that the name has left may go to another cluster before its next SYN.
+    private func abortStale(_ open: inout [Link], keeping addresses: [String]) {
+        let stale: [Link] = open.filter { !$0.isAccepted && !addresses.contains($0.address) }
+        for link in stale { link.abort() }
+        open.removeAll { link in stale.contains { $0 === link } }
     }
 
     /// Between IPv4 and IPv6, beginning with the family of the first.

@@ -94,7 +94,7 @@ final class Keepalive: ChannelDuplexHandler {
             if filter.isInsideFrame { report(.receiving) }
         }
         waitingAnswerBytes = context.channel.isWritable ? 0 : waitingAnswerBytes + answers.readableBytes
-        if answers.readableBytes > 0, waitingAnswerBytes <= Self.maxWaitingAnswerBytes {
+        if answers.readableBytes > 0, waitingAnswerBytes <= Self.maxWaitingAnswerBytes, !hasStreamsBehindNotice {
             context.write(Self.wrapOutboundOut(.byteBuffer(answers)), promise: nil)
             flush(context: context)
         }
@@ -159,6 +159,12 @@ final class Keepalive: ChannelDuplexHandler {
     func remove(_ stream: CallStream) {
         streams[ObjectIdentifier(stream)] = nil
         closeIfDrained()
+    }
+
+    /// Whether streams that have numbers still wait to be opened, after a GOAWAY. The answer to a ping would overtake
+    /// them and make the server name its last stream, and Martlet before 0.5.0 serves those that follow in the same read.
+    private var hasStreamsBehindNotice: Bool {
+        filter.lastTaken != nil && streams.values.contains { $0.number ?? 0 > filter.lastOpened }
     }
 
     /// False for a stream above that of a GOAWAY, and for one whose first frame has not left before the end.

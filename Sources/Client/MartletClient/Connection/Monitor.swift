@@ -185,8 +185,11 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     private func look(at state: inout State, _ review: inout Review) -> Duration? {
         let all: [Endpoint] = endpoints()
         state.probes = state.probes.filter { id, _ in all.contains { ObjectIdentifier($0) == id } }
+        // Changes stay with members that refuse them, so only a probe finds another one that has returned.
+        let isRefused: Bool = all.allSatisfy(\.isSuspect) && all.contains { $0.timeUnreachable == .zero }
         for endpoint in all where all.count > 1 {
-            if endpoint.isSuspect { probe(endpoint, after: Self.probeInterval(of: endpoint), &state, &review) }
+            let pause: Duration = isRefused ? .seconds(1) : Self.probeInterval(of: endpoint)
+            if endpoint.isSuspect { probe(endpoint, after: pause, &state, &review) }
             examine(endpoint, beside: all.filter { $0 !== endpoint }, &state, &review)
         }
         if state.calls.values.contains(where: { $0.since != nil }) { return Self.tick }

@@ -79,6 +79,15 @@ struct Route: Sendable {
         #endif
     }
 
+    /// Whether a lookup has shown that there is no such name, as opposed to a failure of the name servers.
+    static func isUnknownHost(_ error: any Error) -> Bool {
+        #if os(Linux)
+            (error as? NameServiceError)?.isUnknownHost ?? false
+        #else
+            false
+        #endif
+    }
+
     /// - Parameter address: one that ``lookUp(_:)`` has found.
     func connect<Output: Sendable>(
         to address: String, _ prepare: @escaping @Sendable (any Channel) -> EventLoopFuture<Output>
@@ -86,7 +95,8 @@ struct Route: Sendable {
         let remote: NIOCore.SocketAddress =
             url.isUnixSocket
             ? try .init(unixDomainSocketPath: address) : try .init(ipAddress: address, port: target.port)
-        return try await ClientBootstrap(group: executor.loop).connect(to: remote, channelInitializer: prepare)
+        return try await ClientBootstrap(group: executor.loop).connectTimeout(TimeAmount(configuration.connectTimeout))
+            .connect(to: remote, channelInitializer: prepare)
     }
 
     /// Puts TLS and the proxy's tunnel before the handlers that a channel has.

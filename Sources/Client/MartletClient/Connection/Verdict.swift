@@ -32,7 +32,7 @@ struct Verdict {
         "etcdserver: no leader", "rpc not supported for learner", "too many requests", "raft proposal dropped",
         "etcdserver: not capable", "there is no connection available",
         // grpc-swift's text for REFUSED_STREAM.
-        "RST_STREAM frame (0x7",
+        "RST_STREAM frame (0x7:",
     ]
     /// etcd's proxy passes these on without their status.
     private static let passing: [String] = [

@@ -1,6 +1,7 @@
 /// A lock, or the leadership of an election, while it is held.
 public struct Ownership: Sendable, Hashable {
-    /// The key that stands for it. Putting it, with ``lease``, changes a leader's value.
+    /// The key that stands for it, in the namespace of its holder. Putting it, with ``lease``, changes a leader's
+    /// value.
     public let key: ByteString
     /// The lease that it ends with.
     public let lease: Lease
@@ -9,7 +10,7 @@ public struct Ownership: Sendable, Hashable {
     /// and those of a semaphore.
     public let fencingRevision: Int64
     /// That of the client that holds it.
-    var namespace: ByteString?
+    var namespace: Namespace = Namespace()
 
     /// A value for tests of a program.
     public init(key: ByteString, lease: Lease, fencingRevision: Int64) {

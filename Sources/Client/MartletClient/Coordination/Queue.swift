@@ -50,7 +50,7 @@ extension EtcdClient {
             let created = entered.entries.first?.first?.createRevision ?? entered.revision
             return try await Race().run {
                 var own = Ownership(key: key, lease: lease, fencingRevision: created)
-                own.namespace = namespace
+                own.namespace.prefix = namespace
                 return try await body(own)
             } against: {
                 var revision = entered.revision

@@ -71,20 +71,22 @@ extension EtcdClient {
     /// ``ClientError/Code/compacted`` if that revision is compacted before the last page.
     /// - Parameter revision: nil for that at the beginning of the iteration.
     public func list(_ keys: KeyRange, at revision: Int64? = nil, pageSize: Int = 500) -> Responses<KeyValue> {
-        Responses(pulling: {
-            var request: Etcdserverpb_RangeRequest = rangeRequest(keys)
-            (request.limit, request.revision) = (Int64(max(pageSize, 1)), revision ?? 0)
-            var (rest, hasMore): (ArraySlice<Mvccpb_KeyValue>, Bool) = ([], true)
-            return {
-                if rest.isEmpty, hasMore {
-                    let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request, as: .repeatable)
-                    (rest, hasMore) = (response.kvs[...], response.more)
-                    if request.revision <= 0 { request.revision = response.header.revision }
-                    if let last = rest.last { request.key = last.key + [0] }
+        Responses(
+            isFinite: true,
+            pulling: {
+                var request: Etcdserverpb_RangeRequest = rangeRequest(keys)
+                (request.limit, request.revision) = (Int64(max(pageSize, 1)), revision ?? 0)
+                var (rest, hasMore): (ArraySlice<Mvccpb_KeyValue>, Bool) = ([], true)
+                return {
+                    if rest.isEmpty, hasMore {
+                        let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request, as: .repeatable)
+                        (rest, hasMore) = (response.kvs[...], response.more)
+                        if request.revision <= 0 { request.revision = response.header.revision }
+                        if let last = rest.last { request.key = last.key + [0] }
+                    }
+                    return rest.popFirst().map { KeyValue($0, in: namespace) }
                 }
-                return rest.popFirst().map { KeyValue($0, in: namespace) }
-            }
-        })
+            })
     }
 
     /// Reads a key, computes its next value, and writes that if the key has not changed meanwhile; else again. The key

@@ -1,6 +1,15 @@
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
+/// The namespace that a value is bound to, if any. One that a program makes equals one from a client without a prefix.
+struct Namespace: Sendable, Hashable {
+    var prefix: ByteString?
+
+    static func == (a: Namespace, b: Namespace) -> Bool { a.prefix ?? "" == b.prefix ?? "" }
+
+    func hash(into hasher: inout Hasher) { hasher.combine(prefix ?? "") }
+}
+
 /// What must hold of a key for a ``Transaction`` to succeed. The numbers of a missing key are 0.
 public struct Condition: Sendable, Hashable {
     /// How what is stored relates to what is given.
@@ -8,7 +17,7 @@ public struct Condition: Sendable, Hashable {
 
     fileprivate let key: ByteString
     /// The namespace of the key, if it is not that of the client that commits.
-    var namespace: ByteString?
+    var namespace: Namespace = Namespace()
     /// Without its key.
     fileprivate var compare: Etcdserverpb_Compare = Etcdserverpb_Compare()
 
@@ -139,7 +148,7 @@ extension EtcdClient {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.compare = transaction.conditions.map { condition in
             var compare: Etcdserverpb_Compare = condition.compare
-            compare.key = ((condition.namespace ?? namespace) + condition.key).data
+            compare.key = ((condition.namespace.prefix ?? namespace) + condition.key).data
             return compare
         }
         request.success = transaction.success.map { step($0, returnsDeleted: transaction.returnsDeleted) }

@@ -162,7 +162,8 @@ final class Keepalive: ChannelDuplexHandler {
     }
 
     /// Whether streams that have numbers still wait to be opened, after a GOAWAY. The answer to a ping would overtake
-    /// them and make the server name its last stream, and Martlet before 0.5.0 serves those that follow in the same read.
+    /// them and make the server name its last stream, and Martlet before 0.5.0 serves those that follow in the
+    /// same read.
     private var hasStreamsBehindNotice: Bool {
         filter.lastTaken != nil && streams.values.contains { $0.number ?? 0 > filter.lastOpened }
     }

@@ -81,7 +81,8 @@ extension MemberCommands {
                 return "Member \(id) is gone." + (learner ? "" : " Promote \(new) when it has caught up.")
             }
             let promotion: String =
-                "\n3. Promote it when it has caught up. Until then the cluster has \(counted(plan.voters.count, "voter"))."
+                "\n3. Promote it when it has caught up. Until then the cluster has "
+                + "\(counted(plan.voters.count, "voter"))."
                 + (old.isLearner ? " The old one does not vote; for a standby, give --learner." : "")
             return """
                 1. Remove member \(id), \(text(old.name, old.peerURLs)), for good.
@@ -95,6 +96,7 @@ extension MemberCommands {
                 "--initial-advertise-peer-urls", plan.peerURLs.joined(separator: ","),
             ]
             let id: String = String(added.id, radix: 16)
+            let waiting: String = learner ? "" : "\nWaiting for it to catch up."
             Terminal.print(
                 asJSON
                     ? JSON.fields([
@@ -103,7 +105,7 @@ extension MemberCommands {
                     .text
                     : """
                     Member \(id) is added. Start it with an empty data directory, its other flags, and:
-                      \(flags.map(SafeText.shellWord).joined(separator: " "))\(learner ? "" : "\nWaiting for it to catch up.")
+                      \(flags.map(SafeText.shellWord).joined(separator: " "))\(waiting)
                     """)
         }
     }

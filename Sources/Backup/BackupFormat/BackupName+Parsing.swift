@@ -1,19 +1,48 @@
 internal import Base
 internal import MartletBackend
 
-// A month's backup has tens of thousands of file names, so each is parsed as bytes, in one pass.
+// A month's backup has tens of thousands of file names, so they are parsed as bytes. Each field is accepted only in
+// the one spelling that a backup writes.
 extension BackupName {
+    private typealias Word = ArraySlice<UInt8>
+
     /// Parses a file name of any format, encrypted or not. Nil if it is not the name of a backup file.
     package init?(_ name: some StringProtocol) {
-        var scanner: NameScanner = NameScanner(Array(name.utf8))
-        guard let parsed = scanner.file() else { return nil }
-        self = parsed
+        let bytes: [UInt8] = Array(name.utf8)
+        let stem: Word = bytes[..<(bytes.firstIndex(of: UInt8(ascii: ".")) ?? 0)]
+        var words: [Word] = stem.split(separator: UInt8(ascii: "-"), omittingEmptySubsequences: false)
+        var link: ChainLink?
+        if words.count > 4, let before = Self.checksum(words[words.count - 2]),
+            let after = words.last.flatMap(Self.checksum)
+        {
+            link = ChainLink(before: before, after: after)
+            words.removeLast(2)
+        }
+        let (kind, steps, revisions, times): (Kind, Word?, ArraySlice<Word>, ArraySlice<Word>)
+        switch (String(decoding: words[0], as: UTF8.self), words.count) {
+        case ("changes", link == nil ? 3 : 4):
+            (kind, steps, revisions, times) = (.changes, nil, words[1...2], words[3...])
+        case ("mark", 3) where link != nil: (kind, steps, revisions, times) = (.mark, nil, words[1...1], words[2...])
+        case ("snapshot", 3...4):
+            (kind, steps, revisions, times) = (.snapshot, words[3...].first, words[1...1], words[2...2])
+        case ("step", 5): (kind, steps, revisions, times) = (.step, words[1], words[2...2], words[3...])
+        default: return nil
+        }
+        let range = revisions.compactMap { Self.number($0, width: 12, below: RowKey.mainLimit) }
+        let (clock, ending) = (times.compactMap(Self.time), String(decoding: bytes[stem.endIndex...], as: UTF8.self))
+        guard range.count == revisions.count, let last = range.last, range[0] <= last, clock.count == times.count,
+            let number = steps.map({ Self.number($0, width: 1, below: 1 << 31) }) ?? 0,
+            (kind == .snapshot ? Self.snapshotEndings : Self.endings).contains(ending)
+        else { return nil }
+        self.init(
+            kind, range[0]...last, time: clock.last ?? 0, steps: Int(number), steppedFrom: clock.first ?? 0, link: link)
     }
 
     /// The start time of the history whose directory a path begins with.
     package static func history(of path: String) -> Int64? {
-        var scanner: NameScanner = NameScanner(Array(path.utf8))
-        return scanner.history()
+        let bytes: [UInt8] = Array(path.utf8)
+        guard path.hasPrefix("history-") else { return nil }
+        return time(bytes["history-".utf8.count..<(bytes.firstIndex(of: UInt8(ascii: "/")) ?? bytes.count)])
     }
 
     /// The file that a path `HISTORY/FILE` ends with.
@@ -21,127 +50,43 @@ extension BackupName {
 
     /// Nil unless the path is `HISTORY/FILE`.
     package static func parse(path: String) -> (history: Int64, file: BackupName)? {
-        var scanner: NameScanner = NameScanner(Array(path.utf8))
-        guard let history = scanner.history(), let file = scanner.file() else { return nil }
-        return (history, file)
-    }
-}
-
-/// Parses file names. It accepts each field only in the one spelling that a backup writes.
-private struct NameScanner {
-    private static let (history, changes): ([UInt8], [UInt8]) = (Array("history-".utf8), Array("changes".utf8))
-    private static let (snapshot, mark): ([UInt8], [UInt8]) = (Array("snapshot".utf8), Array("mark".utf8))
-    private static let (step, database): ([UInt8], [UInt8]) = (Array("step".utf8), Array(".db".utf8))
-    private static let (zstd, gzip): ([UInt8], [UInt8]) = (Array(".zst".utf8), Array(".gz".utf8))
-    private static let encrypted: [UInt8] = Array(BackupName.encrypted.utf8)
-
-    private let bytes: [UInt8]
-    private var offset: Int = 0
-
-    init(_ bytes: [UInt8]) { self.bytes = bytes }
-
-    /// Reads the name of a history's directory, and the slash after it if the path goes on.
-    mutating func history() -> Int64? {
-        guard skip(Self.history), let start = time(), offset == bytes.count || skip("/") else { return nil }
-        return start
+        guard let history = history(of: path), let slash = path.utf8.firstIndex(of: UInt8(ascii: "/")) else {
+            return nil
+        }
+        return BackupName(path[path.utf8.index(after: slash)...]).map { (history, $0) }
     }
 
-    /// Reads a file name, which must end the text.
-    mutating func file() -> BackupName? {
-        guard let name = stem(), skip(Self.zstd) || skip(Self.gzip) else { return nil }
-        _ = skip(Self.encrypted)
-        return offset == bytes.count ? name : nil
-    }
+    private static let endings: [String] = [".zst", ".zst" + encrypted, ".gz", ".gz" + encrypted]
+    private static let snapshotEndings: [String] = endings.map { ".db" + $0 }
 
-    private mutating func stem() -> BackupName? {
-        if skip(Self.changes) {
-            guard let first = revision(), let last = revision(), first <= last else { return nil }
-            guard skip("-") else { return BackupName(.changes, first...last, time: 0, link: nil) }
-            guard let time = time(), let link = link() else { return nil }
-            return BackupName(.changes, first...last, time: time, link: link)
-        }
-        if skip(Self.mark) {
-            guard let last = revision(), skip("-"), let time = time(), let link = link() else { return nil }
-            return BackupName(.mark, last...last, time: time, link: link)
-        }
-        if skip(Self.snapshot) {
-            guard let last = revision(), skip("-"), let time = time() else { return nil }
-            var (steps, found): (Int, ChainLink?) = (0, link())
-            if found == nil, skip("-") {
-                guard let number = stepNumber() else { return nil }
-                (steps, found) = (number, link())
-            }
-            return skip(Self.database) ? BackupName(.snapshot, last...last, time: time, steps: steps, link: found) : nil
-        }
-        guard skip(Self.step), skip("-"), let steps = stepNumber(), let last = revision(), skip("-"), let from = time(),
-            skip("-"), let to = time()
+    /// A positive decimal number that is padded with zeros to `width` digits, and no further.
+    private static func number(_ word: Word, width: Int, below limit: Int64) -> Int64? {
+        guard word.count == width || (word.count > width && word.count < 20 && word.first != UInt8(ascii: "0"))
         else { return nil }
-        return BackupName(.step, last...last, time: to, steps: steps, steppedFrom: from, link: link())
+        return digits(word).flatMap { $0 > 0 && $0 < limit ? Int64($0) : nil }
     }
 
-    private mutating func skip(_ text: [UInt8]) -> Bool {
-        guard bytes.count - offset >= text.count else { return false }
-        for index in text.indices where bytes[offset + index] != text[index] { return false }
-        offset += text.count
-        return true
-    }
-
-    private mutating func skip(_ character: Unicode.Scalar) -> Bool {
-        guard offset < bytes.count, bytes[offset] == UInt8(ascii: character) else { return false }
-        offset += 1
-        return true
-    }
-
-    /// A decimal number that is padded with zeros to `width` digits, and no further.
-    private mutating func decimal(width: Int, atMost longest: Int) -> Int64? {
-        let start: Int = offset
+    private static func digits(_ word: Word, radix: UInt8 = 10) -> UInt64? {
         var value: UInt64 = 0
-        while offset < bytes.count, offset - start < longest, bytes[offset] &- 48 < 10 {
-            value = value * 10 + UInt64(bytes[offset] - 48)
-            offset += 1
+        for byte in word {
+            guard let digit = Hexadecimal.value(of: byte), digit < radix else { return nil }
+            value = value &* UInt64(radix) &+ UInt64(digit)
         }
-        guard offset - start == width || (offset - start > width && bytes[start] != 48) else { return nil }
-        return Int64(exactly: value)
-    }
-
-    private mutating func digits(_ count: Int) -> Int64? { decimal(width: count, atMost: count) }
-
-    /// Reads a dash and a revision.
-    private mutating func revision() -> Int64? {
-        guard skip("-"), let value = decimal(width: 12, atMost: 19), (1..<RowKey.mainLimit) ~= value else { return nil }
         return value
     }
 
-    private mutating func stepNumber() -> Int? {
-        decimal(width: 1, atMost: 10).flatMap { (1...Int64(Int32.max)) ~= $0 ? Int($0) : nil }
-    }
+    private static func checksum(_ word: Word) -> UInt64? { word.count == 16 ? digits(word, radix: 16) : nil }
 
-    private mutating func time() -> Int64? {
-        guard let year = digits(4), let month = digits(2), let day = digits(2), skip("T"), let hour = digits(2),
-            let minute = digits(2), let milliseconds = digits(5), skip("Z"), year >= 1970, (1...12) ~= month,
+    private static func time(_ word: Word) -> Int64? {
+        guard word.count == 19, word[word.startIndex + 8] == UInt8(ascii: "T"), word.last == UInt8(ascii: "Z"),
+            let day = digits(word.prefix(8)).map(Int64.init),
+            let clock = digits(word.dropLast().suffix(9)).map(Int64.init)
+        else { return nil }
+        let date: CivilDate = CivilDate(year: day / 10_000, month: day / 100 % 100, day: day % 100)
+        let (hour, minute, milliseconds) = (clock / 10_000_000, clock / 100_000 % 100, clock % 100_000)
+        guard date.year >= 1970, (1...12).contains(date.month), CivilDate(daysSince1970: date.daysSince1970) == date,
             hour < 24, minute < 60, milliseconds < 60_000
         else { return nil }
-        let date: CivilDate = CivilDate(year: year, month: month, day: day)
-        guard CivilDate(daysSince1970: date.daysSince1970) == date else { return nil }
         return ((date.daysSince1970 * 24 + hour) * 60 + minute) * 60_000 + milliseconds
-    }
-
-    /// Reads the two chain checksums, each after a dash. Consumes nothing if they are absent.
-    private mutating func link() -> ChainLink? {
-        let start: Int = offset
-        if let before = checksum(), let after = checksum() { return ChainLink(before: before, after: after) }
-        offset = start
-        return nil
-    }
-
-    private mutating func checksum() -> UInt64? {
-        guard skip("-"), bytes.count - offset >= 16 else { return nil }
-        var value: UInt64 = 0
-        for index in offset..<offset + 16 {
-            guard let digit = Hexadecimal.value(of: bytes[index]) else { return nil }
-            value = value << 4 | UInt64(digit)
-        }
-        offset += 16
-        return value
     }
 }

@@ -80,7 +80,10 @@ package struct BackupHeader: Equatable, Sendable {
             position.chain, UInt64(steppedFrom), UInt64(position.recipients), changesBefore,
             UInt64(position.outageTime), UInt64(position.outageRevision),
         ]
-        let later = [position.usersCheck.rawValue, position.predecessor, position.usersChecksum.rawValue]
+        let later = [
+            position.usersCheck.rawValue, position.predecessor, position.usersChecksum.rawValue,
+            position.isJudged ? 1 : 0,
+        ]
         for (field, number) in zip(1..., numbers + position.origin.fields + later) where number != 0 {
             Wire.appendVarintField(field, number, to: &fields)
         }
@@ -142,7 +145,7 @@ package struct BackupHeader: Equatable, Sendable {
         (position.outageTime, position.outageRevision) = (later[0], later[1])
         position.origin = BackupOrigin(history: later[2], revision: later[3], raftIndex: try message.unsigned(25))
         position.usersCheck = UsersCheck(rawValue: try message.unsigned(26)) ?? .unsupported
-        position.predecessor = try message.unsigned(27)
+        (position.predecessor, position.isJudged) = (try message.unsigned(27), try message.bool(29))
         position.usersChecksum = UsersChecksum(rawValue: try message.unsigned(28))
         let checksums: [UInt8] = try message.byteString(11)
         guard let kind = BackupName.Kind(rawValue: try message.unsigned(1)), checksums.count % 4 == 0,

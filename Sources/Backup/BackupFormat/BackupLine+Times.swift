@@ -40,7 +40,10 @@ extension BackupLine {
     }
 
     /// The last time at which the backup is known to have reached its cluster.
-    package var lastContact: Int64 { max(start, endTime, heartbeats.last?.confirmed ?? 0) }
+    package var lastContact: Int64 { heartbeats.map(\.confirmed).reduce(max(start, endTime), max) }
+
+    /// It changes when the timeline's backup writes a file or reaches its cluster again.
+    package var fingerprint: UInt64 { ChainLink.extend(chain.last?.link?.after ?? 0, by: UInt64(confirmedTime)) }
 
     /// The periods in which the clock has shown `time`: several if it was set back. The last period has no end.
     package func moments(at time: Int64) -> [Moment] {

@@ -31,8 +31,6 @@ package struct BackupLine: Sendable {
     package var history: String { BackupName.history(start) }
     package var path: String { "\(location.store.name)/\(history)" }
     package var isLinked: Bool { chain.first?.link != nil }
-    /// False if the backup ended before its first snapshot reached this store.
-    package var hadSnapshot: Bool { !snapshots.isEmpty || heartbeats.contains { $0.base != 0 && $0.stored > 0 } }
     /// The highest revision in the timeline's files, even if no snapshot leads to it.
     package var lastRevision: Int64 { max(chain.last?.revision ?? 0, snapshots.last?.revision ?? 0) }
     /// All files, snapshots first: an interrupted removal then leaves no snapshot without its change files.

@@ -1,5 +1,5 @@
 /// The cluster's revision and raft index when this directory began to back it up. A later history inherits the origin
-/// if its first snapshot is proven to be of the same cluster.
+/// unless a fact shows that it is of another cluster.
 package struct BackupOrigin: Equatable, Sendable {
     /// The start time of the cluster's first history; 0 in files of 0.3.0 and earlier.
     package let history: Int64
@@ -18,7 +18,13 @@ package struct BackupOrigin: Equatable, Sendable {
     /// Each write takes a raft entry, so the revisions up to this one must have come from a restore.
     package var restoredRevision: Int64 { revision - Int64(clamping: raftIndex) }
 
-    package func isRestored(since old: Self) -> Bool { isRestored && !old.isRestored && revision > old.revision }
+    package func isRestored(since old: Self) -> Bool {
+        isRestored && !old.isRestored && !old.isUnrelated && revision > old.revision
+    }
+
+    /// The verdict that the cluster's keys contradict the earlier histories: it shares no revision with them.
+    package var unrelated: Self { Self(history: history, revision: 0, raftIndex: raftIndex) }
+    package var isUnrelated: Bool { history > 0 && revision == 0 }
 }
 
 /// The outcome of the last request for the cluster's auth revision.
@@ -81,7 +87,9 @@ package struct BackupPosition: Equatable, Sendable {
     /// The checksum of the users in the last snapshot, and so in its mark file.
     package var usersChecksum: UsersChecksum = UsersChecksum()
     package var origin: BackupOrigin = BackupOrigin()
-    /// The fingerprint of the timeline that this one is proven to continue, or 0; see `Predecessor`.
+    /// Whether `origin` has the writer's verdict on the earlier histories. 0.4.0 gave none.
+    package var isJudged: Bool = false
+    /// The fingerprint of the fork that this timeline replaces, or 0. 0.4.0 also recorded a former host's history.
     package var predecessor: UInt64 = 0
     /// The last disconnection: the writes up to `outageRevision` were made at unknown times after `outageTime`.
     package var outageTime: Int64 = 0

@@ -97,23 +97,6 @@ struct BackupSource: Sendable {
         try await client.call("Watch/Watch", request, as: .repeatable, receive: receive)
     }
 
-    /// Whether the cluster has another history's last write. False also if that is compacted, or a call fails.
-    func hasLastWrite(of end: BackupPosition) async -> Bool {
-        struct Repeated: Error {}
-        do {
-            let start = try ChangeStream(continuing: end, in: await head(), compacted: end.revision - 1)
-            try await watch(from: start.next, inFragments: false) { response in
-                if try response.withoutEvents().canceled { throw CancellationError() }
-                var stream = start
-                try stream.take(response.events, isFragment: false) { _ in }
-                if stream.isProven { throw Repeated() }
-            }
-            return false
-        } catch {
-            return error is Repeated
-        }
-    }
-
     func snapshot(receive: @escaping @Sendable ([UInt8]) async throws -> Void) async throws {
         try await client.call("Maintenance/Snapshot", Etcdserverpb_SnapshotRequest(), as: .local) {
             (part: Etcdserverpb_SnapshotResponse) in try await receive(Array(part.blob))

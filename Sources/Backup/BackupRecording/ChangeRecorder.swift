@@ -2,7 +2,6 @@ internal import Base
 internal import Dispatch
 internal import FoundationEssentials
 internal import MartletBackupFormat
-internal import MartletBackupRestoring
 internal import MartletBolt
 internal import MartletOperations
 internal import Platform
@@ -184,6 +183,7 @@ actor ChangeRecorder {
     func observe(_ head: ClusterHead, at instant: ContinuousClock.Instant) {
         guard stream.isProven else { return }
         recording?.observe(raftIndex: head.raftIndex)
+        if let fork = copy?.predecessor, fork.history == history { recording?.record(predecessor: fork.fingerprint) }
         if let usersMissedAt, usersMissedAt < instant { missUsers(isClusterUp: true) }
         let asked = max(0, clock.read().time - Int64((.now - instant) / .milliseconds(1)) - 2)
         probed = probed ?? (head.revision, asked, status.figures.remote?.newestForeign ?? 0)
@@ -212,29 +212,7 @@ actor ChangeRecorder {
         }
     }
 
-    func inherit(from snapshot: BackupPosition) {
-        recording?.inherit(snapshot.origin)
-        if snapshot.predecessor != 0 { recording?.record(predecessor: snapshot.predecessor) }
-    }
-
-    /// Records which former host's timeline this history continues; see `Predecessor`. Runs until it is cancelled.
-    func recordPredecessors(asking source: BackupSource) async throws {
-        var checked: Predecessor?
-        while true {
-            try await Task.sleep(for: .seconds(1))
-            guard stream.isProven, let found = copy?.predecessor, found.successor == history, found != checked else {
-                continue
-            }
-            checked = found
-            if let end = found.unprovenEnd {
-                let isProven = await source.hasLastWrite(of: end)
-                status.log(
-                    "the cluster \(isProven ? "has" : "does not show") the last write of the former host's history")
-                guard isProven else { continue }
-            }
-            recording?.record(predecessor: found.fingerprint)
-        }
-    }
+    func recordVerdict(of snapshot: BackupPosition) { recording?.record(snapshot.origin, isJudged: snapshot.isJudged) }
 
     func published(_ header: BackupHeader) {
         if snapshot?.position.users != header.position.users { (sufficient, usersMark) = (header.name, []) }
@@ -334,9 +312,9 @@ actor ChangeRecorder {
     private func write() throws {
         while try recording?.writeNext(with: writer) != nil {
             if newest != nil { hasBegun = true }
-            // Without the new auth revision in the heartbeat, the loss of the last files would bring old users back.
-            let last = writer.heartbeats.last
-            if last?.history != history || last?.position.users ?? durable.users < durable.users { beat() }
+            // The loss of the last files must hide neither a new auth revision nor the verdict.
+            let last = writer.heartbeats.last { $0.history == history }?.position
+            if last?.origin != durable.origin || last?.users ?? durable.users < durable.users { beat() }
             copy?.wake()
         }
         report()

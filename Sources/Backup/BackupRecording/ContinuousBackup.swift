@@ -61,7 +61,7 @@ package struct ContinuousBackup: Sendable {
         recorder = try ChangeRecorder(writer, clock, status, copy: copy, recipients: recipients)
         housekeeping = Housekeeping(
             settings: settings, writer: writer, clock: clock, status: status, copy: copy, recipients: recipients)
-        snapshots = SnapshotSchedule(settings: settings, writer: writer, recorder: recorder, status: status)
+        snapshots = SnapshotSchedule(settings: settings, writer: writer, recorder: recorder, status: status, copy: copy)
     }
 
     /// Runs until its task is cancelled, and then flushes all that it has received.
@@ -166,7 +166,6 @@ package struct ContinuousBackup: Sendable {
             group.addTask { try await watch(source, from: first, mode) }
             group.addTask { try await snapshots.run(with: source, from: head.revision, mayLeave: hasOthers) }
             group.addTask { try await probe(source, since: head, mode) }
-            group.addTask { try await recorder.recordPredecessors(asking: source) }
             group.addTask {
                 while true {
                     let next: ContinuousClock.Instant = .now + settings.flushInterval

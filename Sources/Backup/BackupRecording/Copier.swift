@@ -156,6 +156,12 @@ package final class Copier: Sendable {
         try remove(guarded.withLock { $0.repeatedParts(local: local) })
     }
 
+    /// Removes whole histories. Their heartbeats go last, since an encrypted history is judged by them.
+    package func remove(_ expired: [BackupLine]) throws {
+        try remove(expired.flatMap(\.allPaths))
+        try remove(expired.flatMap(\.heartbeats).map(\.path))
+    }
+
     private func remove(_ objects: [String]) throws {
         let suffix: String = guarded.withLock { $0.suffix }
         try each(objects) { object in

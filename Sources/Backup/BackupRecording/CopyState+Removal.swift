@@ -1,16 +1,18 @@
 package import MartletBackupFormat
 
-// Retention in the remote store. A backup removes only objects that it has uploaded, and only if the store has their
-// replacement: a merged file, a later snapshot, or an older snapshot with the change files and the mark file.
+// Retention in the remote store. A backup removes an object only if the store has its replacement: a merged file, a
+// later snapshot, or an older snapshot with the change files and the mark file.
 extension CopyState {
     /// The expired, thinned and merged objects, in the order in which to remove them. Reads local mark files.
     /// - Parameter local: all timelines of the local directory.
     package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
         var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
-        // Former clusters' objects stay: a cloned host that backs up a test restore also has production's receipts.
-        guard let newest = local.last, let origin = (try? newest.lastPosition())?.origin.history else { return [] }
-        let first = origin > 0 ? origin : newest.start
-        let sent = (objects ?? [:]).keys.filter { receipts[$0] != nil && BackupName.history(of: $0) ?? 0 >= first }
+        // A cloned host that backs up a test restore has production's receipts, but not its later heartbeats.
+        let beats = (objects ?? [:]).keys.filter { receipts[$0] == nil }.compactMap { Heartbeat(path: $0)?.history }
+        let shared = Set(beats).subtracting(local.suffix(1).map(\.start))
+        let sent = (objects ?? [:]).keys.filter {
+            receipts[$0] != nil && !shared.contains(BackupName.history(of: $0) ?? 0)
+        }
         let gone: [String] = sent.filter { !kept.contains($0) }.sorted()
         if gone.allSatisfy({ Heartbeat(path: $0) != nil }) { return [] }
         let own: [BackupLine] = BackupLine.all(sent, at: location)

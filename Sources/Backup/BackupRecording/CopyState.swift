@@ -54,7 +54,8 @@ package struct CopyState: Sendable {
     private var recentHistory: Int64?
     /// False when `recent` has changed since `reach` was computed from it.
     private var isSurveyed: Bool = false
-    /// The timelines in the last listing whose last file was uploaded by another backup.
+    /// The timelines in the last listing whose last file was uploaded by another backup, or whose history the
+    /// directory no longer has.
     package private(set) var foreign: [BackupLine] = []
     /// The foreign timelines that share this directory's history, because a clone has forked it.
     private(set) var forks: [BackupLine] = []
@@ -113,21 +114,25 @@ package struct CopyState: Sendable {
         receipts = receipts.filter { now[$0.key] != nil || local[String($0.key.dropLast(suffix.count))] != nil }
         recentHistory = nil
         heartbeats = receipts.keys.filter(has).reduce(into: [:]) { $0[$1] = Heartbeat(path: $1) }
-        findForeignLines(among: Array(now.keys))
+        findForeignLines(among: Array(now.keys), local: Set(local.keys.map(BackupName.history(of:))))
         return faulty.sorted()
     }
 
-    private mutating func findForeignLines(among paths: [String]) {
+    private mutating func findForeignLines(among paths: [String], local: Set<Int64?>) {
         let others = Set(paths.filter { receipts[$0] == nil }.map(BackupName.history(of:)))
+            .union(Set(paths.map(BackupName.history(of:))).subtracting(local))
         let own = Set(receipts.keys.map(BackupName.history(of:)))
         // No file is opened here, so another backup's change files within this history count as a fork.
         let lines = BackupLine.all(paths.filter { others.contains(BackupName.history(of: $0)) }, at: location) {
             !own.contains($0.start) || receipts["\($0.history)/\($1)\(suffix)"] != nil
         }
-        foreign = lines.filter { line in
+        func isOthers(_ line: BackupLine) -> Bool {
             (line.chain.last ?? line.snapshots.last).map(line.storedPaths)?.allSatisfy { receipts[$0] == nil } == true
         }
-        forks = foreign.filter { own.contains($0.start) }
+        (foreign, forks) = (
+            lines.filter { isOthers($0) || !local.contains($0.start) },
+            lines.filter { isOthers($0) && own.contains($0.start) }
+        )
     }
 
     /// Records the receipt before the upload, since the store may keep the object even if the request fails.

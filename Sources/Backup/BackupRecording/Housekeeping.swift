@@ -1,6 +1,5 @@
 internal import FoundationEssentials
 internal import MartletBackupFormat
-internal import MartletBackupRestoring
 internal import MartletStreams
 
 /// Removes expired files, thins older snapshots, merges small files and scrubs. It needs neither the cluster nor free
@@ -95,7 +94,6 @@ struct Housekeeping: Sendable {
         }
         copy?.expire(before: retention.base)
         pass.note(lines)
-        checked.scrub.noteOldest(in: lines, horizon: now.time - span)
         return lines
     }
 
@@ -106,8 +104,6 @@ struct Housekeeping: Sendable {
         let problems = try checked.scrub.round(
             at: writer.location, advancing: nextScrub != nil, horizon: horizon, interrupt: interrupt)
         for problem in problems { status.failed("older states are lost: \(problem)") }
-        let current = try LineEnd.current(among: writer.location.lines().map(LineEnd.init)).map(\.line.path)
-        if current.count > 1 { status.failed("a restore cannot choose between \(current.joined(separator: " and "))") }
-        (isIntact, nextScrub) = (problems.isEmpty && current.count <= 1, .now + settings.verifyInterval)
+        (isIntact, nextScrub) = (problems.isEmpty, .now + settings.verifyInterval)
     }
 }

@@ -29,6 +29,8 @@ package final class ReceivedSnapshot: Sendable {
                     writer.prepare(.snapshot), headerBytes: BackupHeader.snapshotBytes, threads: 2)))
     }
 
+    /// The uncompressed file.
+    var path: String { file.path }
     package var byteCount: Int64 { streams.withLock { $0.digest.byteCount } }
 
     /// The last bytes received. At the end they are part of the snapshot's SHA-256.
@@ -53,34 +55,6 @@ package final class ReceivedSnapshot: Sendable {
         defer { try? database.close() }
         if let problem = try database.check().first { throw OperationError("the snapshot is damaged: \(problem)") }
         return (try database.revision(), try MarkedState.rows(of: database))
-    }
-
-    /// Compares the snapshot's keys with the directory's previous history. Call it after `inspect`.
-    /// - Returns: `position` with that history's origin if this is the same cluster, which lets that history expire; or
-    ///   with that history as its predecessor if this cluster was restored from it.
-    func addingAncestry(to position: BackupPosition, log: (String) -> Void, interrupt: () throws -> Void) throws
-        -> BackupPosition
-    {
-        let own = position.origin
-        guard let previous = try writer.location.lines().last(where: { $0.start < own.history && $0.hadSnapshot })
-        else { return position }
-        var result = position
-        if let end = try previous.lastPosition(), end.clusterID == position.clusterID, end.revision <= own.revision,
-            end.raftIndex <= own.raftIndex, own.restoredRevision < end.revision, end.users <= position.users,
-            !end.contradictsUsers(of: position),
-            try Ancestry(of: file.path, from: previous, interrupt: interrupt).isProven
-        {
-            let assumed = BackupOrigin(history: previous.start, revision: own.revision, raftIndex: own.raftIndex)
-            (result.origin, result.predecessor) = (end.origin.history > 0 ? end.origin : assumed, end.predecessor)
-            return result
-        }
-        log("\(previous.path) may be the only copy of its data, and will not expire")
-        if own.isRestored,
-            try Ancestry(of: file.path, from: previous, fork: own.restoredRevision, interrupt: interrupt).isRelated
-        {
-            result.predecessor = previous.fingerprint
-        }
-        return result
     }
 
     package func publish(as header: BackupHeader) throws {

@@ -81,7 +81,9 @@ package struct Recording: Sendable {
         open = ChangeBatch(after: batch.position)
     }
 
-    package mutating func inherit(_ origin: BackupOrigin) { open.position.origin = origin }
+    package mutating func record(_ origin: BackupOrigin, isJudged: Bool) {
+        (open.position.origin, open.position.isJudged) = (origin, isJudged)
+    }
 
     package mutating func record(predecessor: UInt64) { open.position.predecessor = predecessor }
 

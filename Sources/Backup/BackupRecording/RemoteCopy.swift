@@ -9,7 +9,7 @@ internal import Synchronization
 /// and snapshots; listings and older uploads; removals; and verification.
 final class RemoteCopy: Sendable {
     private struct State {
-        /// Other backups' timelines in a listing. They are compared once this backup has caught up with that time.
+        /// Other backups' timelines in a listing. They are reviewed once this backup has caught up with that time.
         var listed: (foreign: [BackupLine], at: ContinuousClock.Instant)?
         /// When to list the store next; nil for at once.
         var nextListing: ContinuousClock.Instant?
@@ -19,7 +19,9 @@ final class RemoteCopy: Sendable {
         var base: Retention.Base?
         /// The timelines that conflicted with this backup's at the last comparison.
         var rivals: [String] = []
-        var predecessor: Predecessor?
+        var predecessor: (history: Int64, fingerprint: UInt64)?
+        /// Former hosts' histories that wait for their removal.
+        var expired: [BackupLine] = []
         /// New change files are delayed until then, because the last upload was slow.
         var busyUntil: ContinuousClock.Instant = .now
         var hasFailed: Bool = false
@@ -38,14 +40,15 @@ final class RemoteCopy: Sendable {
     private let copier: Copier
     private let listingInterval: Duration
     private let verifyInterval: Duration
-    private let retention: Duration
+    /// `--keep` in milliseconds.
+    private let keep: Int64
     private let status: BackupStatus
     private let state: Mutex<State> = Mutex(State())
     private let arrivals: DispatchSemaphore = DispatchSemaphore(value: 0)
     /// Signalled when the directory has a new heartbeat.
     let heartbeats: DispatchSemaphore = DispatchSemaphore(value: 0)
 
-    var predecessor: Predecessor? { state.withLock { $0.predecessor } }
+    var predecessor: (history: Int64, fingerprint: UInt64)? { state.withLock { $0.predecessor } }
     var hasHeartbeats: Bool { copier.unsent(writer.heartbeats).isEmpty }
     /// Whether a new change file would only wait for the last upload. A larger file later needs fewer requests.
     var isBusy: Bool { state.withLock { !$0.hasFailed && .now < $0.busyUntil } }
@@ -60,7 +63,7 @@ final class RemoteCopy: Sendable {
         (self.writer, store, self.status) = (writer, destination.store.name, status)
         listingInterval = min(
             max(settings.retention / 8, Self.listingIntervals.lowerBound), Self.listingIntervals.upperBound)
-        (verifyInterval, retention) = (settings.verifyInterval, settings.retention)
+        (verifyInterval, keep) = (settings.verifyInterval, Int64(settings.retention / .milliseconds(1)))
         status.update { $0.remote = RemoteAge() }
     }
 
@@ -96,6 +99,15 @@ final class RemoteCopy: Sendable {
 
     /// Signals that there is a new file to upload.
     func wake() { arrivals.signal() }
+
+    /// The store's timelines that this directory lacks. Nil if the first listing fails, or takes too long.
+    func foreignLines() async throws -> [BackupLine]? {
+        let end: ContinuousClock.Instant = .now + Self.longestDelay
+        while .now < end, state.withLock({ $0.isKnown && !$0.hasListed }) {
+            try await Task.sleep(for: .milliseconds(20))
+        }
+        return state.withLock { $0.hasListed } ? copier.state.foreign : nil
+    }
 
     func expire(before base: Retention.Base?) { state.withLock { $0.base = base } }
 
@@ -142,7 +154,7 @@ final class RemoteCopy: Sendable {
             try list()
             (hasFailed, pass) = (false, FullPass())
         }
-        do { try findRivals() } catch { status.failed("cannot compare the histories in \(store): \(error)") }
+        do { try review() } catch { status.failed("cannot compare the histories in \(store): \(error)") }
         if pass.isDue {
             let local: [BackupLine] = try copier.localLines()
             pass.note(local)
@@ -167,6 +179,7 @@ final class RemoteCopy: Sendable {
             } else {
                 try copier.removeParts(writer.recentLines())
             }
+            try copier.remove(state.withLock { exchange(&$0.expired, with: []) })
             return Self.pollInterval * 2
         } catch {
             status.failed("cannot remove expired files: \(error)")
@@ -186,9 +199,6 @@ final class RemoteCopy: Sendable {
         reportLosses(in: foreign.filter { !known.forks.contains(where: $0.isSame) })
         if isFirst {
             startOthers()
-            for path in Set(foreign.filter { $0.start != local.last?.start }.map(\.path)).sorted() {
-                status.log("\(path) is from another directory, so this backup leaves it alone")
-            }
             if case let left = known.leftBehind(of: local), let first = left.first {
                 status.log(
                     "warning: files of an earlier format are not sent to \(store): \(first) (\(left.count) in all)")
@@ -202,26 +212,24 @@ final class RemoteCopy: Sendable {
     private func reportLosses(in foreign: [BackupLine]) {
         let now = LinuxClock().unixMilliseconds()
         let ended = foreign.filter { $0.heartbeats.last?.isFresh(at: now) == false }
-        let losses = BackupListing.missingFiles(in: ended, horizon: now - Int64(retention / .milliseconds(1)))
+        let losses = BackupListing.missingFiles(in: ended, horizon: now - keep)
         status.update { $0.remote?.lacksForeignFiles = !losses.isEmpty }
         for loss in losses { status.failed("older states are lost: \(loss)") }
     }
 
     /// Reports the timelines that a restore would take instead of this backup's, or that would make it refuse.
-    private func findRivals() throws {
+    private func review() throws {
         guard let (foreign, listedAt) = state.withLock({ $0.listed }),
             foreign.isEmpty || status.figures.completeAt.map({ $0 >= listedAt }) == true
         else { return }
         state.withLock { $0.listed = nil }
-        let own = foreign.isEmpty ? [] : try copier.localLines().map(LineEnd.init)
-        let others = try foreign.map(LineEnd.init).filter { $0.position != nil }
-        if let newest = own.last, let found = try Predecessor(of: newest, among: others) {
-            state.withLock { $0.predecessor = found }
-        }
-        let rivals = try LineEnd.current(among: others + own).map(\.line).filter { line in
-            guard let newest = own.last, !line.isSame(as: newest.line) else { return false }
-            return try line.lastRevision > newest.line.lastRevision || !newest.isReplica(of: LineEnd(line))
-        }
+        let (local, figures) = (foreign.isEmpty ? [] : try copier.localLines(), status.figures)
+        let isVerified = figures.verifiedAt != nil && figures.remote?.reach?.history == local.last?.start
+        let found = try StoreReview(of: local, among: foreign, keep: isVerified ? keep : nil)
+        let (rivals, history) = (found.rivals, local.last?.start ?? 0)
+        state.withLock { $0.expired = found.expired }
+        for old in found.expired { status.log("\(old.path) has expired") }
+        if let fork = found.predecessor { state.withLock { $0.predecessor = (history, fork) } }
         let before = state.withLock { exchange(&$0.rivals, with: rivals.map(\.name)) }
         // A conflict must show twice: a backup that has just started may share no revision with the others yet.
         let lasting = rivals.filter { before.contains($0.name) }
@@ -232,7 +240,7 @@ final class RemoteCopy: Sendable {
                     + "choose: give each cluster its own prefix")
         }
         // The store has a new fork of this history, as after a rollback of the VM: take a snapshot now, even if idle.
-        if rivals.contains(where: { $0.start == own.last?.line.start && !before.contains($0.name) }) {
+        if rivals.contains(where: { $0.start == history && !before.contains($0.name) }) {
             status.update { $0.snapshotAt = nil }
         }
     }

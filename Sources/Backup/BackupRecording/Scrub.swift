@@ -11,22 +11,8 @@ package struct Scrub: Codable, Equatable, Sendable {
     private var cursor: String = ""
     /// The error by path. These files are read again in each round, until they are repaired or expire.
     private var damaged: [String: String] = [:]
-    /// The path of each history's oldest snapshot. Without it, that file's loss would look like expiry.
-    private var oldest: [Int64: String] = [:]
 
     package init() {}
-
-    /// - Parameter horizon: the start of the retention period. Expiry never removes the last snapshot before it.
-    package mutating func noteOldest(in lines: [BackupLine], horizon: Int64) {
-        oldest = oldest.filter { entry in lines.contains { $0.start == entry.key && $0.lastContact > horizon } }
-        var seen: Set<Int64> = []
-        for line in lines {
-            guard let first = line.snapshots.first, seen.insert(line.start).inserted else { continue }
-            if first.time <= horizon || oldest[line.start] == nil {
-                oldest[line.start] = line.storedPaths(of: first).first
-            }
-        }
-    }
 
     /// - Parameter advancing: false reads only the files that were damaged, as after a restart.
     /// - Returns: why some states cannot be restored, with the findings of earlier rounds that still hold.
@@ -50,9 +36,6 @@ package struct Scrub: Codable, Equatable, Sendable {
                 damaged[path] = damage.isMissing ? nil : "\(damage)"
             }
         }
-        var problems =
-            try damaged.values.sorted() + BackupListing(of: location, verifying: false, horizon: horizon).problems
-        problems += oldest.values.filter { sizes[$0] == nil }.sorted().map { "\(location.store.name)/\($0) is missing" }
-        return problems
+        return try damaged.values.sorted() + BackupListing(of: location, verifying: false, horizon: horizon).problems
     }
 }

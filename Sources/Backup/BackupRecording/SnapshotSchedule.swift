@@ -13,15 +13,6 @@ struct SnapshotSchedule: Sendable {
         let endpoint: String
     }
 
-    /// Why a snapshot is taken.
-    private enum Reason {
-        case due
-        /// The first change of users in an interval. The snapshot is kept: older releases read no users from marks.
-        case users
-        /// A further change of users. Only the mark file is kept, so that frequent changes do not fill the disk.
-        case usersAgain
-    }
-
     /// How often an idle cluster is asked for its auth revision. Each request is a raft entry.
     static let usersInterval: Duration = .seconds(5)
     private static let pollInterval: Duration = .milliseconds(50)
@@ -32,6 +23,7 @@ struct SnapshotSchedule: Sendable {
     let writer: BackupWriter
     let recorder: ChangeRecorder
     let status: BackupStatus
+    let copy: RemoteCopy?
 
     /// Runs until it is cancelled, fails fatally, or wants another member. Other failures must not stop the watch.
     /// - Parameters:
@@ -118,36 +110,34 @@ struct SnapshotSchedule: Sendable {
         status.update { $0.isTakingSnapshot = true }
         defer { status.update { $0.isTakingSnapshot = false } }
         let start: ContinuousClock.Instant = .now
-        let reason: Reason = await reason()
+        // The first change of users in an interval gets a snapshot, since older releases read no users from marks.
+        // Further ones keep only the mark file, so that they do not fill the disk.
+        let isForUsers: Bool = await recorder.snapshot != nil && isRecent(status.figures.snapshotAt)
+        let isKept: Bool = !isForUsers || !isRecent(status.figures.usersSnapshotAt)
         let file: ReceivedSnapshot = try ReceivedSnapshot(for: writer)
         let header: BackupHeader
         do {
             header = try await mark(file, from: source, in: history, users: users ?? UsersVersion())
-            if reason != .usersAgain { try await blocking { _ in try file.publish(as: header) } }
+            if isKept { try await blocking { _ in try file.publish(as: header) } }
         } catch {
             file.discard()
             throw error
         }
-        if reason == .usersAgain, let link = header.name?.link {
+        if !isKept, let link = header.name?.link {
             await recorder.marked(header.position.users, at: link)
             status.log("recorded the users at revision \(header.position.revision)")
             return try await blocking { _ in file.discard() }
         }
         await recorder.published(header)
-        if reason == .users { status.update { $0.usersSnapshotAt = start } }
+        if isForUsers { status.update { $0.usersSnapshotAt = start } }
         let time: String = GoDuration.format(.milliseconds(Int64((.now - start) / .milliseconds(1))))
         status.log(
             "took a snapshot at revision \(header.position.revision), of \(header.contentBytes) bytes, in \(time)")
         try await blocking { _ in file.discard() }
     }
 
-    private func reason() async -> Reason {
-        let figures: BackupStatus.Figures = status.figures
-        func isRecent(_ instant: ContinuousClock.Instant?) -> Bool {
-            instant.map { .now - $0 < settings.snapshotInterval } ?? false
-        }
-        guard await recorder.snapshot != nil, isRecent(figures.snapshotAt) else { return .due }
-        return isRecent(figures.usersSnapshotAt) ? .usersAgain : .users
+    private func isRecent(_ instant: ContinuousClock.Instant?) -> Bool {
+        instant.map { .now - $0 < settings.snapshotInterval } ?? false
     }
 
     /// Downloads a snapshot, and writes its mark file.
@@ -166,9 +156,9 @@ struct SnapshotSchedule: Sendable {
         (position.revision, position.checksums, position.users) = (revision, [], users)
         let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
         position.usersChecksum = state.usersChecksum
-        if await recorder.snapshot == nil, position.origin.history == history {
-            position = try await addingAncestry(of: file, to: position)
-            await recorder.inherit(from: position)
+        if !position.isJudged {
+            position = try await judging(file, at: position)
+            await recorder.recordVerdict(of: position)
         }
         (position.time, position.runTime, position.steps) = arrival
         let link: ChainLink = try await recorder.mark((file.tail, arrival.time), with: state, asking: source)
@@ -179,15 +169,26 @@ struct SnapshotSchedule: Sendable {
         return header
     }
 
-    /// Compares the snapshot with the previous history. If that fails, the snapshot is stored all the same.
-    private func addingAncestry(of file: ReceivedSnapshot, to position: BackupPosition) async throws -> BackupPosition {
+    /// Compares the snapshot with the earlier histories. If that fails, or the store cannot be listed, the snapshot is
+    /// stored all the same, and the next one is compared.
+    private func judging(_ file: ReceivedSnapshot, at position: BackupPosition) async throws -> BackupPosition {
+        let foreign: [BackupLine]? = copy == nil ? [] : try await copy?.foreignLines()
+        var result: BackupPosition = position
         do {
-            return try await blocking { try file.addingAncestry(to: position, log: status.log, interrupt: $0) }
+            result.origin = try await blocking { interrupt in
+                var restore: BackupRestore = BackupRestore(writer.location)
+                restore.interrupt = interrupt
+                return try position.verdict(after: writer.location.lines(), foreign ?? []) {
+                    try restore.isContradicted($0, by: file.path, upTo: $1)
+                }
+            }
+            result.isJudged = foreign != nil
+            if result.origin.isUnrelated { status.log("warning: the cluster's keys contradict an earlier history") }
         } catch {
             try Task.checkCancellation()
-            status.failed("cannot compare the keys with the previous history, which will not expire: \(error)")
-            return position
+            status.failed("cannot compare the keys with the earlier history, which does not expire meanwhile: \(error)")
         }
+        return result
     }
 
     /// - Returns: the time, run time and clock steps when the first bytes arrived. The snapshot's state is older.

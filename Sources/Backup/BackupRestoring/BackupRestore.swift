@@ -35,12 +35,8 @@ package struct BackupRestore {
         guard try restore.newCluster().members.count == 1 || target != .newest else {
             let reason = "all members must restore the same state: give each the same --revision or --time"
             var refusal = RestoreRefusal(reason, offering: [choice.sources[0]])
-            let unproven = try choice.unproven
-            // `--history` skips the comparison with earlier histories, and leaves out another's later changes. But a
-            // revision that two clusters have had needs it.
-            if unproven.contains(where: { $0.revision >= choice.head.revision }) {
-                try checkAncestry()
-            } else if history == nil, !unproven.isEmpty || choice.sources[0].revision < choice.head.revision {
+            // `--history` would leave out another history's later changes.
+            if history == nil, choice.sources[0].revision < choice.head.revision {
                 refusal.candidates = [(summary: "the newest state", flags: "--revision \(choice.head.revision)")]
             }
             throw refusal
@@ -76,26 +72,11 @@ package struct BackupRestore {
         Point, [Mvccpb_KeyValue]
     ) {
         let choice: RestoreChoice = try choose(warn).choice
-        return try Self.withTemporaryDatabase { path in
-            (
-                try fill(path, choice, warn, progress),
-                try DatabaseFile(path, patience: .zero).entries(from: key, to: end)
-            )
-        }
-    }
-
-    /// Makes a trial restore in a temporary directory, if only that can show whether the target is a stranger's.
-    package func checkAncestry() throws {
-        let choice = try RestoreChoice.make(target, named: history, at: location) { _ in }.choice
-        if try choice.unproven.isEmpty { return }
-        _ = try Self.withTemporaryDatabase { try fill($0, choice, { _ in }, { _, _ in }) }
-    }
-
-    static func withTemporaryDatabase<Value>(_ body: (_ path: String) throws -> Value) throws -> Value {
         let directory: String = FileManager.default.temporaryDirectory.path + "/martlet-\(UUID())"
         try LinuxDisk().createDirectory(directory)
         defer { try? LinuxDisk().removeTree(directory) }
-        return try body(directory + "/db")
+        let point: Point = try fill(directory + "/db", choice, warn, progress)
+        return (point, try DatabaseFile(directory + "/db", patience: .zero).entries(from: key, to: end))
     }
 
     /// Restores the newest state from this snapshot and no other, and checks every page.
@@ -103,8 +84,7 @@ package struct BackupRestore {
     package func rehearse(_ snapshot: BackupName, of line: BackupLine, at path: String) throws -> Int64 {
         try Self.extract(line.open(snapshot), to: path, interrupt)
         // The trial must fail where a restore would refuse because of the directory's other histories.
-        try RestoreChoice.make(.newest, named: nil, at: location) { _ in }.choice
-            .checkAncestry(of: path, from: line, interrupt: interrupt)
+        _ = try RestoreChoice.make(.newest, named: nil, at: location) { _ in }
         var point: Point = Point(snapshot, of: line)
         let choice = RestoreChoice(try LineEnd(line))
         // A mark that is damaged fails the trial. Users that still wait for their snapshot show in the backup's age.
@@ -125,7 +105,8 @@ package struct BackupRestore {
             do {
                 return try RestoreChoice.make(
                     target, named: history, at: location, now: LinuxClock().unixMilliseconds(), warn)
-            } catch let refusal as RestoreRefusal where refusal.awaitsHeartbeat && .now < deadline {
+            } catch let refusal as RestoreRefusal where .now < deadline {
+                if (try? RestoreChoice.make(target, named: history, at: location) { _ in }) == nil { throw refusal }
                 warn("waiting to see whether the backup of an earlier history is still running")
                 Parker().park(until: LinuxClock().now() + .seconds(5))
                 try interrupt()
@@ -133,7 +114,7 @@ package struct BackupRestore {
         }
     }
 
-    private func fill(_ database: String, _ choice: RestoreChoice, _ warn: (String) -> Void, _ progress: Progress)
+    func fill(_ database: String, _ choice: RestoreChoice, _ warn: (String) -> Void, _ progress: Progress)
         throws -> Point
     {
         try choice.restore(
@@ -142,7 +123,7 @@ package struct BackupRestore {
             replay: { try advance(&$0, in: database, choice, progress) })
     }
 
-    static func extract(
+    private static func extract(
         _ source: BackupFile, to path: String, _ interrupt: () throws -> Void, _ progress: Progress = { _, _ in }
     ) throws {
         let file: any DiskFile = try LinuxDisk().open(path, .truncate)
@@ -161,7 +142,6 @@ package struct BackupRestore {
     private func advance(_ point: inout Point, in database: String, _ choice: RestoreChoice, _ progress: Progress)
         throws
     {
-        try choice.checkAncestry(of: database, from: point.line, interrupt: interrupt)
         var replay: ChangeReplay = try ChangeReplay(onto: database)
         defer { replay.close() }
         guard replay.revision == point.revision else {

@@ -52,29 +52,21 @@ package struct FormerHistories {
         } catch {
             throw OperationError("nothing was removed: the histories to keep do not restore. A restore says: \(error)")
         }
-        var (successors, kept) = ([choice.head], [choice.head.line, newest.line])
+        let (head, ends) = (choice.head, try lines.map(LineEnd.init))
+        var kept = [head.line, newest.line]
         // A backup whose snapshots fail records only that the users changed. A replica may have their only copy.
         if newest.users != nil { kept += choice.replicas.map(\.line) }
-        for line in lines.sorted(by: { $0.lastRevision > $1.lastRevision }) where !kept.contains(where: line.isSame) {
-            let (end, isNamed) = (try LineEnd(line), names.contains(where: line.answers))
+        let outdated = try head.outdated(among: ends, before: horizon).map(\.line)
+        for end in ends where !kept.contains(where: end.line.isSame) {
+            let (line, isNamed) = (end.line, names.contains(where: end.line.answers))
             if isNamed,
                 line.heartbeats.contains(where: { beat in beat.isFresh(at: now) && !rest.contains { $0.has(beat) } })
             {
                 throw OperationError("a backup is still writing to \(line.name); nothing was removed")
             }
-            let isSelected = isNamed || line.lastContact < horizon
-            let doubt = try Self.doubt(that: successors, replace: end)
-            // Restores need this history up to a successor's snapshot, if the cluster was idle until then. A
-            // successor with a shorter `--keep` has expired that snapshot.
-            let hasExpired = successors.map(\.line).contains { other in
-                let bases = other.snapshots.filter { $0.revision >= line.lastRevision }
-                return other.start <= horizon && bases.contains { $0.time <= horizon || other.firstTime > horizon }
-            }
-            if let doubt, isSelected { doubts.append("\(line.name) \(doubt)") }
-            if doubt == nil, !line.snapshots.isEmpty { successors.append(end) }
-            if !(isNamed || (hasExpired && line.lastContact < horizon)) || (doubt != nil && !force) {
-                kept.append(line)
-            }
+            let doubt = try isNamed || line.lastContact < horizon ? head.doubt(replacing: end, among: ends) : nil
+            if let doubt { doubts.append("\(line.name) \(doubt)") }
+            if !(isNamed || outdated.contains(where: line.isSame)) || (doubt != nil && !force) { kept.append(line) }
         }
         // The forks of a history share files and heartbeats.
         var taken = Set(kept.flatMap { $0.allPaths + $0.heartbeats.map(\.path) })
@@ -100,23 +92,44 @@ package struct FormerHistories {
             progress(Int64(index + 1), Int64(paths.count))
         }
     }
+}
 
-    /// - Parameter successors: the newest state first.
-    private static func doubt(that successors: [LineEnd], replace old: LineEnd) throws -> String? {
-        let next = try successors.first {
-            let isReplica = try $0.revision >= old.revision && $0.isReplica(of: old)
-            if isReplica, try old.revision == 1 || $0.agrees(with: old, at: old.revision) == true { return true }
-            // The revisions that both had may have expired. Common keys would not do: a twin can have those too.
-            return try (isReplica || $0.succession(of: old) == .resumes)
-                && ($0.hasPredecessor(old) || $0.isTied(to: old))
+extension LineEnd {
+    /// The timelines of this one's cluster that no restore to `horizon` or later needs.
+    func outdated(among ends: [LineEnd], before horizon: Int64) throws -> [LineEnd] {
+        let own = try ends.filter { try continues($0, among: ends) }
+        // A restored cluster's first history stays if nothing else shows that the former cluster was restored.
+        let heirs = try ends.filter { try !continues($0, among: ends) && succession(of: $0) != .branches }
+            .map { try heir(of: $0, among: ends).line }
+        return own.filter { old in
+            // Restores need a history up to a successor's snapshot, if the cluster was idle until then. A successor
+            // with a shorter `--keep` has expired that snapshot.
+            let hasSuccessor = (own + [self]).map(\.line).contains { next in
+                let bases = next.snapshots.filter { $0.revision >= old.revision }
+                return next.lastContact > old.line.lastContact && next.start <= horizon
+                    && bases.contains { $0.time <= horizon || next.firstTime > horizon }
+            }
+            return hasSuccessor && old.line.lastContact < horizon && !heirs.contains(where: old.line.isSame)
         }
-        guard let next else {
-            return "has revision \(old.revision), and no history that stays is known to have the same writes"
+    }
+
+    /// Whether the other is an earlier timeline of this cluster. A removal waits for the writer's verdict on that.
+    private func continues(_ other: LineEnd, among ends: [LineEnd]) throws -> Bool {
+        guard try position?.isJudged == true || hasPredecessor(other) || agrees(with: other) == true else {
+            return false
         }
-        if try RestoreChoice.users(at: next) < RestoreChoice.users(at: old) { return "has the newest users and roles" }
+        return try [self, heir(of: other, among: ends)].allSatisfy {
+            try $0.succession(of: other) ?? .branches != .branches
+        }
+    }
+
+    fileprivate func doubt(replacing old: LineEnd, among ends: [LineEnd]) throws -> String? {
+        guard try continues(old, among: ends) else {
+            return "has revision \(old.revision), and no history that stays is known to continue it"
+        }
+        if try RestoreChoice.users(at: self) < RestoreChoice.users(at: old) { return "has the newest users and roles" }
         // Silence proves nothing: a backup may only be cut off from the store.
         let hasEnded = old.line.heartbeats.last.map { $0.isFinal && $0.position.revision >= old.revision } == true
-        return hasEnded
-            ? nil : "is replaced by \(next.line.name), but its backup has recorded no stop, and may be running"
+        return hasEnded ? nil : "is replaced by \(line.name), but its backup has recorded no stop, and may be running"
     }
 }

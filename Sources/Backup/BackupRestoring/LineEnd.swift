@@ -4,7 +4,7 @@ package import MartletBackupFormat
 package struct LineEnd {
     /// Why one timeline replaces another as the source of a restore.
     enum Succession {
-        /// It has the other's last writes, with the same checksums.
+        /// It has the other's last revision, and neither checksums nor revisions contradict that they are one cluster.
         case extends
         /// It began after the other's end, when the cluster was restored or the backup's host was reverted.
         case branches
@@ -23,7 +23,7 @@ package struct LineEnd {
     var revision: Int64
     /// The last time up to the target at which the cluster is known to have had this state.
     var time: Int64
-    private let origin: BackupOrigin
+    let origin: BackupOrigin
 
     package init(_ line: BackupLine) throws {
         let end = try line.lastPosition()
@@ -55,44 +55,58 @@ package struct LineEnd {
     /// The timelines that no other replaces. A restore needs exactly one.
     /// - Parameter now: the present time, if a backup with a fresh heartbeat is to count as running.
     package static func current(among ends: [LineEnd], now: Int64? = nil) throws -> [LineEnd] {
-        try ends.filter { end in try !ends.reversed().contains { try $0.succession(of: end, now: now) != nil } }
+        try ends.filter { end in
+            try !ends.reversed().contains { try $0.heir(of: end, among: ends).succession(of: end, now: now) != nil }
+        }
+    }
+
+    /// The first history of this timeline's cluster after the other's end. Only that one saw how the cluster came
+    /// back: by the time of a later one, it may have overtaken the other.
+    func heir(of other: LineEnd, among ends: [LineEnd]) throws -> LineEnd {
+        guard origin.history != other.origin.history else { return self }
+        return try ends.first { end in
+            guard other.line.lastContact < end.line.start, end.line.start < line.start else { return false }
+            return try end.position != nil && succession(of: end) ?? .branches != .branches
+        } ?? self
     }
 
     func succession(of other: LineEnd, now: Int64? = nil) throws -> Succession? {
         if line.isSame(as: other.line) { return nil }
         if try forks(after: other) { return .branches }
-        let agreement = try agrees(with: other)
-        if agreement == true, isSameCluster(as: other) { return try extends(other) ? .extends : nil }
-        let beat = other.line.heartbeats.last
-        guard line.start != other.line.start, beganAfter(other), let position else { return nil }
-        // The last heartbeat may be a clone's, whose end says nothing about the original.
-        let isRunning = now.map { now in other.line.heartbeats.contains { $0.isFresh(at: now) } } ?? false
+        let (agreement, isSame) = (try agrees(with: other), isSameCluster(as: other))
+        if agreement == true, isSame { return try extends(other) ? .extends : nil }
+        guard line.start != other.line.start, let position else { return nil }
+        // Compaction, expiry and encryption hide checksums. Then only a fact can tell two clusters apart.
+        let mayBeSame =
+            agreement == nil && isSame && !differsAtOrigin(from: other) && !other.differsAtOrigin(from: self)
+        let overlaps = line.chain.first?.revisionBefore ?? .max <= other.line.lastRevision
+        guard beganAfter(other) else {
+            return try mayBeSame && overlaps && !other.beganAfter(self) && extends(other) ? .extends : nil
+        }
+        // The other's next heartbeat may show that its cluster is alive. A writer that retries in vain shows nothing.
+        let beats = other.line.heartbeats
+        if let now, now - other.line.lastContact < Heartbeat.timeout, beats.contains(where: { $0.isFresh(at: now) }) {
+            guard mayBeSame, revision == other.revision else { return nil }
+        }
         let isNewer = origin.history > other.line.lastContact || (!other.line.isLinked && line.start > other.line.start)
         let (first, index) = isNewer ? (origin.revision, origin.raftIndex) : (position.revision, position.raftIndex)
         let isAhead = first >= other.line.lastRevision
-        if agreement == nil, isSameCluster(as: other), isAhead, index >= other.position?.raftIndex ?? 0,
-            try !beginsWithOtherUsers(than: other)
+        if mayBeSame, isAhead, index >= other.position?.raftIndex ?? 0,
+            !isNewer || origin.restoredRevision < other.line.lastRevision, try !beginsWithOtherUsers(than: other)
         {
-            return isRunning && (now ?? 0) - other.line.lastContact < Heartbeat.timeout ? nil : .resumes
+            return overlaps ? .extends : .resumes
         }
-        // The cluster is a new one. If the old one or its backup outlived its start, it may be a rehearsal's copy.
-        guard isNewer, !isRunning, beat?.witnessed != line.start,
-            beat.map({ $0.isFinal || $0.time < origin.history }) ?? true,
-            !isSameCluster(as: other) || isAhead || agreement == false
+        // The cluster is a new one. If the old one was alive after its start, it may be a rehearsal's copy.
+        guard isNewer, !beats.contains(where: { [line.start, origin.history].contains($0.witnessed) }),
+            !isSame || isAhead || agreement == false
         else { return nil }
         return try origin.isRestored || agrees(with: other, at: origin.revision) == true ? .branches : nil
     }
 
-    /// Whether both have recorded the same writes of the same cluster, so that either can stand in for the other.
+    /// Whether both have recorded some revisions of one cluster.
     package func isReplica(of other: LineEnd) throws -> Bool {
         if line.isSame(as: other.line) { return true }
         return try succession(of: other) == .extends || other.succession(of: self) == .extends
-    }
-
-    /// Whether a common origin, or the checksums of the last common revision, show that both have the same past.
-    func isTied(to other: LineEnd) throws -> Bool {
-        try line.start == other.line.start || origin.history == other.origin.history
-            || agrees(with: other, at: min(line.lastRevision, other.line.lastRevision)) == true
     }
 
     func hasPredecessor(_ other: LineEnd) -> Bool { position?.predecessor == other.line.fingerprint }
@@ -108,18 +122,19 @@ package struct LineEnd {
     func agrees(with other: LineEnd) throws -> Bool? {
         let (shared, last) = (min(revision, other.revision), min(line.lastRevision, other.line.lastRevision))
         if let answer = try agrees(with: other, at: shared) ?? agrees(with: other, at: last) { return answer }
-        // A timeline whose last file is damaged is compared without it. Any other damaged file could hide a fork.
-        for line in [line, other.line] {
-            guard let file = line.chain.last, file.holds(last), try line.checksums(upTo: last).isEmpty else { continue }
-            if let answer = try agrees(with: other, at: file.revisionBefore) { return answer }
-        }
-        // A history that begins at a compacted revision, or with an empty cluster, has no checksum for its start.
-        guard max(origin.revision, other.origin.revision) <= shared, position != nil, other.position != nil
-        else { return nil }
-        let found = try [line, other.line].map { try $0.position(at: shared) }
-        // With an inherited origin, only the files show where a history begins.
-        let starters = zip([self, other], found).filter { $0.0.origin.revision == shared || !found.contains(nil) }
-        return starters.contains { $1?.checksums.isEmpty ?? !$0.line.isLinked } ? true : nil
+        // Of an encrypted timeline only the heartbeat has a checksum. An equal one says nothing about later writes.
+        let known = min(position?.revision ?? last, other.position?.revision ?? last)
+        return try known < last && agrees(with: other, at: known) == false ? false : nil
+    }
+
+    /// Whether the other's cluster had another revision when this one's origin was recorded, or contradicts its keys.
+    private func differsAtOrigin(from other: LineEnd) -> Bool {
+        guard origin == position?.origin, other.origin == other.position?.origin, origin.history != other.origin.history
+        else { return false }
+        if origin.isUnrelated { return other.origin.history < origin.history && !other.origin.isUnrelated }
+        let (before, after) = (origin.history - Heartbeat.timeout, origin.history + Heartbeat.timeout)
+        return other.line.chain.contains { $0.time < before && $0.revision > origin.revision }
+            || (other.line.lastRevision < origin.revision && other.line.lastContact > after)
     }
 
     /// A restore can keep the cluster ID, but it resets the raft index.

@@ -35,10 +35,11 @@ extension RestoreChoice {
             throw RestoreRefusal("the backups' clocks disagree about that time", offering: [other, head])
         }
         if try !watching.contains(where: head.isReplica) {
-            let isRecent = isNamed || head.line.heartbeats.isEmpty || time - head.time < Heartbeat.timeout
-            guard isRecent, all.allSatisfy({ $0.time < time }) else { throw RestoreRefusal(unknown, offering: ends) }
+            guard all.allSatisfy({ $0.time < time }) else { throw RestoreRefusal(unknown, offering: ends) }
             try checkNothingFollows(head, among: all)
-            warn("the backup ends at \(RFC3339.text(milliseconds: head.time)), before that time")
+            let ending = "the backup ends at \(RFC3339.text(milliseconds: head.time)), before that time"
+            let isRecent = isNamed || head.line.heartbeats.isEmpty || time - head.time < Heartbeat.timeout
+            if isRecent { warn(ending) } else { throw RestoreRefusal(ending, offering: [head]) }
         }
         if !isNamed, let step = head.line.steps.dropFirst(head.moment?.period ?? 0).first {
             throw RestoreRefusal("\(step), so the times before that may be wrong", offering: [head])

@@ -26,14 +26,10 @@ package struct RestoreChoice {
 
     /// The timeline that defines the state, up to the target. It may lack a snapshot.
     let head: LineEnd
-    /// All timelines with the same writes, up to the target, including `head`.
+    /// All timelines whose checksums show the same writes, up to the target, including `head`.
     private(set) var replicas: [LineEnd]
     /// The replicas that have a snapshot, in the order in which a restore tries them. There is at least one.
     package private(set) var sources: [LineEnd]
-    /// The timelines with writes that began before `head`, oldest first. None if the operator has named the history.
-    private(set) var earlier: [LineEnd] = []
-    /// The replicas that have no checksum in common with `head`. None if the operator has named the history.
-    private(set) var presumed: [LineEnd] = []
 
     /// The newest state of one timeline.
     init(_ end: LineEnd) { (head, replicas, sources) = (end, [end], [end]) }
@@ -53,22 +49,14 @@ package struct RestoreChoice {
         case .time(let time): self.init(try Self.end(at: time, among: named, isNamed: name != nil, now: now, warn))
         }
         let (head, whole) = (head, try LineEnd(head.line))
-        if name == nil { earlier = all.filter { $0.line.start < head.line.start && $0.revision > 1 } }
-        for other in all where try !other.line.isSame(as: head.line) && other.isReplica(of: whole) {
+        for other in all where try whole.agrees(with: other) == true && other.isReplica(of: whole) {
+            if other.line.isSame(as: head.line) { continue }
             var end = other.upTo(head.revision)
             end.moment = head.moment.flatMap { other.line.lacksClockStep ? nil : other.line.moments(at: $0.time).first }
             let reached = end.upTo(end.line.chain.last(where: end.includes)?.revision ?? end.revision)
             if reached.revision < head.revision, try head.hasUndone(Self.users(at: reached), of: reached) { continue }
             if (end.moment == nil) == (head.moment == nil) { replicas.append(end) }
         }
-        // Where the head's own file is damaged, two forks can both pass for its replicas.
-        for (index, end) in replicas.enumerated().dropFirst() {
-            guard try replicas[1..<index].contains(where: { try $0.agrees(with: end) == false }) else { continue }
-            if name == nil { throw RestoreRefusal(Self.severalClusters, offering: replicas) }
-            replicas = [head]
-            break
-        }
-        if name == nil { presumed = try replicas.filter { try !whole.isTied(to: $0) } }
         // All members must start from the same snapshot, so the order ignores which running backup is ahead.
         func rank(_ end: LineEnd) -> (Int64, Int64, Int64) {
             (end.revision, end.line.chain.last { $0.kind == .mark && end.includes($0) }?.time ?? 0, end.line.start)
@@ -108,10 +96,8 @@ package struct RestoreChoice {
     /// The one timeline that no other replaces.
     static func only(among ends: [LineEnd], now: Int64?) throws -> LineEnd {
         let current = try LineEnd.current(among: ends, now: now)
-        if current.count == 1 { return current[0] }
-        var refusal = RestoreRefusal(severalClusters, offering: ends)
-        refusal.awaitsHeartbeat = try LineEnd.current(among: ends).count == 1
-        throw refusal
+        guard current.count == 1 else { throw RestoreRefusal(severalClusters, offering: ends) }
+        return current[0]
     }
 
     /// Refuses the end of a timeline as the newest state if a heartbeat shows a later one.
@@ -159,9 +145,7 @@ package struct RestoreChoice {
             let repeats = try hasPassed && other.line.start != end.line.start && other.succession(of: end) == .branches
             let isHolder = holders.contains { $0.line.isSame(as: other.line) }
             guard isHolder || current.count > 1 || agreement == false || repeats else { continue }
-            var refusal = RestoreRefusal(severalClusters, offering: holders.map { $0.upTo(revision) })
-            refusal.awaitsHeartbeat = try LineEnd.current(among: all).count < current.count
-            throw refusal
+            throw RestoreRefusal(severalClusters, offering: holders.map { $0.upTo(revision) })
         }
         return end.upTo(revision)
     }

@@ -6,8 +6,6 @@ package struct RestoreRefusal: Error, CustomStringConvertible {
     package internal(set) var reason: String
     /// The flags replace `--history`, `--revision` and `--time`.
     package internal(set) var candidates: [(summary: String, flags: String)] = []
-    /// The next heartbeat of a backup, or its absence, will settle the doubt.
-    var awaitsHeartbeat: Bool = false
 
     init(_ reason: String, offering ends: [LineEnd], adding flag: String = "") {
         self.reason = reason

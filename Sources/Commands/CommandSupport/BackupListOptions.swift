@@ -39,7 +39,6 @@ package struct BackupListOptions: ParsableArguments {
         for problem in listing.problems { Terminal.note("problem: \(problem)") }
         if listing.stretches.isEmpty { throw CommandFailure(.failed, "nothing can be restored from \(directory[0])") }
         if !listing.problems.isEmpty { throw CommandFailure(status: 1) }
-        if verify { try BackupRestore(location).checkAncestry() }
     }
 }
 

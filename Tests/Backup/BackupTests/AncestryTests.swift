@@ -6,7 +6,7 @@ import MartletClient
 import TestSupport
 import Testing
 
-/// Histories that have no revision in common, so that only their keys can relate them.
+/// Histories that have no revision in common, so that only their keys can tell two clusters apart.
 @Suite struct AncestryTests {
     private static let quick = ["--unsafe-no-fsync", "--heartbeat-interval=10", "--election-timeout=100"]
     private static let bump = ["--bump-revision=1000", "--mark-compacted"]
@@ -41,18 +41,19 @@ import Testing
         ("abc", false, "", true),
         ("abcx", false, "b", true),
         ("azbc", false, "", true),
-        // The newest key is gone, as after a revert.
-        ("abcz", false, "", false),
+        // The newest key is gone, and then all keys.
+        ("abcz", false, "", true),
+        ("z", false, "abc", true),
         // Twins: with other keys, and with the same first key.
         ("abc", true, "wxy", false),
         ("abc", true, "a", false),
-        // With the same create revisions. A cluster that has rewritten all keys looks the same.
-        ("abc", true, "abcabc", false),
         // With the same first write, but it lacks a later one of that key, or `x` has too many versions.
         ("aa", true, "az", false),
         ("axb", true, "a", false),
     ])
-    func aHistoryExpiresOnlyWithProof(first: String, isEmptied: Bool, keys: String, expires: Bool) async throws {
+    func aHistoryExpiresUnlessItsKeysContradict(first: String, isEmptied: Bool, keys: String, expires: Bool)
+        async throws
+    {
         try await withMember(arguments: Self.quick) { server, path in
             try await backUp(first, of: server, in: path)
             if isEmptied { try await empty(&server) }
@@ -77,7 +78,8 @@ import Testing
             _ = try await server.ctl("del a z")
             try await put(Self.many, into: server)
             let backup = try RunningBackup(path + "-new", of: [server.endpoint], ["--snapshot-interval=1s"], to: path)
-            try await eventually(backup.log) { backup.log.contains(isTwin ? "does not show" : "has the last write") }
+            try await eventually(backup.log) { backup.log.contains("took a snapshot") }
+            #expect(backup.log.contains("contradict") == isTwin)
             _ = try await server.ctl("compaction --physical \(try await put("x", into: server))")
             let revision = try await put("x", into: server)
             try await eventually(backup.log) {
@@ -87,7 +89,8 @@ import Testing
             _ = await backup.child.waitForEnd()
             try await expectNewest(isTwin ? nil : "x", in: path)
             for (keep, left) in [("1h", 2), ("0s", isTwin ? 2 : 1)] {
-                try await shell("martletctl backup prune \(path) --yes --keep \(keep)").succeeded()
+                let pruned = try await shell("martletctl backup prune \(path) --yes --keep \(keep)")
+                #expect(pruned.status == (isTwin ? 1 : 0), "\(pruned.errorText)")
                 let listed = try BackupLocation(directory: path).lines()
                 #expect(listed.count == left)
             }
@@ -111,7 +114,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [("xyz", false), ("ayz", true), ("xxxxx", true)])
+    @Test(arguments: [("xyz", false), ("ayz", true)])
     func aRestoredStrangerIsRefused(keys: String, isBumped: Bool) async throws {
         try await withMember(arguments: Self.quick) { server, path in
             try await backUp(keys + Self.many, of: server, in: path + "-stranger")
@@ -187,23 +190,14 @@ import Testing
     }
 
     /// Each writer begins a history at the compacted revision, for which it has no checksum.
-    @Test(arguments: [false, true]) func twoWritersOfAnIdleCompactedClusterNeedNoFlag(isTwin: Bool) async throws {
+    @Test func twoWritersOfAnIdleCompactedClusterNeedNoFlag() async throws {
         try await withMember(arguments: Self.quick) { server, path in
             try await backUp("ab", of: server, in: path + "-a", to: path)
             try await backUp("b", of: server, in: path + "-b", to: path)
             _ = try await server.ctl("compaction \(try await put("c", into: server))")
-            // The same peer URL gives the same cluster ID.
-            let peer = server.options.peerURL
-            var options = TestServer.Options(
-                dataDirectory: path + "-twin",
-                arguments: Self.quick + ["--initial-advertise-peer-urls=\(peer)", "--initial-cluster=m1=\(peer)"])
-            options.discovers = true
-            let twin = try await TestServer.start(server.program, options)
-            _ = try await twin.ctl("compaction \(try await put("abbd", into: twin))")
-
             let first = try RunningBackup(path + "-b", of: [server.endpoint], to: path)
             try await first.claim(5, remotely: true)
-            try await backUp("", of: isTwin ? twin : server, in: path + "-a", to: path)
+            try await backUp("", of: server, in: path + "-a", to: path)
             // The history that began first ends last, so no later one is compared with it.
             let stopped = Date()
             try await eventually {
@@ -212,12 +206,7 @@ import Testing
             }
             first.child.signal(.terminate)
             _ = await first.child.waitForEnd()
-            await twin.crash()
-            try await expectNewest(isTwin ? nil : "abc", in: path)
-            guard isTwin else { return }
-            let original = try #require(files("snapshot-000000000005", in: path).first)
-            try contents(original).dropLast(20).write(to: URL(fileURLWithPath: original))
-            try await expectNewest(nil, in: path)
+            try await expectNewest("abc", in: path)
         }
     }
 
@@ -233,18 +222,43 @@ import Testing
         }
     }
 
-    /// A twin can have a put in common with its original, so that proves too little for a removal.
-    @Test(arguments: [false, true]) func pruneKeepsAHistoryThatOnlyItsKeysRelate(isTwin: Bool) async throws {
+    /// The former host's files are encrypted, so only the checksum in its heartbeat can contradict the new history.
+    @Test(arguments: [false, true]) func anEncryptedHistoryExpiresUnlessItsLastWriteDiffers(isTwin: Bool) async throws {
+        guard has("age") else { return }
+        try await withMember(arguments: Self.quick) { server, path in
+            let (old, new) = (try await newKey(at: path + ".old"), try await newKey(at: path + ".new"))
+            let former = try RunningBackup(
+                path + "-old", of: [server.endpoint], ["--encrypt-to", old.recipient], to: path)
+            try await former.claim(try await put("abc", into: server), remotely: true)
+            former.child.signal(.terminate)
+            _ = await former.child.waitForEnd()
+            if isTwin { try await empty(&server) }
+            let revision = try await put(Self.many, into: server)
+            let flags = ["--encrypt-to", new.recipient, "--keep=0s"]
+            let backup = try RunningBackup(path + "-new", of: [server.endpoint], flags, to: path)
+            try await backup.claim(revision, remotely: true)
+            try await eventually(backup.log) {
+                try isTwin
+                    ? backup.log.contains("is of another cluster") : BackupLocation(directory: path).lines().count == 1
+            }
+            #expect(try files("snapshot-", in: path).count == (isTwin ? 2 : 1))
+            let result = try await shell("martletctl backup get \(path) a --identity \(new.file)")
+            #expect(result.text == (isTwin ? "" : "a\n1\n") && result.errorText.contains("several clusters") == isTwin)
+        }
+    }
+
+    /// The twin has the put of `a`, and other writes at the revisions of `b` and `c`.
+    @Test(arguments: [false, true]) func pruneFollowsTheVerdictOfANewHost(isTwin: Bool) async throws {
         try await withMember(arguments: Self.quick) { server, path in
             try await backUp("abc", of: server, in: path + "-old", to: path)
             if isTwin {
                 try await empty(&server)
-                try await put("add", into: server)
-                _ = try await server.ctl("del d")
+                try await put("ade", into: server)
             }
             try await backUp(Self.many, of: server, in: path + "-new", to: path)
-            try await shell("martletctl backup prune \(path) --yes --keep 0s").succeeded()
-            #expect(try files("snapshot-", in: path).count == 2)
+            let pruned = try await shell("martletctl backup prune \(path) --yes --keep 0s")
+            #expect(pruned.status == (isTwin ? 1 : 0), "\(pruned.errorText)")
+            #expect(try files("snapshot-", in: path).count == (isTwin ? 2 : 1))
         }
     }
 }

@@ -74,8 +74,6 @@ import Testing
             let (endpoints, path, samples) = (servers.map(\.endpoint), directory + "/backup", Samples())
             var backup = try RunningBackup(path, of: endpoints, ["--snapshot-interval=2s"])
             try await backup.reach(1)
-            // A key that stays shows that the histories before and after a gap are of one cluster.
-            try await backup.reach(try await put("a", into: servers[0]))
             let last = try await withClient(endpoints) { client in
                 let hasty = client.withTimeout(.milliseconds(500))
                 let load = [

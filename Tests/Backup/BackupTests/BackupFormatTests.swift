@@ -189,7 +189,7 @@ import Testing
                 random.next(), random.next(), .max
             )
             header.position.origin = BackupOrigin(history: number(), revision: number(), raftIndex: random.next())
-            header.position.predecessor = random.next()
+            (header.position.predecessor, header.position.isJudged) = (random.next(), true)
             header.position.usersChecksum = UsersChecksum(rawValue: random.next())
             header.position.usersCheck = try #require(UsersCheck(rawValue: random.next() % 4))
             (header.position.outageTime, header.position.outageRevision) = (number(), number())

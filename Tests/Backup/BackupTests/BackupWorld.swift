@@ -23,6 +23,7 @@ final class BackupWorld {
         var authRevision: UInt64?
         /// Differs between members that have hashed a password under etcd 3.4.
         var salt: UInt8 = 0
+        var compacted: Int64 = 0
 
         var usersVersion: UsersVersion { UsersVersion(revision: authRevision ?? UInt64(state.users + 1)) }
         var state: State { State(users: users[users.count - 1], puts: puts) }
@@ -86,6 +87,12 @@ final class BackupWorld {
     /// Each change of users adds 1 to the auth revision, so that a reverted cluster reuses it. Otherwise it jumps.
     var countsAuthRevisions = false
     var thins: Bool = true
+    /// False for a writer of 0.4.0, which gives no verdict on earlier histories.
+    var judges = true
+    /// The writers cannot read the store's files.
+    var isEncrypted = false
+    /// False keeps the histories of former hosts, as when no backup runs.
+    var expiresOthers = true
     /// By revision, the number of zeros in its value.
     var valueBytes: [Int64: Int] = [:]
     /// The number of snapshots that have been thinned.
@@ -139,6 +146,12 @@ final class BackupWorld {
         next.puts.append(number())
         next.raftIndex += 1
         advance(to: next)
+    }
+
+    /// A host that reconnects can no longer prove that the cluster continues its history.
+    func compact() {
+        cluster.compacted = cluster.head.revision
+        for host in hosts { host.isDisconnected = true }
     }
 
     func changeUsers() {
@@ -213,12 +226,14 @@ final class BackupWorld {
         wait(1)
         guard var memory = host.memory, let (writer, copier) = host.process else { return }
         let reading: BackupClock.Reading = BackupClock.Reading(time: now + host.clockOffset, runTime: memory.runTime)
-        var found: [RevisionChanges]? = memory.recording.flatMap { try? changes(continuing: $0.durable) }
+        var found: [RevisionChanges]? = memory.recording.flatMap {
+            try? changes(continuing: $0.durable, isConnected: !host.isDisconnected)
+        }
         if found == nil {
-            let after: Int64 = max(1, cluster.head.revision - 3)
+            let after: Int64 = max(1, cluster.head.revision - 3, cluster.compacted)
             let history: Int64 = try writer.nextHistory(at: now + host.clockOffset)
             memory.recording = Recording(history: history, of: cluster.head, after: after, recipients: 0)
-            if !marksHaveState { memory.recording?.inherit(BackupOrigin()) }
+            if !marksHaveState { memory.recording?.record(BackupOrigin(), isJudged: false) }
             (memory.snapshot, host.uncopied) = (nil, [])
             found = stride(from: after + 1, through: cluster.head.revision, by: 1).map { changes(at: $0) }
         }
@@ -248,6 +263,11 @@ final class BackupWorld {
                 value: UInt64(cluster.state.users).bigEndianBytes + [cluster.salt])
             let state: MarkedState = MarkedState(
                 revision: cluster.head.revision, time: receivedAt ?? time, steps: recording.steps, rows: [row, user])
+            if marksHaveState, judges, !recording.durable.isJudged {
+                var position = recording.durable
+                (position.users, position.usersChecksum) = (users, state.usersChecksum)
+                recording.record(try verdict(at: position, of: copier), isJudged: true)
+            }
             link = recording.mark((content, time), with: marksHaveState ? state : nil, at: time)
         }
         while try recording.writeNext(with: writer) != nil {}
@@ -275,6 +295,29 @@ final class BackupWorld {
         host.memory = memory
     }
 
+    /// As `BackupRestore.isContradicted`, for a cluster that never overwrites a key.
+    private func verdict(at position: BackupPosition, of copier: Copier) throws -> BackupOrigin {
+        try store.locked(before: isEncrypted ? .max : 0) {
+            try position.verdict(after: copier.localLines(), copier.state.foreign) { end, fork in
+                if fork == nil, let last = end.position, last.revision > cluster.compacted,
+                    let known = last.checksums.last, known != changes(at: last.revision).checksum
+                {
+                    return true
+                }
+                let source = end.line.location.store
+                let theirs = try? restore(.newest, named: end.line.name, from: source, acceptingOlderUsers: true).puts
+                return zip(theirs ?? [], cluster.puts).prefix(Int(max(0, (fork ?? .max) - 1))).contains { $0 != $1 }
+            }
+        }
+    }
+
+    /// What the host makes of the other timelines in its last listing.
+    func review(by host: Host, keep: Int64? = nil) throws -> StoreReview? {
+        try store.locked(before: isEncrypted ? .max : 0) {
+            try (host.process?.copier).map { try StoreReview(of: $0.localLines(), among: $0.state.foreign, keep: keep) }
+        }
+    }
+
     private func changes(at revision: Int64) -> RevisionChanges {
         var changes: RevisionChanges = RevisionChanges(revision)
         let value: [UInt8] = Array(repeating: 0, count: valueBytes[revision] ?? 0)
@@ -282,8 +325,12 @@ final class BackupWorld {
         return changes
     }
 
-    private func changes(continuing end: BackupPosition) throws -> [RevisionChanges] {
-        var stream: ChangeStream = try ChangeStream(continuing: end, in: cluster.head, compacted: 0)
+    /// A host that is still connected needs no proof. Where it has checksums it makes one, which sees `elsewhere`.
+    private func changes(continuing end: BackupPosition, isConnected: Bool) throws -> [RevisionChanges] {
+        var stream = ChangeStream(after: end.revision)
+        if !isConnected || !end.checksums.isEmpty || cluster.compacted == 0 {
+            stream = try ChangeStream(continuing: end, in: cluster.head, compacted: isConnected ? 0 : cluster.compacted)
+        }
         var found: [RevisionChanges] = []
         while stream.next <= cluster.head.revision { try stream.take(changes(at: stream.next)) { found.append($0) } }
         return found
@@ -303,12 +350,17 @@ final class BackupWorld {
         host.memory = memory
         if listing { _ = try copier.list() }
         let (recent, local): ([BackupLine], [BackupLine]) = (try writer.recentLines(), try copier.localLines())
+        // A review reads many headers, so it is left out where it can change nothing.
         if listing, marksHaveState, let own = local.last,
-            copier.state.foreign.contains(where: { $0.start == own.start }),
-            let found = try Predecessor(of: LineEnd(own), among: copier.state.foreign.map(LineEnd.init)),
-            found.unprovenEnd == nil
+            copier.state.foreign.contains(where: {
+                $0.start == own.start || $0.lastContact < own.lastContact - Self.keep
+            })
         {
-            host.memory?.recording?.record(predecessor: found.fingerprint)
+            copier.survey(local)
+            let found = try review(
+                by: host, keep: expiresOthers && copier.state.reach?.history == own.start ? Self.keep : nil)
+            if let fork = found?.predecessor { host.memory?.recording?.record(predecessor: fork) }
+            try unlessRefused { try copier.remove(found?.expired ?? []) }
         }
         try unlessRefused { while try copier.sendContinuation(recent) {} }
         try unlessRefused { try copier.sendSnapshot(recent) }

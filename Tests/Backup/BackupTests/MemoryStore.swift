@@ -40,6 +40,8 @@ final class MemoryStore: FileStore {
         var trouble: Trouble = .none
         /// No object can be read.
         var isDenying: Bool = false
+        /// The histories that began before this time are encrypted for a key that the reader lacks.
+        var lockedBefore: Int64 = 0
         var refusals: Int = 0
         var opened: Int = 0
 
@@ -81,12 +83,20 @@ final class MemoryStore: FileStore {
     func open(_ path: String) throws -> any ByteSource {
         try contents.withLock { all in
             all.opened += 1
-            if all.isDenying { throw BackupDamage(path: path, reason: "access is denied", isDenied: true) }
+            if all.isDenying || BackupName.history(of: path) ?? 0 < all.lockedBefore {
+                throw BackupDamage(path: path, reason: "access is denied", isDenied: true)
+            }
         }
         guard let bytes = contents.withLock({ $0.objects[path] }) else {
             throw BackupDamage(path: path, reason: "there is no such object", isMissing: true)
         }
         return Pieces(bytes)
+    }
+
+    func locked<Value>(before time: Int64, _ body: () throws -> Value) rethrows -> Value {
+        let earlier = contents.withLock { exchange(&$0.lockedBefore, with: time) }
+        defer { contents.withLock { $0.lockedBefore = earlier } }
+        return try body()
     }
 
     func write(_ source: any ByteSource, size: Int64, to path: String) throws {

@@ -91,7 +91,7 @@ import Testing
             let result = try await shell("martletctl backup get \(path) x")
             #expect(result.status == (isTwin ? 1 : 0), "\(result.errorText)")
             #expect(result.errorText.ranges(of: "--history").count == (isTwin ? 2 : 0))
-            #expect(try await restoreTwoMembers(from: path).status == (isTwin ? 1 : 0))
+            #expect(try await restoreTwoMembers(from: path, inDoubt: isTwin).status == 0)
         }
     }
 
@@ -114,9 +114,10 @@ import Testing
     }
 
     /// Runs the command that a restore without a target prints.
-    private func restoreTwoMembers(from path: String) async throws -> Subprocess.Result {
+    private func restoreTwoMembers(from path: String, inDoubt: Bool = false) async throws -> Subprocess.Result {
         let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381"
         let refusal = try await utl(["backup", "restore", path, "--data-dir", path + "new", members])
+        #expect(refusal.errorText.contains("several clusters") == inDoubt)
         let command = try #require(refusal.errorText.split(separator: "\n").last)
         return try await shell(String(command))
     }

@@ -80,10 +80,12 @@ import Testing
         #expect(try self.plan(.named([name])).histories.count == 1, "the control")
     }
 
-    @Test func timeDoesNotReplaceASharedRevision() throws {
+    @Test(arguments: [false, true]) func aHistoryBeforeAGapIsPrunedOnlyAfterAVerdict(isJudged: Bool) throws {
+        world.judges = isJudged
         for _ in 0..<20 { world.put() }
         try world.write(1, with: world.boot(), each: 2 * Self.day)
-        try expectItStays(because: "has revision 7")
+        guard isJudged else { return try expectItStays(because: "has revision 7") }
+        #expect(try plan(.before(.max)).histories.map(\.name) == [name])
     }
 
     @Test func aWriterThatIsCutOffIsNotPruned() throws {
@@ -131,7 +133,7 @@ import Testing
         let image = try world.image(of: host, withMemory: false)
         try world.write(3, with: host)
         let wanted = world.cluster.puts
-        world.become(isRehearsal ? BackupWorld.Cluster(id: 2, puts: Array(100..<120)) : image.cluster)
+        world.become(isRehearsal ? BackupWorld.Cluster(id: 2, puts: wanted + Array(100..<120)) : image.cluster)
         let clone = try world.boot(image)
         try world.write(1, with: clone)
         let expired = world.now
@@ -144,17 +146,21 @@ import Testing
         #expect(try BackupListing(of: BackupLocation(world.store), verifying: true).problems == [])
     }
 
-    @Test func aCloneOnAnotherClusterRemovesNoFileOfTheOriginal() throws {
+    /// - Parameter isRunning: false is a restore, after which the former cluster keeps only its last state.
+    @Test(arguments: [true, false]) func aCloneOnAnotherClusterRemovesNoFileOfARunningOriginal(isRunning: Bool) throws {
         for _ in 0..<4 {
             try world.record(host, snapshot: true)
             try world.write(1, with: host)
         }
         let (image, sent) = (try world.image(of: host, withMemory: false), world.store.list())
+        let last = world.cluster.state
+        if isRunning { try world.beat(host) }
         world.become(BackupWorld.Cluster(id: 2, raftIndex: 1, puts: world.cluster.puts))
         let clone = try world.boot(image)
         world.wait(BackupWorld.keep + 1000)
         try outlastKeep(clone)
-        #expect(Set(world.store.list()).isSuperset(of: sent.filter { Heartbeat(path: $0) == nil }))
+        #expect(Set(world.store.list()).isSuperset(of: sent.filter { Heartbeat(path: $0) == nil }) == isRunning)
+        #expect(try world.restore(.newest, named: name) == last)
     }
 
     @Test func aClonesLastHeartbeatDoesNotEndTheOriginal() throws {
@@ -205,6 +211,7 @@ import Testing
     }
 
     @Test func pruneByAgeWorksBeyondTheKeepOfTheRunningBackup() throws {
+        world.expiresOthers = false
         let (end, moved) = (world.now, try world.boot())
         try outlastKeep(moved)
         #expect(try plan(.before(end - 1000)).histories.isEmpty)

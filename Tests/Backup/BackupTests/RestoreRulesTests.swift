@@ -188,13 +188,11 @@ import Testing
         var scrub = Scrub()
         let location = BackupLocation(directory: host.directory)
         let line = try location.lines()[0]
-        scrub.noteOldest(in: [line], horizon: 0)
         for path in (line.snapshots.prefix(1) + line.chain.filter { $0.kind == .changes }).flatMap(line.storedPaths) {
             let sound = try location.store.open(path).all()
             try location.store.write(Pieces(Array(sound.dropLast())), size: 0, to: path)
             for _ in 0..<2 { #expect(try !scrub.round(at: location).isEmpty, "\(path)") }
             try location.store.remove(path)
-            scrub.noteOldest(in: try location.lines(), horizon: 0)
             #expect(try !scrub.round(at: location).isEmpty, "\(path)")
             try location.store.write(Pieces(sound), size: 0, to: path)
             #expect(try scrub.round(at: location) == [])
@@ -246,10 +244,8 @@ import Testing
         var scrub = Scrub()
         let location = BackupLocation(directory: host.directory)
         let lines = try location.lines()
-        scrub.noteOldest(in: lines, horizon: 0)
         try location.store.remove(lines[0].storedPaths(of: lines[0].snapshots[0])[0])
         for horizon in [end - 1, end] {
-            scrub.noteOldest(in: try location.lines(), horizon: horizon)
             let problems = try scrub.round(at: location, horizon: horizon)
             #expect(problems.isEmpty == (horizon == end))
         }

@@ -26,6 +26,7 @@ import Testing
     ///   beginning.
     @Test(arguments: [false, true]) func anExpiredTimeIsRefusedBesideAFormerHistory(isWhollyGone: Bool) throws {
         let world: BackupWorld = try BackupWorld()
+        world.expiresOthers = false
         let former: BackupWorld.Host = try world.boot()
         try world.write(3, with: former)
         let (name, old): (String, [Int]) = (former.history, world.cluster.puts)
@@ -60,7 +61,8 @@ import Testing
         #expect(try world.restore(.time(world.now)).puts == world.cluster.puts && world.warnings.isEmpty)
         #expect(try world.restore(.time(world.now + Heartbeat.timeout - 1)).puts == world.cluster.puts)
         #expect(world.warnings.count == 1 && world.warnings.allSatisfy { $0.contains("the backup ends at") })
-        #expect(throws: RestoreRefusal.self) { try world.restore(.time(world.now + Heartbeat.timeout)) }
+        let refusal = #expect(throws: RestoreRefusal.self) { try world.restore(.time(world.now + Heartbeat.timeout)) }
+        #expect(refusal?.reason.hasPrefix("the backup ends at") == true && refusal?.candidates.count == 1)
     }
 
     /// - Parameter lead: the puts, a second apart, that only the history with the gap has.
@@ -170,13 +172,8 @@ import Testing
     /// - Parameter isReadable: without that, as with encryption, only the names show one.
     private func strangers(of host: BackupWorld.Host, in world: BackupWorld, isReadable: Bool) throws -> [String] {
         try world.keepHouse(host)
-        let copier: Copier = try #require(host.process?.copier)
-        let newest: BackupLine = try #require(copier.localLines().last)
-        world.store.contents.withLock { $0.isDenying = !isReadable }
-        defer { world.store.contents.withLock { $0.isDenying = false } }
-        let own = try LineEnd(newest)
-        let current = try LineEnd.current(among: copier.state.foreign.map(LineEnd.init) + [own])
-        return try current.filter { try !own.isReplica(of: $0) }.map(\.line.history)
+        world.isEncrypted = !isReadable
+        return try #require(try world.review(by: host)).rivals.map(\.history)
     }
 
     /// - Parameter puts: the other cluster's, beside 6 of this one. Its ID is the same.

@@ -257,44 +257,94 @@ import Testing
         #expect(total.restored * 2 > total.refused && total.claims > 100)
     }
 
-    /// Writers start, stop, move and are killed, and the cluster is restored. Nothing is reverted, cloned or damaged.
-    @Test func ordinaryHistoriesNeedNoFlag() throws {
-        let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
-        for seed in first..<first + (isSoak ? 200 : 6) {
-            var random = SeededGenerator(seed: seed)
+    /// One cluster with whole files. Its writers stop, move, die, have gaps and get new keys, and it is restored.
+    private final class OrdinaryRun {
+        private let world: BackupWorld
+        private let seed: UInt64
+        private var random: SeededGenerator
+        private var hosts: [BackupWorld.Host]
+        /// A former cluster's writer, which retries in vain.
+        private var leftOver: BackupWorld.Host?
+        private var states: [(time: Int64, state: BackupWorld.State)] = []
+        /// A revision that two clusters have had needs the name of a history.
+        private var repeated = 0
+        private var keyTime: Int64 = 0
+        /// The ends of the rounds that a history has recorded whole. Only these count for `--keep`.
+        private var recorded: [Int64] = []
+
+        init(seed: UInt64) throws {
             let world = try BackupWorld()
-            var hosts = try (0...seed % 3).map { _ in try world.boot() }
-            var states: [(time: Int64, state: BackupWorld.State)] = []
-            // A revision that two clusters have had needs the name of a history.
-            var repeated = 0
-            for round in 0..<25 {
-                let (index, event) = (random.next(below: hosts.count), round < 3 ? .max : random.next(below: 12))
-                if event < 4, random.chance(1, in: 2) { try world.beat(hosts[index], isFinal: true) }
-                world.wait(Heartbeat.timeout + Int64(random.next(below: 10_000)))
-                switch event {
-                case 0, 1: try world.start(hosts[index])
-                case 2, 3: hosts[index] = try world.boot()
-                case 4:
-                    repeated = max(repeated, world.cluster.puts.count)
-                    let source = states[random.next(below: states.count)].state
-                    world.become(.init(id: random.next(), raftIndex: 1, puts: source.puts, users: [source.users]))
-                default: if random.chance(1, in: 4) { world.changeUsers() }
-                }
-                for _ in 0..<random.next(below: 7) { world.put() }
+            (self.world, self.seed, random) = (world, seed, SeededGenerator(seed: seed))
+            world.isEncrypted = seed % 2 == 1
+            hosts = try (0...seed % 3).map { _ in try world.boot() }
+        }
+
+        func play(rounds: Int) throws {
+            for round in 0..<rounds {
+                let histories = Set(hosts.map(\.history))
+                try disturb(round < 3 ? .max : random.next(below: 16))
+                if let leftOver { try world.beat(leftOver) }
+                for _ in 0..<random.next(below: 3) * random.next(below: 4) { world.put() }
                 for host in hosts {
-                    try world.record(host, snapshot: random.chance(1, in: 4))
+                    try world.record(host, snapshot: round % 3 == 0)
                     try world.keepHouse(host)
                 }
-                let state = world.cluster.state
-                states = states.filter { world.now - $0.time < BackupWorld.keep } + [(world.now, state)]
-                var targets: [(RestoreChoice.Target, BackupWorld.State)] = [(.newest, state)]
-                if let past = states.randomElement(using: &random) { targets.append((.time(past.time), past.state)) }
-                if state.puts.count > repeated { targets.append((.revision(world.cluster.head.revision), state)) }
-                for (target, wanted) in targets {
-                    let found = Result { try world.restore(target, now: world.now) }
-                    #expect((try? found.get()) == wanted, "seed \(seed), round \(round), \(target): \(found)")
-                }
+                if !histories.isDisjoint(with: hosts.map(\.history)) { recorded.append(world.now) }
+                try check("seed \(seed), round \(round)")
             }
+        }
+
+        private func disturb(_ event: Int) throws {
+            let index = random.next(below: hosts.count)
+            if event < 5, random.chance(1, in: 2) { try world.beat(hosts[index], isFinal: true) }
+            world.wait(2 * Heartbeat.timeout + Int64(random.next(below: 10_000)))
+            if random.chance(1, in: 4) { leftOver = nil }
+            switch event {
+            case 0, 1: try world.start(hosts[index])
+            case 2...4: hosts[index] = try world.boot()
+            case 5...7:
+                for _ in 0..<random.next(below: 3) { world.put() }
+                world.compact()
+            case 8 where world.isEncrypted:
+                keyTime = world.now
+                for host in hosts { host.memory?.recording = nil }
+            case 9 where seed % 4 >= 2:
+                repeated = max(repeated, world.cluster.puts.count)
+                let source = states[random.next(below: states.count)].state
+                world.become(.init(id: random.next(), raftIndex: 1, puts: source.puts, users: [source.users]))
+                if random.chance(1, in: 2) { (leftOver, hosts[index]) = (hosts[index], try world.boot()) }
+            default: if random.chance(1, in: 3) { world.changeUsers() }
+            }
+        }
+
+        private func check(_ context: String) throws {
+            let state = world.cluster.state
+            states = states.filter { world.now - $0.time < BackupWorld.keep } + [(world.now, state)]
+            var targets: [(RestoreChoice.Target, BackupWorld.State, key: Int64)] = [(.newest, state, keyTime)]
+            if let past = states.randomElement(using: &random) {
+                targets.append((.time(past.time), past.state, past.time > keyTime ? keyTime : 0))
+            }
+            if state.puts.count > repeated { targets.append((.revision(world.cluster.head.revision), state, keyTime)) }
+            for (target, wanted, key) in targets {
+                let found = Result { try world.store.locked(before: key) { try world.restore(target, now: world.now) } }
+                #expect((try? found.get()) == wanted, "\(context), \(target): \(found)")
+            }
+            #expect(try world.review(by: hosts[hosts.count - 1])?.rivals.map(\.name) == [], "\(context)")
+            // Nine rounds exceed `--keep`, and a former host had kept up to twice that. Beside former clusters, only
+            // the history that shows the restore may be older.
+            let limit = (recorded.dropLast(9).last ?? 0) - 2 * BackupWorld.keep
+            let old = BackupLine.all(world.store.list(), at: BackupLocation(world.store)).filter {
+                $0.heartbeats.last?.position.clusterID == world.cluster.id
+                    && $0.firstTime < limit
+            }
+            #expect(old.count <= (world.cluster.id == 1 ? 0 : 1), "\(context): \(old.map(\.name)) at \(world.now)")
+        }
+    }
+
+    @Test func oneClusterNeedsNoFlagAndItsStorageIsBounded() throws {
+        let first: UInt64 = .random(in: 0..<1 << 32)
+        for seed in try Self.namedSeeds() ?? (isSoak ? Array(first..<first + 60) : [1, 3]) {
+            try OrdinaryRun(seed: seed).play(rounds: isSoak ? 60 : 36)
         }
     }
 

@@ -9,9 +9,10 @@ import os
 import re
 from pathlib import Path
 
+from helm_release import PAGE as CHART_PAGE
 from helm_release import REPOSITORY, Release
 from helm_tools import Values
-from nodes import ROOT, Page, make_image, wait_for
+from nodes import ROOT, Command, Page, make_image, wait_for
 from sandbox import check
 
 PAGE: Page = Page(ROOT / "docs/operating/bitnami.md")
@@ -72,17 +73,46 @@ def client(release: Release, has_tls: bool, pod: str) -> str:
     return words
 
 
-def split_off(release: Release, etcdctl: str) -> None:
-    """Makes the first pod a cluster of its own."""
-    peer = f"http://etcd-0.etcd-headless.{release.namespace}.svc.cluster.local:2380"
-    place = f"--name etcd-0 --initial-cluster etcd-0={peer} --initial-advertise-peer-urls {peer}"
-    release.run(f"{etcdctl} snapshot save /bitnami/etcd/db")
-    place += " --data-dir /bitnami/etcd/new"
-    release.run(f"kubectl exec etcd-0 -- etcdutl snapshot restore /bitnami/etcd/db {place}")
-    volume = release.cluster.volume("data-etcd-0", release.namespace)
-    (volume / "data").rename(volume / "old")
-    (volume / "new").rename(volume / "data")
-    release.run("kubectl delete pod etcd-0 --grace-period=1")
+def restore_pods(release: Release, snapshots: list[str]) -> None:
+    """Makes the first pods one cluster, each from its own snapshot. Their IDs depend only on their number."""
+    pods = [f"etcd-{i}" for i in range(len(snapshots))]
+    peers = {pod: f"http://{pod}.etcd-headless.{release.namespace}.svc.cluster.local:2380" for pod in pods}
+    members = ",".join(f"{pod}={peer}" for pod, peer in peers.items())
+    for pod, snapshot in zip(pods, snapshots, strict=True):
+        place = f"--name {pod} --initial-cluster {members} --initial-advertise-peer-urls {peers[pod]}"
+        release.run(f"kubectl exec {pod} -- etcdutl snapshot restore {snapshot} {place} --data-dir /bitnami/etcd/new")
+    # An old member that still ran would answer a new one, since their IDs are equal.
+    release.run("kubectl scale statefulset etcd --replicas=0")
+    release.run("kubectl wait --for=delete pod etcd-0 etcd-1 etcd-2 --timeout 5m")
+    for pod in pods:
+        volume = release.cluster.volume(f"data-{pod}", release.namespace)
+        (volume / "data").rename(volume / f"before-{len(pods)}")
+        (volume / "new").rename(volume / "data")
+    release.run("kubectl scale statefulset etcd --replicas=3; kubectl rollout status statefulset etcd --timeout 5m")
+
+
+def expect_splits_to_show(release: Release, etcdctl: str, given: dict[str, str]) -> None:
+    """The controls for the page's checks for one cluster."""
+    (members,), hashes, *_ = PAGE.blocks("Adopt the volumes")
+    release.run(f"{etcdctl} snapshot save /snapshots/newer")
+    # The first pod only lacks the last writes, so the hashes at its own revision are equal.
+    restore_pods(release, ["/snapshots/db-1", "/snapshots/newer", "/snapshots/newer"])
+    wait_for("the same members in all pods", lambda: release.printed([members], given))
+    lines = release.printed([Command(command.text) for command in hashes], given)
+    counts = re.findall(r"^ *(\d) +\d+$", lines, re.MULTILINE)
+    check(counts == ["1", "2"], "the page's hashes show a pod with the same IDs and other data")
+
+    restore_pods(release, ["/snapshots/newer"])
+    lines = wait_for("two clusters", lambda: release.run(members.replacing(given).text))
+    counts = re.findall(r"^ *(\d) .*, started, etcd-[12],", lines, re.MULTILINE)
+    check(counts == ["2", "2"], "the page's check shows a split")
+
+
+def expect_protected(release: Release, claims: list[str]) -> None:
+    found = [release.get(f"pvc {claim}")["metadata"] for claim in claims]
+    options = {each["annotations"].get("argocd.argoproj.io/sync-options") for each in found}
+    is_kept = not any("deletionTimestamp" in each for each in found)
+    check(is_kept and options == {"Prune=false,Delete=false"}, f"{claims} have stayed, and Argo CD would keep them")
 
 
 def adopt(release: Release, has_tls: bool) -> None:
@@ -100,8 +130,9 @@ def adopt(release: Release, has_tls: bool) -> None:
     release.run(f"{etcdctl} snapshot save /snapshots/db-1")
     release.refuses(f"helm upgrade etcd deploy/chart --set image.repository={REPOSITORY}", "another chart's")
 
-    (one_cluster,), (retention,), keep, *_ = PAGE.blocks("Adopt the volumes")
-    given = {"enabled: false": f"enabled: {json.dumps(has_tls)}", "etcdctl": client(release, has_tls, "etcd-$i")}
+    members, hashes, (retention,), _, keep, *_ = PAGE.blocks("Adopt the volumes")
+    given = {f"{pod} -- etcdctl": f"{pod} -- {client(release, has_tls, pod)}" for pod in ("etcd-0", "etcd-$i")}
+    given |= {"enabled: false": f"enabled: {json.dumps(has_tls)}"}
     if has_tls:
         release.refuses("set +e\n" + "\n".join(command.text for command in keep), "password: parameter null")
         given |= {"secret etcd ": "secret own ", "etcd-root-password": "word"}
@@ -111,27 +142,30 @@ def adopt(release: Release, has_tls: bool) -> None:
     release.ctl("put later kept")
     check("sleep" in release.run(retention.text), "the page's check shows a preStop hook")
     release.refuses("helm upgrade etcd deploy/chart --reuse-values --set fullnameOverride=other", "has its name")
-    release.printed([one_cluster])
+    release.printed(members + hashes)
+    expect_protected(release, [f"data-etcd-{i}" for i in range(3)])
     if has_tls:
         release.run("helm upgrade etcd deploy/chart --reuse-values --set replicas=2 --wait")
 
     def value(key: str) -> str:
         return wait_for("etcd", lambda: [release.run(f"{etcdctl} get {key} --print-value-only")])[0]
 
+    alias, names = CHART_PAGE.blocks("Restore")[-1], {"db2": "etcd"}
+    release.printed(alias, names)
     release.printed(PAGE.commands("Go back"), {"CHART": CHART})
     check(value("later") == "kept", "etcd serves what Martlet has written")
-    members = release.run(f"{etcdctl} member list").count(", started")
-    check(release.get("statefulset etcd")["spec"]["replicas"] == members == 3 - has_tls, "each pod is a member")
+    started = release.run(f"{etcdctl} member list").count(", started")
+    check(release.get("statefulset etcd")["spec"]["replicas"] == started == 3 - has_tls, "each pod is a member")
     saved = release.run(f"helm template etcd {CHART} -f bitnami.yaml")
     check(bool(re.search(r'ETCD_DISASTER_RECOVERY,?\s+value: "no"', saved)), "the saved values are safe to install")
     if has_tls:
         return
 
-    split_off(release, etcdctl)
-    lines = wait_for("two clusters", lambda: release.run(one_cluster.replacing(given).text))
-    counts = re.findall(r"^ *(\d) .*, started, etcd-[12],", lines, re.MULTILINE)
-    check(counts == ["2", "2"], "the page's check shows a split")
+    release.printed(alias, names)
+    version = f"curl -sf --max-time 5 {release.get('service db')['spec']['clusterIP']}:2379/version"
+    check("etcdserver" in wait_for("the alias", lambda: release.run(version)), "the renewed alias reaches etcd")
 
+    expect_splits_to_show(release, etcdctl, given)
     release.run("helm uninstall etcd --cascade foreground; kubectl wait --for=delete statefulset/etcd --timeout 5m")
     release.run(f"helm install etcd {CHART} -f given.json --wait")
     check((value("a"), value("later")) == ("kept", ""), "control: the old values, as they are, delete the later write")
@@ -143,17 +177,18 @@ def adopt_subchart(release: Release) -> None:
     load_etcd(release)
     release.add_parent(STAND_IN, "etcd")
     values = "etcd.replicaCount=3,etcd.auth.rbac.create=false,etcd.removeMemberOnContainerTermination=true"
-    release.run(f"helm install app parent --wait --set {values}")
+    release.run(f"helm install app parent --wait --set {values},etcd.disasterRecovery.enabled=true")
     application = release.get("configmap application")["metadata"]["uid"]
     etcdctl = "kubectl exec app-etcd-0 -- etcdctl"
     wait_for("a put", lambda: release.run(f"{etcdctl} put a kept"))
 
-    (one_cluster,), (retention,), keep, write, _ = PAGE.blocks("Adopt the volumes")
-    given = {f"{word} etcd": f"{word} app-etcd" for word in ("statefulset", "exec", "started,", "Override:")}
+    members, hashes, (retention,), protect, keep, write, _ = PAGE.blocks("Adopt the volumes")
+    given = {f"{word} etcd": f"{word} app-etcd" for word in ("statefulset", "exec", "started,", "Override:", "pvc")}
+    given |= {"data-etcd": "data-app-etcd"}
     given |= {"etcd CHART": "app parent", "values etcd": "values app", "--set ": "--set etcd."}
     check("stop" in release.run(retention.replacing(given).text), "the page's check shows the hook")
     release.printed(PAGE.commands("If uninstalling would lose data"), given)
-    release.printed([one_cluster, retention, keep[0], *write], given)
+    release.printed([*members, *hashes, retention, *protect, keep[0], *write], given)
 
     release.run("kubectl create secret generic etcd-root --from-literal=password=")
     release.refuses("helm install other deploy/chart -f martlet.yaml --set fullnameOverride=other", "has no `password`")
@@ -162,7 +197,10 @@ def adopt_subchart(release: Release) -> None:
     release.printed(PAGE.commands("From a subchart"), {"PARENT": "parent"})
     release.expect_whole("adopted")
     release.ctl("put later kept")
+    expect_protected(release, ["app-etcd-snapshotter", *(f"data-app-etcd-{i}" for i in range(3))])
+    release.run("helm upgrade app parent --reuse-values --set setting=newer")
 
     release.printed(PAGE.commands("Go back to the subchart"), {"PARENT": "parent"})
     check("kept" in wait_for("etcd", lambda: release.run(f"{etcdctl} get later")), "etcd has what Martlet has written")
     check(release.get("configmap application")["metadata"]["uid"] == application, "the application has stayed")
+    check("setting: newer" in release.run("helm get values app"), "it has the values from after the adoption")

@@ -1,6 +1,7 @@
 """The parts of Tests/Systems/chart that restore: into a new release, and by the deprecated `restores`."""
 
 import json
+import re
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -30,7 +31,7 @@ def cutover(release: Release) -> None:
     release.backed_up("accident")
     release.refuses(f"{UPGRADE} --set restore.claim=backup-db-backup-0", "only at installation")
 
-    _, stop, restore, move = PAGE.blocks("Restore")
+    *_, stop, restore, move = PAGE.blocks("Restore")
     release.printed(stop)
     check(not release.get("pods")["items"], "the old release has stopped")
     install = restore[0].text.replace(EXAMPLE_TIME, moment)
@@ -105,13 +106,26 @@ def planned(release: Release) -> None:
     check(release.get("statefulset db-backup")["metadata"]["generation"] == 1, "an upgrade leaves it so")
     release.backed_up("first")
 
-    cut_off, _, restore, move = PAGE.blocks("Restore")
+    cut_off, (end, prove), _, restore, move = PAGE.blocks("Restore")
     stop, start = PAGE.blocks("As a subchart")
     with writing_to_the_end(release) as writer:
         terminal = release.terminal()
-        terminal.run(cut_off[:-1])
-        wait_for("the backup to have all writes", lambda: terminal.run(cut_off[-1:]))
+
+        def await_backup() -> None:
+            terminal.run(cut_off[:-1])
+            wait_for("the backup to have all writes", lambda: terminal.run(cut_off[-1:]))
+
+        await_backup()
         release.refuses(f"revision=999999; {cut_off[-1].text}", "does not have that state")
+        # As a client that names a pod.
+        release.ctl("put late kept")
+        terminal.run([end])
+        job = terminal.start(prove)
+        has_read = "The backup's revision" in job.wait(600, check=False)
+        check(has_read and job.process.returncode == 1, "the page's last check shows a write after the first")
+        release.run("helm upgrade app parent --reuse-values --wait --timeout 9m")
+        await_backup()
+        terminal.run([end, prove])
         release.printed(stop, {"PARENT": "parent"})
     everything = json.loads(release.run("helm get values app --all --output json"))
     copied = everything["martlet"] | {"global": everything.get("global", {}), "fullnameOverride": "", "replicas": 1}
@@ -119,6 +133,7 @@ def planned(release: Release) -> None:
     release.printed(restore + move, NEWEST)
     release.name = release.set = "db2"
     expect_writes(release, writer, "a planned restore")
+    check(release.ctl("get late --print-value-only") == "kept", "it has the write that the first try missed")
 
     release.printed(PAGE.commands("Go back")[:-1] + start, {"PARENT": "parent"})
     release.name = release.set = "db"
@@ -153,14 +168,16 @@ def unplanned(release: Release) -> None:
     release.backed_up("upgraded")
     check(release.get("pod db-backup-0")["spec"]["nodeName"] == elsewhere, "a backup outside the pool keeps running")
 
-    _, stop, restore, move = PAGE.blocks("Restore")
+    *_, stop, restore, move = PAGE.blocks("Restore")
     with writing_to_the_end(release) as writer:
         release.printed(stop)
     # The alias of an earlier restore.
     selector = "app.kubernetes.io/name=martlet,app.kubernetes.io/instance=db1"
     alias = f"kubectl expose -f - --name db --labels alias-of=db1 --port 2379 --selector {selector}"
     release.run(f"kubectl create service clusterip db1 --tcp 2379 --dry-run=client -o yaml | {alias}")
-    release.printed(restore + move, NEWEST | {"-f db2.yaml": "-f db2.yaml --set affinity=null"})
+    (remedy,) = re.findall(r"`(--set affinity=.*?)`", PAGE.path.read_text())
+    release.printed(restore + move, NEWEST | {"-f db2.yaml": f"-f db2.yaml {remedy}"})
+    check(len(release.get("statefulset")["items"]) == 1, "no backup of this release fills the next one's location")
     expect_writes(release, writer, "a restore after an uninstall", in_flight=1)
 
 
@@ -168,7 +185,7 @@ def snapshot(release: Release) -> None:
     release.install("replicas=1,minReadySeconds=0")
     release.expect_whole("founded", 1)
     release.run("kubectl exec db-0 -c martlet -- martletctl snapshot save - >backup.db")
-    release.printed(PAGE.blocks("Restore")[1][1:])
+    release.printed(PAGE.blocks("Restore")[2][1:])
     (install,), send = PAGE.blocks("From a snapshot")
     job = release.terminal().start(install)
     release.printed(send)

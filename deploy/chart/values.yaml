@@ -70,7 +70,7 @@ backup:
   enabled: false
   # s3://BUCKET/PREFIX, or empty for the backup's own volume alone.
   location: ""
-  # Flags of `martletctl backup run`, such as --encrypt-to=age1… and --keep=72h.
+  # Flags of `martletctl backup run`, such as --keep=72h and, for a location, --encrypt-to=age1…
   flags: []
   # A secret with variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   environmentSecret: ""
@@ -130,7 +130,7 @@ nodeSelector: {}
 tolerations: []
 # If empty, members prefer different nodes. Select them by their own label, `martlet/member-of: RELEASE`.
 # The nodeAffinity also places the backup and a restore's job. The backup only prefers these nodes under a tool that
-# renders without the cluster, such as Argo CD, and if it already has a volume.
+# renders without the cluster, such as Argo CD, and if it already has a volume. A nodeSelector always applies.
 affinity: {}
 topologySpreadConstraints: []
 podSecurityContext:

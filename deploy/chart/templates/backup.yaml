@@ -2,6 +2,12 @@
 {{- fail "backup.serviceAccount takes the name of an existing account, or the annotations of a new one, not both" }}
 {{- end }}
 {{- if .Values.backup.enabled }}
+{{- /* The default of --local-dir is on the read-only root, unless a mount or a variable moves it. */}}
+{{- $flags := toJson .Values.backup.flags }}
+{{- if and (contains "-encrypt-to" $flags) (not (or .Values.backup.location (contains "-local-dir" $flags)
+    .Values.backup.volumeMounts .Values.backup.environmentSecret)) }}
+{{- fail "--encrypt-to needs a backup.location, since the backup's own volume has the files in clear" }}
+{{- end }}
 {{- /* A restored cluster's backup has a new volume, and so expires no file of the former one, even in a bucket. */}}
 {{- $name := include "martlet.set" . }}
 {{- $endpoints := list }}

@@ -4,6 +4,7 @@
 {{- $domain := printf "%s-headless.%s.svc.cluster.local" $name .Release.Namespace }}
 {{- $rbac := .Values.auth.rbac }}
 {{- $key := and $rbac.existingSecret $rbac.existingSecretPasswordKey | default "etcd-root-password" }}
+{{- $snapshots := .Values.disasterRecovery.pvc.existingClaim | default .Values.startFromSnapshot.existingClaim }}
 {{- $members := list }}
 {{- range until (int .Values.replicaCount) }}
 {{- $members = append $members (printf "%s-%d=%s://%s-%d.%s:2380" $name . $scheme $name . $domain) }}
@@ -14,11 +15,20 @@ kind: Secret
 metadata: {name: {{ $name }}}
 data: { {{- $key }}: {{ b64enc $rbac.rootPassword }}}
 {{- end }}
+{{- if and .Values.disasterRecovery.enabled (not $snapshots) }}
+{{- $snapshots = print $name "-snapshotter" }}
+---
+# As in charts before 10.7.1, nothing keeps Helm from deleting it.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: {{ $snapshots }}}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+{{- end }}
 ---
 apiVersion: v1
 kind: Service
 metadata: {name: {{ $name }}}
-spec: {selector: {app: etcd}, ports: [{port: 2379}]}
+spec: {selector: {app: etcd}, ports: [{name: client, port: 2379}, {name: peer, port: 2380}]}
 ---
 apiVersion: v1
 kind: Service
@@ -80,7 +90,7 @@ spec:
         - {name: certificates, secret: {secretName: etcd-server, optional: true}}
         - {name: password, secret: {secretName: {{ $rbac.existingSecret | default $name }}, optional: true}}
         - name: snapshots
-          {{- with .Values.disasterRecovery.pvc.existingClaim | default .Values.startFromSnapshot.existingClaim }}
+          {{- with $snapshots }}
           persistentVolumeClaim: {claimName: {{ . }}}
           {{- else }}
           emptyDir: {}

@@ -122,13 +122,13 @@ private final class ScriptedServer: ChannelInboundHandler {
         }
     }
 
-    /// All but the first wait for a free stream when the connection closes.
-    @Test func changesThatHaveNotLeftAreRepeated() async throws {
+    /// All but the first wait for a free stream when the connection closes, or the server declines them all.
+    @Test(arguments: [false, true]) func changesThatHaveNotLeftAreRepeated(goesAway: Bool) async throws {
         try await withCluster(.martlet) { members, direct in
             let port = members[0].options.clientPort
             let server = try await ScriptedServer.listen(at: "127.0.0.2", port: port) { [record] _, _ in
                 record.change { $0 = ["127.0.0.1"] }
-                return []
+                return goesAway ? [ScriptedServer.frame(7, stream: 0, 0, 0)] : []
             }
             defer { server.close(promise: nil) }
             record.change { $0 = ["127.0.0.2"] }
@@ -137,7 +137,7 @@ private final class ScriptedServer: ChannelInboundHandler {
                     for _ in 0..<20 { group.addTask { _ = try? await client.put("k", "") } }
                 }
             }
-            #expect(try await direct.get("k")?.version == 19)
+            #expect(try await direct.get("k")?.version == (goesAway ? 20 : 19))
         }
     }
 

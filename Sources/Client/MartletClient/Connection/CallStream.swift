@@ -67,9 +67,12 @@ final class CallStream: ChannelDuplexHandler {
         guard connection.isDraining, let context = unanswered else { return }
         // Closing a stream drops the frames that wait for its number.
         if let number, connection.mayHaveTaken(number) { return }
+        let isHeldBack: Bool = number.map(connection.holdsBack) ?? false
         unanswered = nil
         context.fireChannelRead(Self.wrapInboundOut(.rstStream(.refusedStream)))
         context.fireChannelReadComplete()
+        // Only a reset makes NIO drop those frames. It would open the closed stream when another one has ended.
+        if isHeldBack { context.writeAndFlush(Self.wrapOutboundOut(.rstStream(.cancel)), promise: nil) }
         context.close(promise: nil)
     }
 }

@@ -168,6 +168,9 @@ final class Keepalive: ChannelDuplexHandler {
         filter.lastTaken != nil && streams.values.contains { $0.number ?? 0 > filter.lastOpened }
     }
 
+    /// Whether NIO still keeps the first frames of a stream, for the server's limit or a full socket.
+    func holdsBack(_ stream: UInt32) -> Bool { stream > filter.lastOpened && !isClosed }
+
     /// False for a stream above that of a GOAWAY, and for one whose first frame has not left before the end.
     func mayHaveTaken(_ stream: UInt32) -> Bool {
         stream <= filter.lastTaken ?? .max && (stream <= filter.lastOpened || !isClosed)
@@ -176,7 +179,8 @@ final class Keepalive: ChannelDuplexHandler {
     func drain() {
         isDraining = true
         report(.draining)
-        for stream in streams.values { stream.refuseIfUntaken() }
+        // The newest first: the end of an open stream lets NIO open one that waits.
+        for stream in streams.values.sorted(by: { $0.number ?? .max > $1.number ?? .max }) { stream.refuseIfUntaken() }
         closeIfDrained()
     }
 

@@ -63,7 +63,8 @@ package struct BackupFile {
         do { return try body() } catch let error as MalformedBytes {
             throw BackupDamage(path: path, reason: error.description)
         } catch let error as DiskError {
-            throw BackupDamage(path: path, reason: error.reason.text, isMissing: error.reason == .notFound)
+            let isMissing = error.reason == .notFound
+            throw BackupDamage(path: path, reason: error.reason.text, isMissing: isMissing, isUnavailable: !isMissing)
         }
     }
 }

@@ -9,9 +9,14 @@ package struct BackupDamage: Error, CustomStringConvertible {
     package let isMissing: Bool
     /// The store has denied access to the file, so the file itself may be intact.
     package let isDenied: Bool
+    /// A later read may succeed: the file is denied, archived, or on a disk that fails.
+    package let isUnavailable: Bool
 
-    package init(path: String, reason: String, isMissing: Bool = false, isDenied: Bool = false) {
+    package init(
+        path: String, reason: String, isMissing: Bool = false, isDenied: Bool = false, isUnavailable: Bool = false
+    ) {
         (self.path, self.reason, self.isMissing, self.isDenied) = (path, reason, isMissing, isDenied)
+        self.isUnavailable = isUnavailable || isDenied
     }
 
     package var description: String { "\(path) cannot be used: \(reason)" }
@@ -82,7 +87,7 @@ package struct BackupHeader: Equatable, Sendable {
         ]
         let later = [
             position.usersCheck.rawValue, position.predecessor, position.usersChecksum.rawValue,
-            position.isJudged ? 1 : 0,
+            position.isJudged ? 1 : 0, UInt64(position.rivals.lowerBound), UInt64(position.rivals.upperBound),
         ]
         for (field, number) in zip(1..., numbers + position.origin.fields + later) where number != 0 {
             Wire.appendVarintField(field, number, to: &fields)
@@ -147,6 +152,8 @@ package struct BackupHeader: Equatable, Sendable {
         position.usersCheck = UsersCheck(rawValue: try message.unsigned(26)) ?? .unsupported
         (position.predecessor, position.isJudged) = (try message.unsigned(27), try message.bool(29))
         position.usersChecksum = UsersChecksum(rawValue: try message.unsigned(28))
+        let rivals = try (30...31).map { Int64(clamping: try message.unsigned($0)) }
+        position.rivals = rivals[0]...max(rivals[0], rivals[1])
         let checksums: [UInt8] = try message.byteString(11)
         guard let kind = BackupName.Kind(rawValue: try message.unsigned(1)), checksums.count % 4 == 0,
             (0..<timeLimit).contains(position.time), (0..<timeLimit).contains(position.runTime),

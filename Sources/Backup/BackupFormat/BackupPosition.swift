@@ -91,6 +91,8 @@ package struct BackupPosition: Equatable, Sendable {
     package var isJudged: Bool = false
     /// The fingerprint of the fork that this timeline replaces, or 0. 0.4.0 also recorded a former host's history.
     package var predecessor: UInt64 = 0
+    /// The last contacts of the histories that the writer has found in conflict with its own, or 0...0.
+    package var rivals: ClosedRange<Int64> = 0...0
     /// The last disconnection: the writes up to `outageRevision` were made at unknown times after `outageTime`.
     package var outageTime: Int64 = 0
     package var outageRevision: Int64 = 0

@@ -39,6 +39,7 @@ package struct Heartbeat: Sendable {
         position.origin = BackupOrigin(history: signed[11], revision: signed[12], raftIndex: fields[13])
         base = fields.dropFirst(14).first ?? 0
         position.usersChecksum = UsersChecksum(rawValue: fields.dropFirst(15).first ?? 0)
+        if fields.count > 17 { position.rivals = signed[16]...max(signed[16], signed[17]) }
         guard self.path == path else { return nil }
     }
 
@@ -47,7 +48,8 @@ package struct Heartbeat: Sendable {
         var fields = [time, isFinal ? 1 : 0, confirmed, witnessed, stored].map { (field: Int64) in UInt64(field) }
         fields += [position.clusterID, UInt64(position.revision), position.raftIndex, position.chain]
         fields += [UInt64(position.checksums.last ?? 0), position.users.ordinal] + position.origin.fields
-        fields += [base, position.usersChecksum.rawValue].reversed().drop { $0 == 0 }.reversed()
+        let rivals = [UInt64(position.rivals.lowerBound), UInt64(position.rivals.upperBound)]
+        fields += ([base, position.usersChecksum.rawValue] + rivals).reversed().drop { $0 == 0 }.reversed()
         return "\(BackupName.history(history))/alive-" + fields.map { String($0, radix: 16) }.joined(separator: "-")
     }
 

@@ -184,6 +184,7 @@ actor ChangeRecorder {
         guard stream.isProven else { return }
         recording?.observe(raftIndex: head.raftIndex)
         if let fork = copy?.predecessor, fork.history == history { recording?.record(predecessor: fork.fingerprint) }
+        if let rivals = copy?.rivalContacts { recording?.record(rivals: rivals) }
         if let usersMissedAt, usersMissedAt < instant { missUsers(isClusterUp: true) }
         let asked = max(0, clock.read().time - Int64((.now - instant) / .milliseconds(1)) - 2)
         probed = probed ?? (head.revision, asked, status.figures.remote?.newestForeign ?? 0)

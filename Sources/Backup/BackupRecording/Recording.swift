@@ -87,6 +87,10 @@ package struct Recording: Sendable {
 
     package mutating func record(predecessor: UInt64) { open.position.predecessor = predecessor }
 
+    package mutating func record(rivals: ClosedRange<Int64>) {
+        (open.position.rivals, durable.rivals) = (rivals, rivals)
+    }
+
     package mutating func observe(raftIndex: UInt64) {
         open.position.raftIndex = max(open.position.raftIndex, raftIndex)
         if open.isEmpty, sealed.isEmpty { durable.raftIndex = open.position.raftIndex }

@@ -18,7 +18,9 @@ final class RemoteCopy: Sendable {
         var isKnown: Bool = true
         var base: Retention.Base?
         /// The timelines that conflicted with this backup's at the last comparison.
-        var rivals: [String] = []
+        var rivals: [String]?
+        /// Nil until two comparisons in a row have found the same rivals.
+        var rivalContacts: ClosedRange<Int64>?
         var predecessor: (history: Int64, fingerprint: UInt64)?
         /// Former hosts' histories that wait for their removal.
         var expired: [BackupLine] = []
@@ -49,6 +51,7 @@ final class RemoteCopy: Sendable {
     let heartbeats: DispatchSemaphore = DispatchSemaphore(value: 0)
 
     var predecessor: (history: Int64, fingerprint: UInt64)? { state.withLock { $0.predecessor } }
+    var rivalContacts: ClosedRange<Int64>? { state.withLock { $0.rivalContacts } }
     var hasHeartbeats: Bool { copier.unsent(writer.heartbeats).isEmpty }
     /// Whether a new change file would only wait for the last upload. A larger file later needs fewer requests.
     var isBusy: Bool { state.withLock { !$0.hasFailed && .now < $0.busyUntil } }
@@ -232,7 +235,8 @@ final class RemoteCopy: Sendable {
         if let fork = found.predecessor { state.withLock { $0.predecessor = (history, fork) } }
         let before = state.withLock { exchange(&$0.rivals, with: rivals.map(\.name)) }
         // A conflict must show twice: a backup that has just started may share no revision with the others yet.
-        let lasting = rivals.filter { before.contains($0.name) }
+        let lasting = rivals.filter { before?.contains($0.name) == true }
+        if before == rivals.map(\.name) { state.withLock { $0.rivalContacts = found.rivalContacts } }
         status.update { $0.remote?.hasStranger = !lasting.isEmpty }
         for other in lasting {
             status.failed(
@@ -240,7 +244,7 @@ final class RemoteCopy: Sendable {
                     + "choose: give each cluster its own prefix")
         }
         // The store has a new fork of this history, as after a rollback of the VM: take a snapshot now, even if idle.
-        if rivals.contains(where: { $0.start == history && !before.contains($0.name) }) {
+        if rivals.contains(where: { $0.start == history && before?.contains($0.name) != true }) {
             status.update { $0.snapshotAt = nil }
         }
     }

@@ -173,20 +173,22 @@ struct SnapshotSchedule: Sendable {
     /// stored all the same, and the next one is compared.
     private func judging(_ file: ReceivedSnapshot, at position: BackupPosition) async throws -> BackupPosition {
         let foreign: [BackupLine]? = copy == nil ? [] : try await copy?.foreignLines()
-        var result: BackupPosition = position
-        do {
-            result.origin = try await blocking { interrupt in
-                var restore: BackupRestore = BackupRestore(writer.location)
-                restore.interrupt = interrupt
-                return try position.verdict(after: writer.location.lines(), foreign ?? []) {
+        let result: BackupPosition = try await blocking { interrupt in
+            var (restore, result) = (BackupRestore(writer.location), position)
+            restore.interrupt = interrupt
+            do {
+                try result.judge(after: writer.location.lines(), foreign ?? []) {
                     try restore.isContradicted($0, by: file.path, upTo: $1)
                 }
+                result.isJudged = foreign != nil
+            } catch {
+                try interrupt()
+                status.failed("cannot compare the keys with an earlier history, which stays until then: \(error)")
             }
-            result.isJudged = foreign != nil
-            if result.origin.isUnrelated { status.log("warning: the cluster's keys contradict an earlier history") }
-        } catch {
-            try Task.checkCancellation()
-            status.failed("cannot compare the keys with the earlier history, which does not expire meanwhile: \(error)")
+            return result
+        }
+        if result.origin.isUnrelated {
+            status.log("warning: the cluster's keys or users contradict an earlier history")
         }
         return result
     }

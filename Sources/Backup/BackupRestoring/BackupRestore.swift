@@ -114,7 +114,28 @@ package struct BackupRestore {
         }
     }
 
-    func fill(_ database: String, _ choice: RestoreChoice, _ warn: (String) -> Void, _ progress: Progress)
+    /// Restores a timeline's keys up to its first damaged change file.
+    /// - Returns: their revision.
+    func restoreSoundKeys(of end: LineEnd, at path: String) throws -> Int64 {
+        var failure = BackupDamage(path: end.line.path, reason: "it has no snapshot")
+        for snapshot in end.line.snapshots.reversed() where end.includes(snapshot) {
+            do { try Self.extract(end.line.open(snapshot), to: path, interrupt) } catch let damage as BackupDamage {
+                if damage.isUnavailable { throw damage }
+                failure = damage
+                continue
+            }
+            var point = Point(snapshot, of: end.line)
+            do { try advance(&point, in: path, RestoreChoice(end)) { _, _ in } } catch let damage as BackupDamage {
+                guard !damage.isUnavailable, point.revision < end.revision else { throw damage }
+                // The database may have rows of the damaged file.
+                return try restoreSoundKeys(of: end.upTo(point.revision), at: path)
+            }
+            return point.revision
+        }
+        throw failure
+    }
+
+    private func fill(_ database: String, _ choice: RestoreChoice, _ warn: (String) -> Void, _ progress: Progress)
         throws -> Point
     {
         try choice.restore(

@@ -60,25 +60,34 @@ package struct LineEnd {
         }
     }
 
-    /// The first history of this timeline's cluster after the other's end. Only that one saw how the cluster came
-    /// back: by the time of a later one, it may have overtaken the other.
+    /// The history of this timeline's cluster that has found the other in conflict, or else the first after the other's
+    /// end. Only that one saw how the cluster came back: by the time of a later one, it may have overtaken the other.
     func heir(of other: LineEnd, among ends: [LineEnd]) throws -> LineEnd {
         guard origin.history != other.origin.history else { return self }
-        return try ends.first { end in
-            guard other.line.lastContact < end.line.start, end.line.start < line.start else { return false }
-            return try end.position != nil && succession(of: end) ?? .branches != .branches
+        let next = ends.filter { other.line.lastContact < $0.line.start && $0.line.start < line.start }
+        return try (ends.filter { $0.hasRival(other) } + next).first { end in
+            guard end.position != nil else { return false }
+            return try end.line.isSame(as: line) || succession(of: end) ?? .branches != .branches
+                || end.succession(of: self) ?? .branches != .branches
         } ?? self
+    }
+
+    /// Whether the writer has recorded a conflict with the other. The files that showed it expire.
+    private func hasRival(_ other: LineEnd) -> Bool {
+        let recorded = [position, line.heartbeats.last?.position].compactMap { $0?.rivals }.filter { $0.upperBound > 0 }
+        return line.start != other.line.start && recorded.contains { $0.contains(other.line.lastContact) }
     }
 
     func succession(of other: LineEnd, now: Int64? = nil) throws -> Succession? {
         if line.isSame(as: other.line) { return nil }
         if try forks(after: other) { return .branches }
         let (agreement, isSame) = (try agrees(with: other), isSameCluster(as: other))
-        if agreement == true, isSame { return try extends(other) ? .extends : nil }
+        if agreement == true, isSame { return try !hasRival(other) && extends(other) ? .extends : nil }
         guard line.start != other.line.start, let position else { return nil }
         // Compaction, expiry and encryption hide checksums. Then only a fact can tell two clusters apart.
         let mayBeSame =
-            agreement == nil && isSame && !differsAtOrigin(from: other) && !other.differsAtOrigin(from: self)
+            agreement == nil && isSame && !hasRival(other) && !differsAtOrigin(from: other)
+            && !other.differsAtOrigin(from: self)
         let overlaps = line.chain.first?.revisionBefore ?? .max <= other.line.lastRevision
         guard beganAfter(other) else {
             return try mayBeSame && overlaps && !other.beganAfter(self) && extends(other) ? .extends : nil
@@ -107,6 +116,14 @@ package struct LineEnd {
     package func isReplica(of other: LineEnd) throws -> Bool {
         if line.isSame(as: other.line) { return true }
         return try succession(of: other) == .extends || other.succession(of: self) == .extends
+    }
+
+    /// Whether this timeline's end cannot be read, and the other has received the same revision at the same time.
+    func endsUnread(like other: LineEnd) throws -> Bool {
+        guard revision == other.revision, let ours = line.chain.file(holding: revision),
+            let theirs = other.line.chain.file(holding: revision), abs(ours.time - theirs.time) < Heartbeat.timeout
+        else { return false }
+        return try line.header(ours) == nil
     }
 
     func hasPredecessor(_ other: LineEnd) -> Bool { position?.predecessor == other.line.fingerprint }
@@ -167,10 +184,15 @@ package struct LineEnd {
         return first?.users.isKnown == true ? first : nil
     }
 
-    /// One cluster never lowers its auth revision, and has one set of users for each.
-    private func beginsWithOtherUsers(than other: LineEnd) throws -> Bool {
-        guard let first = try firstPosition(), let theirs = other.position else { return false }
-        return first.users < theirs.users || theirs.contradictsUserNames(of: first)
+    /// Whether a later position lacks this timeline's users. One cluster never lowers its auth revision, and has one
+    /// set of users for each.
+    func hasLostUsers(at later: BackupPosition) -> Bool {
+        guard let position, later.users.isKnown else { return false }
+        return later.users < position.users || position.contradictsUserNames(of: later)
+    }
+
+    func beginsWithOtherUsers(than other: LineEnd) throws -> Bool {
+        try firstPosition().map(other.hasLostUsers) ?? false
     }
 
     /// Whether the cluster had a lower auth revision after the other's end. A revert can undo a change of users alone.

@@ -26,7 +26,7 @@ package struct RestoreChoice {
 
     /// The timeline that defines the state, up to the target. It may lack a snapshot.
     let head: LineEnd
-    /// All timelines whose checksums show the same writes, up to the target, including `head`.
+    /// All timelines that have the same writes, up to the target, including `head`.
     private(set) var replicas: [LineEnd]
     /// The replicas that have a snapshot, in the order in which a restore tries them. There is at least one.
     package private(set) var sources: [LineEnd]
@@ -49,8 +49,10 @@ package struct RestoreChoice {
         case .time(let time): self.init(try Self.end(at: time, among: named, isNamed: name != nil, now: now, warn))
         }
         let (head, whole) = (head, try LineEnd(head.line))
-        for other in all where try whole.agrees(with: other) == true && other.isReplica(of: whole) {
-            if other.line.isSame(as: head.line) { continue }
+        for other in all where !other.line.isSame(as: head.line) {
+            // A backup for another key may have died before a heartbeat with the checksum of its last revision.
+            guard try whole.agrees(with: other) ?? whole.endsUnread(like: other), try other.isReplica(of: whole)
+            else { continue }
             var end = other.upTo(head.revision)
             end.moment = head.moment.flatMap { other.line.lacksClockStep ? nil : other.line.moments(at: $0.time).first }
             let reached = end.upTo(end.line.chain.last(where: end.includes)?.revision ?? end.revision)

@@ -4,6 +4,8 @@ package import MartletBackupFormat
 package struct StoreReview {
     /// The timelines that a restore would take instead of this backup's, or that would make it refuse.
     package private(set) var rivals: [BackupLine] = []
+    /// The value for `BackupPosition.rivals`.
+    package private(set) var rivalContacts: ClosedRange<Int64> = 0...0
     /// The fingerprint of the fork that this backup's timeline replaces. The files that show this expire.
     package private(set) var predecessor: UInt64?
     /// The same cluster's histories that `--keep` no longer needs, and that no running backup expires itself.
@@ -14,8 +16,17 @@ package struct StoreReview {
         guard let newest = local.last, !foreign.isEmpty else { return }
         let (own, others) = (try LineEnd(newest), try foreign.map(LineEnd.init).filter { $0.position != nil })
         let ends = try (others + local.map(LineEnd.init)).sorted { $0.line.start < $1.line.start }
-        rivals = try LineEnd.current(among: ends).filter { try $0.revision > own.revision || !own.isReplica(of: $0) }
-            .map(\.line)
+        let current = try LineEnd.current(among: ends).filter {
+            try $0.revision > own.revision || !own.isReplica(of: $0)
+        }
+        rivals = current.map(\.line)
+        // Expiry hides neither another cluster ID nor a fork. A rival's earlier histories are rivals too.
+        let twins = current.filter {
+            $0.position?.clusterID == own.position?.clusterID && $0.line.start != newest.start
+        }
+        let origins = Set(twins.map(\.origin.history)).subtracting([own.origin.history])
+        let contacts = (twins + ends.filter { origins.contains($0.origin.history) }).map(\.line.lastContact)
+        rivalContacts = (contacts.min() ?? 0)...(contacts.max() ?? 0)
         if let fork = others.filter({ $0.line.start == newest.start }).max(by: { $0.time < $1.time }),
             fork.line.chain.contains(where: { $0.link?.before == newest.chain.first?.link?.before }),
             try own.succession(of: fork) != nil

@@ -10,39 +10,66 @@ internal import Platform
 // An emptied or reverted cluster keeps its ID, and can overtake its old revision unseen. So the writer compares one
 // snapshot of each history with the history before, and records the verdict in the origin. See docs/formats/backup.md.
 extension BackupPosition {
-    /// The origin to record with the snapshot at this position: inherited from the directory's previous history if
-    /// that is of the same cluster, unrelated if the keys contradict what the names suggest, and otherwise unchanged.
+    /// Gives the verdict on the snapshot at this position. The origin is inherited from the directory's previous
+    /// history if that is of the same cluster, and becomes unrelated if a fact contradicts what the names suggest.
     /// - Parameter contradicts: whether the snapshot contradicts a timeline; see `BackupRestore.isContradicted`.
-    package func verdict(
+    /// - Throws: if a history cannot be compared. The origin then has what was inherited before.
+    package mutating func judge(
         after local: [BackupLine], _ foreign: [BackupLine], contradicts: (LineEnd, _ fork: Int64?) throws -> Bool
-    ) throws -> BackupOrigin {
+    ) throws {
         let own = try local.last { $0.start >= origin.history }.map(LineEnd.init)
+        let (first, start) = (origin, own?.line.start ?? origin.history)
+        let present = BackupOrigin(history: start, revision: revision, raftIndex: raftIndex)
+        func ends(_ lines: [BackupLine], before time: Int64) throws -> [LineEnd] {
+            try lines.filter { $0.start < time && !$0.snapshots.isEmpty }.map(LineEnd.init)
+        }
+        let ours = try ends(local, before: first.history)
+        let theirs = try ends(foreign, before: start).sorted { $0.time < $1.time }
         func isContradicted(_ end: LineEnd, upTo fork: Int64? = nil) throws -> Bool {
-            try own?.agrees(with: end) != true && contradicts(end, fork)
+            if fork == nil, end.time < start {
+                if try end.hasLostUsers(at: self) || own?.beginsWithOtherUsers(than: end) == true { return true }
+            }
+            return try own?.agrees(with: end) != true && contradicts(end, fork)
         }
-        let earlier = try [local, foreign].map { lines in
-            try lines.filter { $0.start < origin.history && !$0.snapshots.isEmpty }.map(LineEnd.init)
+        // An inherited origin is older than the histories of other hosts in between.
+        func isFollowed(_ end: LineEnd) -> Bool {
+            follows(end, at: (first.history..<start).contains(end.time) ? present : first)
         }
-        let (ours, theirs) = (earlier[0], earlier[1])
-        let former = theirs.last { follows($0, at: origin) && $0.time > ours.last?.time ?? 0 }
-        if let former, try isContradicted(former) { return origin.unrelated }
-        var result = origin
-        // One step is enough, unless 0.4.0 has left several histories without a verdict.
-        while let previous = ours.last(where: { $0.origin.history < result.history }), follows(previous, at: result) {
-            if try isContradicted(previous) { return result.unrelated }
-            result = previous.origin
+        // An inherited origin would hide that the cluster has gone back since another host's history.
+        let wentBack = try theirs.contains { end in
+            try end.position?.clusterID == clusterID && ours.last?.time ?? .max < end.time
+                && end.time + LineEnd.skew < start && !isFollowed(end) && own?.agrees(with: end) != true
+        }
+        // A verdict covers the histories that had ended when its own began. Without one, they are compared here.
+        var (covered, step) = (Int64.min, first)
+        while !wentBack, let previous = ours.last(where: { $0.origin.history < origin.history }),
+            follows(previous, at: origin)
+        {
+            if try isContradicted(previous) { return origin = origin.unrelated }
+            (origin, step) = (previous.origin, previous.origin)
+            if previous.position?.isJudged == true { covered = max(covered, previous.line.start) }
+        }
+        // A history of 0.3.0 has no heartbeat, so an unreadable one shows no cluster ID. This fails until it is readable.
+        for end in theirs where end.time >= covered && end.position == nil { _ = try contradicts(end, 0) }
+        var hasFormer = origin != first
+        for end in theirs.reversed() where end.time >= covered && isFollowed(end) {
+            guard end.time >= step.history || follows(end, at: step) else { continue }
+            if try isContradicted(end) { return origin = (end.time < origin.history ? origin : present).unrelated }
+            if end.origin.history < step.history { step = end.origin }
+            if end.position?.isJudged == true { covered = max(covered, end.line.start) }
+            hasFormer = true
         }
         // A cluster may be restored from any earlier history, also after a later one has contradicted that.
-        let sources = result == origin && former == nil && origin.isRestored ? theirs + ours : []
-        let isStranger = try sources.reversed().allSatisfy { try isContradicted($0, upTo: origin.restoredRevision) }
-        return isStranger && !sources.isEmpty ? origin.unrelated : result
+        let sources = !hasFormer && first.isRestored ? theirs + ours : []
+        let isStranger = try sources.reversed().allSatisfy { try isContradicted($0, upTo: first.restoredRevision) }
+        if isStranger, !sources.isEmpty { origin = first.unrelated }
     }
 
-    /// Whether a cluster can have come from a timeline's end to `start` and this position by writes alone.
+    /// Whether a cluster can have come from a timeline's end to `start` by writes alone.
     private func follows(_ previous: LineEnd, at start: BackupOrigin) -> Bool {
         guard let end = previous.position else { return false }
         return end.clusterID == clusterID && previous.revision <= start.revision && end.raftIndex <= start.raftIndex
-            && start.restoredRevision < end.revision && end.users <= users && !end.contradictsUserNames(of: self)
+            && start.restoredRevision < end.revision
     }
 }
 
@@ -51,18 +78,24 @@ extension BackupRestore {
     /// A put, or a deletion with a create revision of 0.
     private typealias Write = (revision: Revision, created: Int64, version: Int64)
 
-    /// Whether the database at `path` cannot descend from a timeline. It restores that next to `path`; one that is
-    /// encrypted or damaged is compared only by the checksum of its last write.
+    /// Whether the database at `path` cannot descend from a timeline. It restores that next to `path`, up to a damaged
+    /// change file; one that is encrypted is compared only by the checksum of its last write.
     /// - Parameter fork: for a restored cluster, the revision after which its writes may differ.
+    /// - Throws: `BackupDamage` if no snapshot is sound, or a file is unavailable.
     package func isContradicted(_ end: LineEnd, by path: String, upTo fork: Int64?) throws -> Bool {
+        let restored = path + ".earlier"
+        defer { try? LinuxDisk().remove(restored) }
+        let isEncrypted = end.line.allPaths.contains { $0.hasSuffix(BackupName.encrypted) }
+        let earlier = Result { isEncrypted ? nil : try restoreSoundKeys(of: end, at: restored) }
+        let reached = (try? earlier.get()) ?? 0
         var (rows, lastWrite) = ([Revision: Digest](), [UInt8]())
         // The keys that must have existed at the timeline's end, with their last writes in the database and there.
         var survivors: [Digest: (ours: Write, theirs: Write?)] = [:]
         let compacted = try forEachRow(in: path) { key, write, row in
-            let isShared = write.revision.main <= min(end.revision, fork ?? .max)
+            let isShared = write.revision.main <= min(reached, fork ?? .max)
             if isShared { rows[write.revision] = Digest(row.span.bytes) }
             guard fork == nil else { return }
-            if isShared || (1...end.revision).contains(write.created) {
+            if isShared || (1..<reached + 1).contains(write.created) {
                 survivors[key] = write.created > 0 ? (write, nil) : nil
             }
             guard write.revision.main == end.position?.revision else { return }
@@ -71,13 +104,8 @@ extension BackupRestore {
         if let last = end.position, last.revision > compacted, !lastWrite.isEmpty, let known = last.checksums.last {
             guard CRC32C.checksum(lastWrite) == known else { return true }
         }
-        var (source, differs) = (self, false)
-        source.acceptsOlderUsers = true
-        let restored = path + ".earlier"
-        defer { try? LinuxDisk().remove(restored) }
-        do { _ = try source.fill(restored, RestoreChoice(end), { _ in }, { _, _ in }) } catch is RestoreRefusal {
-            return false
-        }
+        guard try earlier.get() != nil else { return false }
+        var differs = false
         try forEachRow(in: restored) { key, write, row in
             if let ours = rows[write.revision], ours != Digest(row.span.bytes) { differs = true }
             survivors[key]?.theirs = write
@@ -85,9 +113,9 @@ extension BackupRestore {
         return differs
             || survivors.values.contains { ours, theirs in
                 guard let theirs, theirs.created == ours.created else { return true }
-                guard ours.revision.main > end.revision else { return ours.revision != theirs.revision }
+                guard ours.revision.main > reached else { return ours.revision != theirs.revision }
                 // Each revision raises a key's version by at most one.
-                return !(1...ours.revision.main - end.revision).contains(ours.version &- theirs.version)
+                return !(1...ours.revision.main - reached).contains(ours.version &- theirs.version)
             }
     }
 

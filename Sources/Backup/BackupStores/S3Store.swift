@@ -126,7 +126,7 @@ private final class S3Object: ByteSource {
         } catch let refusal as S3Refusal where refusal.code == "NoSuchKey" {
             throw BackupDamage(path: shown, reason: "there is no such object", isMissing: true)
         } catch let refusal as S3Refusal where refusal.code == "InvalidObjectState" {
-            throw BackupDamage(path: shown, reason: "the store has archived it")
+            throw BackupDamage(path: shown, reason: "the store has archived it", isUnavailable: true)
         } catch let refusal as S3Refusal
             where !refusal.isPassing && (refusal.code == "AccessDenied" || refusal.code.hasPrefix("KMS."))
         {

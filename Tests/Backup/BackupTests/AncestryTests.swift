@@ -1,8 +1,10 @@
 import Foundation
 import MartletBackupFormat
 import MartletBackupRecording
+import MartletBackupRestoring
 import MartletBackupStores
 import MartletClient
+import Synchronization
 import TestSupport
 import Testing
 
@@ -64,6 +66,41 @@ import Testing
             var retention = Retention()
             _ = try retention.removeExpired(in: BackupWriter(path), time: .max, runTime: .max)
             #expect(try files("snapshot-", in: path).count == (expires ? 1 : 2))
+        }
+    }
+
+    /// The first history has a damaged last change file, or no sound snapshot, so that nothing can be compared.
+    @Test(arguments: [("changes-", false, true), ("changes-", true, false), ("snapshot-", true, false)])
+    func aDamagedHistoryIsComparedAsFarAsItIsSound(kind: String, isEmptied: Bool, expires: Bool) async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            try await backUp("abc", of: server, in: path)
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(try await put("d", into: server))
+            await backup.kill()
+            let damaged = try files(kind, in: path).suffix(kind == "changes-" ? 1 : .max).map { URL(filePath: $0) }
+            for file in damaged { try Data(contentsOf: file).dropLast().write(to: file) }
+            let before = try files("snapshot-", in: path).count
+            if isEmptied { try await empty(&server) }
+            try await backUp(Self.many, of: server, in: path)
+            var retention = Retention()
+            _ = try retention.removeExpired(in: BackupWriter(path), time: .max, runTime: .max)
+            #expect(try files("snapshot-", in: path).count == (expires ? 1 : before + 1))
+        }
+    }
+
+    @Test func aStoreThatDeniesAccessGivesNoVerdict() async throws {
+        try await withMember(arguments: Self.quick) { server, path in
+            try await backUp("abc", of: server, in: path)
+            _ = try await server.ctl("snapshot save \(path).db")
+            let (local, store) = (DirectoryStore(path), MemoryStore())
+            for file in try local.list() { try store.write(local.open(file), size: 0, to: file) }
+            let location = BackupLocation(store)
+            let end = try LineEnd(#require(location.lines().last))
+            #expect(try !BackupRestore(location).isContradicted(end, by: path + ".db", upTo: nil))
+            store.contents.withLock { $0.isDenying = true }
+            #expect(throws: BackupDamage.self) {
+                try BackupRestore(location).isContradicted(end, by: path + ".db", upTo: nil)
+            }
         }
     }
 

@@ -93,6 +93,8 @@ final class BackupWorld {
     var isEncrypted = false
     /// False keeps the histories of former hosts, as when no backup runs.
     var expiresOthers = true
+    /// A review reads many headers, so by default it is left out unless a history may have expired.
+    var alwaysReviews = false
     /// By revision, the number of zeros in its value.
     var valueBytes: [Int64: Int] = [:]
     /// The number of snapshots that have been thinned.
@@ -297,8 +299,9 @@ final class BackupWorld {
 
     /// As `BackupRestore.isContradicted`, for a cluster that never overwrites a key.
     private func verdict(at position: BackupPosition, of copier: Copier) throws -> BackupOrigin {
+        var position = position
         try store.locked(before: isEncrypted ? .max : 0) {
-            try position.verdict(after: copier.localLines(), copier.state.foreign) { end, fork in
+            try position.judge(after: copier.localLines(), copier.state.foreign) { end, fork in
                 if fork == nil, let last = end.position, last.revision > cluster.compacted,
                     let known = last.checksums.last, known != changes(at: last.revision).checksum
                 {
@@ -309,6 +312,7 @@ final class BackupWorld {
                 return zip(theirs ?? [], cluster.puts).prefix(Int(max(0, (fork ?? .max) - 1))).contains { $0 != $1 }
             }
         }
+        return position.origin
     }
 
     /// What the host makes of the other timelines in its last listing.
@@ -350,16 +354,16 @@ final class BackupWorld {
         host.memory = memory
         if listing { _ = try copier.list() }
         let (recent, local): ([BackupLine], [BackupLine]) = (try writer.recentLines(), try copier.localLines())
-        // A review reads many headers, so it is left out where it can change nothing.
         if listing, marksHaveState, let own = local.last,
             copier.state.foreign.contains(where: {
-                $0.start == own.start || $0.lastContact < own.lastContact - Self.keep
+                alwaysReviews || $0.start == own.start || $0.lastContact < own.lastContact - Self.keep
             })
         {
             copier.survey(local)
             let found = try review(
                 by: host, keep: expiresOthers && copier.state.reach?.history == own.start ? Self.keep : nil)
             if let fork = found?.predecessor { host.memory?.recording?.record(predecessor: fork) }
+            if let found { host.memory?.recording?.record(rivals: found.rivalContacts) }
             try unlessRefused { try copier.remove(found?.expired ?? []) }
         }
         try unlessRefused { while try copier.sendContinuation(recent) {} }

@@ -275,7 +275,7 @@ import Testing
         init(seed: UInt64) throws {
             let world = try BackupWorld()
             (self.world, self.seed, random) = (world, seed, SeededGenerator(seed: seed))
-            world.isEncrypted = seed % 2 == 1
+            (world.isEncrypted, world.alwaysReviews) = (seed % 2 == 1, true)
             hosts = try (0...seed % 3).map { _ in try world.boot() }
         }
 

@@ -13,6 +13,7 @@ import Testing
 
     init() throws {
         world = try BackupWorld()
+        world.alwaysReviews = true
         host = try world.boot()
         try world.write(6, with: host)
         name = host.history
@@ -34,6 +35,16 @@ import Testing
                 try world.record(host, snapshot: true)
                 try world.keepHouse(host)
             }
+        }
+    }
+
+    /// The refusal and the history must outlast the files of the writer that showed the conflict, and its host.
+    private func expectLastingRefusal(keeping name: String, from writer: BackupWorld.Host) throws {
+        for moves in [false, true] {
+            if moves { gap() }
+            try outlastKeep(moves ? world.boot() : writer)
+            #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+            #expect(world.store.files.contains { $0.hasPrefix("\(name)/snapshot") })
         }
     }
 
@@ -93,6 +104,90 @@ import Testing
         try outlastKeep(stray)
         #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
         #expect(histories == 2)
+    }
+
+    @Test(arguments: [false, true]) func aLowerAuthRevisionIsNotForgotten(moves: Bool) throws {
+        (world.isEncrypted, world.countsAuthRevisions) = (true, true)
+        world.changeUsers()
+        try world.write(1, with: host)
+        world.become(.init(raftIndex: 99, puts: world.cluster.puts))
+        gap()
+        let writer = moves ? try world.boot() : host
+        try world.record(writer)
+        for _ in 0..<2 { world.changeUsers() }
+        try expectLastingRefusal(keeping: name, from: writer)
+    }
+
+    @Test(arguments: [false, true]) func aTwinThatOvertakesTheOriginalStaysItsRival(isEncrypted: Bool) throws {
+        world.isEncrypted = isEncrypted
+        var twin = BackupWorld.Cluster(puts: [100])
+        let stray = try world.boot()
+        try world.elsewhere(&twin) { try world.write(1, with: stray) }
+        try world.write(1, with: host)
+        world.become(twin)
+        try world.write(12, with: stray)
+        try expectLastingRefusal(keeping: name, from: stray)
+    }
+
+    /// The cluster is reverted to the end of the first host, whose backup then goes on, or begins another history.
+    @Test(arguments: [false, true], [false, true]) func aReturningHostKeepsWhatARevertHasLost(
+        isEncrypted: Bool, hasGap: Bool
+    ) throws {
+        world.isEncrypted = isEncrypted
+        let (image, other) = (world.cluster, try world.boot())
+        try world.write(4, with: other)
+        world.wait(Heartbeat.timeout)
+        world.become(image)
+        if hasGap {
+            world.put()
+            world.compact()
+            try world.record(host)
+        }
+        for _ in 0..<8 { world.put() }
+        try world.write(1, with: host)
+        try expectLastingRefusal(keeping: other.history, from: host)
+    }
+
+    @Test func theHistoryThatEndedLastIsCompared() throws {
+        try world.write(1, with: world.boot())
+        let image = world.cluster
+        try world.write(3, with: host)
+        world.become(image)
+        gap()
+        try expectLastingRefusal(keeping: name, from: world.boot())
+    }
+
+    @Test(arguments: [false, true]) func aLaterVerdictMakesUpForAMissingOne(moves: Bool) throws {
+        gap(toTwin: true)
+        world.judges = false
+        let unjudged = try world.boot()
+        try world.write(1, with: unjudged)
+        world.judges = true
+        gap()
+        try expectLastingRefusal(keeping: name, from: moves ? world.boot() : unjudged)
+    }
+
+    @Test func aSecondWriterDoesNotHideThatTheClusterCameBackEmpty() throws {
+        world.become(BackupWorld.Cluster())
+        let (first, second) = (try world.boot(), try world.boot())
+        try world.write(10, with: first)
+        try world.write(1, with: second)
+        try world.write(1, with: first)
+        #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
+        try expectLastingRefusal(keeping: name, from: first)
+    }
+
+    /// The first writer has another key, and has died before a heartbeat with the checksum of its last revision.
+    @Test(arguments: [0, 1]) func aReadableHistoryStandsInAtTheSameRevision(ahead: Int) throws {
+        let other = try world.boot()
+        try world.write(2, with: other)
+        for _ in 0..<ahead { world.put() }
+        try world.record(host, sending: false)
+        let (writer, copier) = try #require(host.process)
+        try copier.sendContinuation(writer.recentLines())
+        let start = try #require(other.memory?.recording?.history)
+        let state = try? world.store.locked(before: start) { try world.restore(.newest) }
+        #expect(state == (ahead == 0 ? world.cluster.state : nil))
     }
 
     /// The only checksum that a listing shows, that of the heartbeat, is not of the other writer's last revision.

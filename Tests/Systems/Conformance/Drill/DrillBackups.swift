@@ -87,8 +87,7 @@ final class DrillBackups: Sendable {
     }
 
     /// Makes two writes that every backup must be able to restore. Only while no member is sick and nobody compacts: a
-    /// backup that falls behind a compaction has a gap, which may hold all the writes of ``run()``. Their keys
-    /// outlast that gap: without a common write, `--verify` refuses to take both histories for one cluster's.
+    /// backup that falls behind a compaction has a gap, which may hold all the writes of ``run()``.
     func writeDue() async throws {
         try await awaitHealth()
         let start = Instant.now

@@ -57,8 +57,10 @@ import Testing
     }
 
     /// etcd reports nothing in its heartbeat responses.
-    @Test(arguments: [-1, 0] as [Int16]) func etcdCountsAsZero(own: Int16) throws {
+    @Test(arguments: [(-1, false), (0, false), (-1, true)] as [(Int16, Bool)])
+    func etcdCountsAsZero(own: Int16, isCutFromAPeer: Bool) throws {
         let cluster = try started([own, -1, 9])
+        if isCutFromAPeer { cluster[1].receive(.activity(of: cluster.id(2), since: nil)) }
         cluster.transport = { [unowned cluster] transmission in
             guard case .message(var message) = transmission.content, message.type == .heartbeatResponse,
                 transmission.from == 2
@@ -66,7 +68,7 @@ import Testing
             message.rejectHint = .zero
             cluster[transmission.to].receive(.messages([message]))
         }
-        #expect(try wait(for: 2, cluster) == (own < 0 ? 5 : nil))
+        #expect(try wait(for: 2, cluster) == (own < 0 && !isCutFromAPeer ? 5 : nil))
     }
 
     @Test func theTransferFailsNoWrite() throws {

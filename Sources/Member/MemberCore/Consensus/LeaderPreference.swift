@@ -45,7 +45,10 @@ struct LeaderPreference {
         guard context.node.isLeader, context.health.hasPriorities else { return voters = [] }
         let (status, timeout): (Status, Duration) = (context.node.status, context.configuration.electionTimeout)
         let known: [Voter] = exchange(&term, with: context.node.term) == context.node.term ? voters : []
-        voters = status.configuration.voters.ids.filter { $0 != context.localID }.map { id in
+        let others: [MemberID] = status.configuration.voters.ids.filter { $0 != context.localID }
+        // etcd does not tell which members it reaches, but the other end of a cut link may.
+        let mostUnreached = context.health.reports(of: others).map(\.report.unreachedPeers).max() ?? 0
+        voters = others.map { id in
             var voter: Voter = known.first { $0.id == id } ?? Voter(id: id, start: context.node.lastIndex)
             let fitSince: Instant = voter.fitSince.take() ?? context.now
             guard let progress = status.progress[id] else { return voter }
@@ -53,7 +56,8 @@ struct LeaderPreference {
             guard let connected = context.peers.activity(of: id),
                 let report = context.health.reports(of: [id]).first?.report,
                 // One that reaches fewer members than this leader would cut their clients off.
-                report.isSound, report.unreachedPeers <= context.health.own.unreachedPeers,
+                (report.isMeasured ? report.unreachedPeers : mostUnreached) <= context.health.own.unreachedPeers,
+                report.isSound,
                 progress.silentTicks <= context.configuration.electionTicks / 2,
                 progress.match >= voter.start, voter.lag.duration < timeout
             else { return voter }

@@ -279,7 +279,7 @@ public enum MemberLimits {
     /// The client's pause that ends such a response if a client waits for the compaction or for a defragmentation.
     package static let awaitedPinDuration: Duration = .seconds(30)
     /// How long a sink has to begin taking a recalled response into memory, and to ask for each further part.
-    package static let recallDuration: Duration = .seconds(5)
+    package static let recallDuration: Duration = .seconds(2)
     /// Ranges that other threads read at a time. The member reads the others itself.
     package static let rangePlans: Int = 16
 }

@@ -1,88 +1,55 @@
 internal import MartletEtcdProto
 internal import MartletMVCC
 
-/// Encodes the events of one watch or group into a response. Where the client allows fragments, it encodes only the
-/// first one, and notes the other events for ``Fragments``.
+/// Encodes the events of one watch or group into a response. It encodes one window or one fragment at most, and notes
+/// the other events for a ``LongResponse``.
 struct EventEncoder {
     private let subject: WatchSubject
     private let limits: WatchLimits
-    /// The response without the header, the fragment flag and the watch ID.
+    /// The encoded events.
     private var first: [UInt8] = []
-    private var rest: [Fragments.Run] = []
-    private var restBytes: Int = 0
+    private var rest: [LongResponse.Run] = []
     private(set) var count: Int = 0
+    /// The size of all events on the wire.
+    private(set) var byteCount: Int = 0
 
     init(_ subject: WatchSubject, _ limits: WatchLimits) {
         self.subject = subject
         self.limits = limits
     }
 
-    private var allowsFragments: Bool { subject.allowsFragments || limits.has(.cutRevisions) }
-
     var isEmpty: Bool { count == 0 }
-    /// The memory that the events take until they are sent: the first response, and the batches of the others.
-    var byteCount: Int { first.count + restBytes }
 
-    mutating func append(_ event: EventBatch.Event, of batch: EventBatch) {
-        defer { count += 1 }
-        if rest.isEmpty, !allowsFragments || Fragments.fits(event, behind: first.count, limits) {
-            return WatchResponse.append(event, of: batch, withPrevious: subject.hasPrevious, to: &first)
+    /// - Parameter position: the event's index in `batch`. All matching events since the last one must be appended.
+    mutating func append(at position: Int, of batch: EventBatch) {
+        let event: EventBatch.Event = batch.events[position]
+        let size: Int = WatchResponse.size(of: event, withPrevious: subject.hasPrevious)
+        (count, byteCount) = (count + 1, byteCount + size)
+        if rest.isEmpty, byteCount <= limits.unsentBytes, limits.fits(size, behind: first.count, of: subject) {
+            WatchResponse.append(event, of: batch, withPrevious: subject.hasPrevious, to: &first)
+        } else if let last = rest.indices.last, rest[last].batch.last == batch.last {
+            rest[last].positions = rest[last].positions.lowerBound..<position + 1
+        } else {
+            rest.append(LongResponse.Run(batch: batch, positions: position..<position + 1))
         }
-        if rest.last?.batch.last != batch.last {
-            rest.append(Fragments.Run(batch: batch))
-            restBytes += batch.bytes.count
-        }
-        rest[rest.count - 1].events.append(event)
     }
 
-    /// - Returns: the response, complete except for the watch ID, and the fragments that follow it.
-    consuming func finish(_ header: ResponseHeader) -> (response: [UInt8], rest: Fragments?) {
+    consuming func finish(_ header: ResponseHeader) -> EventResponse {
+        guard rest.isEmpty else { return .long(LongResponse(first, rest, of: subject, header, byteCount: byteCount)) }
         header.append(to: &first)
-        if rest.isEmpty { return (first, nil) }
-        if !limits.has(.cutRevisions) { WatchResponse.appendFragmentMark(to: &first) }
-        return (first, Fragments(rest, header: header, hasPrevious: subject.hasPrevious))
+        return .short(first)
     }
 }
 
-/// The fragments of a response that are still to be sent. Each is encoded when the client has read the one before, so
-/// a large revision is in memory once, however many watches it has.
-struct Fragments: Sendable {
-    /// Events of one batch.
-    struct Run: Sendable {
-        var batch: EventBatch
-        var events: ArraySlice<EventBatch.Event> = []
-    }
+/// A response with events that lacks only the watch ID.
+enum EventResponse {
+    case short([UInt8])
+    case long(LongResponse)
+}
 
-    private var runs: ArraySlice<Run>
-    private let header: ResponseHeader
-    private let hasPrevious: Bool
-
-    fileprivate init(_ runs: [Run], header: ResponseHeader, hasPrevious: Bool) {
-        self.runs = runs[...]
-        self.header = header
-        self.hasPrevious = hasPrevious
-    }
-
-    var isEmpty: Bool { runs.isEmpty }
-    /// Bytes of the batches that it keeps in memory.
-    var heldBytes: Int { runs.reduce(0) { $0 + $1.batch.bytes.count } }
-
-    /// A fragment has one event at least.
-    fileprivate static func fits(_ event: EventBatch.Event, behind bytes: Int, _ limits: WatchLimits) -> Bool {
-        bytes == 0 || bytes + event.previousEnd - event.fields.lowerBound < limits.fragmentBytes
-    }
-
-    /// Appends the next fragment, without the watch ID.
-    mutating func appendNext(to out: inout [UInt8], _ limits: WatchLimits) {
-        let start: Int = out.count
-        while let run = runs.indices.first, let event = runs[run].events.first,
-            Self.fits(event, behind: out.count - start, limits)
-        {
-            WatchResponse.append(event, of: runs[run].batch, withPrevious: hasPrevious, to: &out)
-            runs[run].events.removeFirst()
-            if runs[run].events.isEmpty { runs.removeFirst() }
-        }
-        header.append(to: &out)
-        if !isEmpty, !limits.has(.cutRevisions) { WatchResponse.appendFragmentMark(to: &out) }
+extension WatchLimits {
+    /// Whether an event belongs to the same message as the bytes before it. A fragment has one event at least.
+    func fits(_ size: Int, behind bytes: Int, of subject: WatchSubject) -> Bool {
+        !(subject.allowsFragments || has(.cutRevisions)) || bytes == 0 || bytes + size < fragmentBytes
     }
 }

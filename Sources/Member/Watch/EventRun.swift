@@ -27,7 +27,7 @@ struct EventRun: Sendable {
     var first: Int64 { batches[0].first }
     var last: Int64 { batches[batches.count - 1].last }
     var hasPrevious: Bool { batches[0].hasPrevious }
-    var ranges: [KeyRange]? { batches[0].ranges }
+    var firstBatch: EventBatch { batches[0] }
 
     /// - Parameter batch: may repeat revisions of the one before.
     mutating func append(_ batch: EventBatch) {
@@ -69,7 +69,9 @@ struct EventRun: Sendable {
                 if isFull, cursor > former { return work + 4 * candidates.count }
             }
             let event: EventBatch.Event = batches[Int(place.batch)].events[Int(place.event)]
-            if event.revision >= cursor, subject.admits(event) { encoder.append(event, of: batches[Int(place.batch)]) }
+            if event.revision >= cursor, subject.admits(event) {
+                encoder.append(at: Int(place.event), of: batches[Int(place.batch)])
+            }
         }
         cursor = last + 1
         return work + 16 + 4 * candidates.count
@@ -81,14 +83,14 @@ struct EventRun: Sendable {
         let range: KeyRange = subject.range
         var work: Int = 1
         for batch in batches where batch.last >= cursor {
-            for event in batch.events
+            for (position, event) in batch.events.enumerated()
             where event.revision >= cursor && subject.admits(event) && range.contains(batch.key(of: event)) {
                 if encoder.byteCount >= limit, event.revision > cursor {
                     cursor = event.revision
                     return work + batch.events.count
                 }
                 cursor = event.revision
-                encoder.append(event, of: batch)
+                encoder.append(at: position, of: batch)
             }
             work += batch.events.count
             cursor = batch.last + 1

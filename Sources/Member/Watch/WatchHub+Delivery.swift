@@ -52,7 +52,7 @@ extension WatchHub {
             return unsync(groups[group].synced, from: cursor)
         }
         var encoder = EventEncoder(subject, limits)
-        for position in groups[group].matches { encoder.append(batch.events[position], of: batch) }
+        for position in groups[group].matches { encoder.append(at: position, of: batch) }
         groups[group].matches.removeAll(keepingCapacity: true)
         var header = header
         header.revision = batch.last
@@ -61,14 +61,12 @@ extension WatchHub {
             // A copy for each would take the memory of many readers, so they get it in parts, from the log.
             return unsync(groups[group].synced, from: cursor)
         }
-        let responses = encoder.finish(header)
+        let response: EventResponse = encoder.finish(header)
         var blocked: [Int] = []
         for number in groups[group].synced {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
-            if streams[watcher.stream]?.isBlocked(limits) ?? true || !hasRoom(bytes, watcher.stream, reserve) {
+            if streams[watcher.stream]?.isBlocked(limits) ?? true || !send(response, to: number, watcher, reserve) {
                 blocked.append(number)
-            } else {
-                send(responses, to: number, watcher)
             }
         }
         eventsSent += UInt64(count * (groups[group].synced.count - blocked.count))
@@ -81,16 +79,34 @@ extension WatchHub {
         return false
     }
 
-    private mutating func send(_ events: (response: [UInt8], rest: Fragments?), to number: Int, _ watcher: Watcher) {
-        let isFirst = streams[watcher.stream]?.append { out in
-            // Without room for the ID, a large response would be copied once more.
-            if out.isEmpty { out.reserveCapacity(events.response.count + WatchResponse.idBytes) }
-            out.append(contentsOf: events.response)
-            WatchResponse.appendID(watcher.id, to: &out)
+    /// - Returns: false if there is no room for it.
+    private mutating func send(_ response: EventResponse, to number: Int, _ watcher: Watcher, _ reserve: Reserve)
+        -> Bool
+    {
+        switch response {
+        case .short(let bytes):
+            guard hasRoom(bytes.count, watcher.stream, reserve) else { return false }
+            let isFirst = streams[watcher.stream]?.append { out in
+                // Without room for the ID, a large response would be copied once more.
+                if out.isEmpty { out.reserveCapacity(bytes.count + WatchResponse.idBytes) }
+                out.append(contentsOf: bytes)
+                WatchResponse.appendID(watcher.id, to: &out)
+            }
+            if isFirst ?? false { streamsWithOutput.append(watcher.stream) }
+        case .long(var long):
+            let (batches, users): ([EventBatch], Int) = (long.batches, groups[watcher.group].users)
+            let added: Int = held.addedBytes(of: batches)
+            // Pieces keep their batch in memory, which pays only if a copy for each watch would take more.
+            long.isInPieces = streams[watcher.stream]?.takesPieces == true && added / users < long.byteCount * 3 / 4
+            long.watchID = watcher.id
+            let output: Int = long.outputBytes(limits)
+            guard hasRoom(output + (output < long.byteCount ? added : 0), watcher.stream, reserve) else { return false }
+            held.hold(batches, for: watcher.stream)
+            streams[watcher.stream]?.begin(long)
+            appendNextPart(of: watcher.stream)
         }
-        if isFirst ?? false { streamsWithOutput.append(watcher.stream) }
-        if let rest = events.rest { streams[watcher.stream]?.continueLast(with: rest, id: watcher.id) }
         watchers[number]?.hasSent = true
+        return true
     }
 
     /// Marks synced watches that could not receive a batch as unsynced; they continue at its beginning.
@@ -125,6 +141,8 @@ extension WatchHub {
         while left > 0, let number = lagging.popFirst() {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
             let hasPrevious = groups[watcher.group].subject.hasPrevious
+            // Another read would put a second copy of a large revision into memory.
+            var shared: EventRun? = held.first { watcher.cursor != compacted && serves($0, watcher) }.map(EventRun.init)
             if watcher.cursor > log.last || streams[watcher.stream]?.isBlocked(limits) ?? true {
                 place(number)
             } else if watcher.cursor != compacted,
@@ -132,11 +150,13 @@ extension WatchHub {
             {
                 // Only the store can tell which changes of the compacted revision itself remain.
                 left -= readLog(number, watcher, from: position, reserve)
-            } else if history.map({ serves($0.run, watcher) }) ?? false {
+            } else if shared != nil || history.map({ serves($0.run.firstBatch, watcher) }) ?? false {
                 let subject: WatchSubject = groups[watcher.group].subject
                 var encoder = EventEncoder(subject, limits)
                 var cursor: Int64 = watcher.cursor
-                left -= history?.run.encode(subject, from: &cursor, limit: limits.responseBytes, into: &encoder) ?? 0
+                left -=
+                    shared?.encode(subject, from: &cursor, limit: limits.responseBytes, into: &encoder)
+                    ?? history?.run.encode(subject, from: &cursor, limit: limits.responseBytes, into: &encoder) ?? 0
                 left -= encoder.byteCount / Self.bytesPerEvent
                 advance(number, watcher, to: cursor, encoder, reserve)
                 if let run = history?.run, cursor <= run.last { history?.endPosition = lagging.endPosition }
@@ -148,8 +168,8 @@ extension WatchHub {
         readStore()
     }
 
-    /// Whether changes from the store are the next ones that a watch needs.
-    private func serves(_ batch: EventRun, _ watcher: Watcher) -> Bool {
+    /// Whether a batch has the next changes that a watch needs.
+    private func serves(_ batch: EventBatch, _ watcher: Watcher) -> Bool {
         let subject = groups[watcher.group].subject
         return watcher.cursor >= batch.first && watcher.cursor <= batch.last
             && (batch.hasPrevious || !subject.hasPrevious) && (batch.ranges?.contains(subject.range) ?? true)
@@ -172,11 +192,11 @@ extension WatchHub {
     ) {
         precondition(cursor >= watcher.cursor, "a watch goes back from \(watcher.cursor) to \(cursor)")
         if !encoder.isEmpty {
-            guard hasRoom(encoder.byteCount, watcher.stream, reserve) else { return place(number) }
             var header = header
             header.revision = cursor - 1
-            eventsSent += UInt64(encoder.count)
-            send(encoder.finish(header), to: number, watcher)
+            let count: Int = encoder.count
+            guard send(encoder.finish(header), to: number, watcher, reserve) else { return place(number) }
+            eventsSent += UInt64(count)
         }
         watchers[number]?.cursor = cursor
         place(number)
@@ -208,17 +228,16 @@ extension WatchHub {
         guard readingFrom == batch.first else { return }
         readingFrom = nil
         assert(batch.last >= batch.first, "the store is older than a watch that has caught up so far")
-        let run: EventRun = EventRun(batch)
         for number in unread.removeAll() {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
-            if watcher.cursor > log.last || serves(run, watcher) {
+            if watcher.cursor > log.last || serves(batch, watcher) {
                 place(number)
             } else {
                 watchers[number]?.place = .unread(position: unread.append(number))
             }
         }
         // Delivered in slices, because there may be many watches.
-        if lagging.isEmpty { readStore() } else { history = (run, lagging.endPosition) }
+        if lagging.isEmpty { readStore() } else { history = (EventRun(batch), lagging.endPosition) }
     }
 
     /// The requested changes have been compacted: watches that need them end.

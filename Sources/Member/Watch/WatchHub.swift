@@ -47,6 +47,7 @@ public struct WatchHub: Sendable {
     var readingFrom: Int64?
     /// The result of the last store read, kept until all watches that waited for it have been served.
     var history: (run: EventRun, endPosition: Int)?
+    var held: HeldBatches = HeldBatches()
     /// Whether this hub is subscribed to the member's changes.
     var isSubscribed = false
     /// Number of waiting requests of all streams.
@@ -87,13 +88,16 @@ public struct WatchHub: Sendable {
     // MARK: Streams
 
     /// Opens a stream.
+    /// - Parameter takesPieces: whether its output may end inside a message; see ``WatchOutput/left``.
     /// - Returns: its number, which is reused after ``close(_:)``.
-    public mutating func open() -> Int {
+    public mutating func open(takesPieces: Bool = false) -> Int {
+        var stream = WatchStream()
+        stream.takesPieces = takesPieces
         if let free = freeStreams.popLast() {
-            streams[free] = WatchStream()
+            streams[free] = stream
             return free
         }
-        streams.append(WatchStream())
+        streams.append(stream)
         return streams.count - 1
     }
 
@@ -102,12 +106,13 @@ public struct WatchHub: Sendable {
         guard let closed = streams[stream] else { preconditionFailure("stream \(stream) is not open") }
         for id in closed.watchers.keys.sorted() { closed.watchers[id].map { remove($0) } }
         waitingRequests -= closed.requests.count
+        if closed.longResponse != nil { held.release(stream) }
         streams[stream] = nil
         freeStreams.append(stream)
         leaveIfUnwatched()
     }
 
-    /// Reports that all output of a stream has been sent, so that its next fragment or its parked watches follow.
+    /// Reports that all output of a stream has been sent, so that its next part or its parked watches follow.
     /// - Returns: whether the stream was blocked or took no requests; otherwise nothing has changed.
     @discardableResult
     public mutating func drained(_ stream: Int) -> Bool {
@@ -115,9 +120,12 @@ public struct WatchHub: Sendable {
         guard let isBlocked = streams[stream].map({ $0.isBlocked(limits) || !$0.parked.isEmpty }) else { return false }
         let tookRequests: Bool = takesRequests(stream)
         streams[stream]?.unsentBytes = 0
-        // Answers that wait behind fragments have not been sent.
-        if heldBytes(of: stream) == 0 { streams[stream]?.unsentAnswers = 0 }
-        if streams[stream]?.appendNextFragment(limits) == true { streamsWithOutput.append(stream) }
+        // Answers that wait behind a long response have not been sent.
+        if streams[stream]?.longResponse == nil {
+            streams[stream]?.unsentAnswers = 0
+        } else if streams[stream]?.hasOutput == false {
+            appendNextPart(of: stream)
+        }
         guard isBlocked, let parked = streams[stream]?.parked.removeAll() else { return !tookRequests }
         for watcher in parked { place(watcher) }
         return true
@@ -133,8 +141,18 @@ public struct WatchHub: Sendable {
         for watcher in streams[stream]?.parked.removeAll() ?? [] { place(watcher) }
     }
 
-    /// Bytes that stay in memory after the stream's output has been taken, for the fragments that follow it.
-    public func heldBytes(of stream: Int) -> Int { streams[stream]?.heldBytes ?? 0 }
+    /// The memory that a stream needs for the rest of a long response: the next part, and the batches that it pays for.
+    public func heldBytes(of stream: Int) -> Int {
+        streams[stream]?.longResponse.map { $0.outputBytes(limits) + held.bytes(paidBy: stream) } ?? 0
+    }
+
+    /// Returns and clears the streams whose ``heldBytes(of:)`` have grown without output.
+    public mutating func takeNewPayers() -> [Int] { held.takeNewPayers() }
+
+    mutating func appendNextPart(of stream: Int) {
+        if streams[stream]?.appendNextPart(limits) == true { streamsWithOutput.append(stream) }
+        if streams[stream]?.longResponse == nil { held.release(stream) }
+    }
 
     /// Back-pressure: whether a stream accepts further requests. If not, check again after its output has been sent or
     /// the member has answered. A backlog of events does not count: it may never end.
@@ -145,14 +163,13 @@ public struct WatchHub: Sendable {
 
     // MARK: Output
 
-    /// Passes the collected output of each stream to `body`, as encoded `WatchResponse`s.
-    /// - Parameter body: receives the stream, the bytes of all responses, and the range of each.
-    public mutating func takeOutput(_ body: (_ stream: Int, _ bytes: [UInt8], _ messages: [Range<Int>]) -> Void) {
+    /// Passes the collected output of each stream to `body`.
+    public mutating func takeOutput(_ body: (_ stream: Int, _ output: WatchOutput) -> Void) {
         var numbers: [Int] = []
         swap(&numbers, &streamsWithOutput)
         for number in numbers {
             guard let output = streams[number]?.takeOutput(), !output.messages.isEmpty else { continue }
-            body(number, output.bytes, output.messages)
+            body(number, output)
         }
     }
 
@@ -261,11 +278,21 @@ public struct WatchHub: Sendable {
     }
 }
 
+/// Encoded `WatchResponse`s for one stream.
+public struct WatchOutput: Sendable {
+    public let bytes: [UInt8]
+    /// The range of each in `bytes`. The first continues the former output's last one, if that had bytes left.
+    public let messages: [Range<Int>]
+    /// The bytes of the last message that later output has.
+    public let left: Int
+}
+
 /// The limits for the watches of one owner.
 public struct WatchLimits: Sendable {
     /// Bytes of the newest changes that are kept for watches that are slightly behind.
     public var logBytes = 8 << 20
-    /// Unsent bytes of a stream above which its watches are parked, and the bytes of one read from the store.
+    /// Unsent bytes of a stream above which its watches are parked. Also the size of a read from the store, and
+    /// of a piece of a long message.
     public var unsentBytes = 1 << 20
     /// Maximum number of waiting requests of a stream, and of its unsent answers.
     public var queuedRequests = 1000

@@ -38,9 +38,23 @@ enum WatchResponse {
 
     /// Appends one event of a batch.
     static func append(_ event: EventBatch.Event, of batch: EventBatch, withPrevious: Bool, to out: inout [UInt8]) {
+        let rest: ArraySlice<UInt8> = begin(event, of: batch, withPrevious: withPrevious, in: &out)
+        out.append(contentsOf: rest)
+    }
+
+    /// Appends an event's tag and length.
+    /// - Returns: the bytes that must follow.
+    static func begin(_ event: EventBatch.Event, of batch: EventBatch, withPrevious: Bool, in out: inout [UInt8])
+        -> ArraySlice<UInt8>
+    {
         let end = withPrevious ? event.previousEnd : event.fields.upperBound
         Wire.appendBytesHeader(Field.events, count: end - event.fields.lowerBound, to: &out)
-        out.append(contentsOf: batch.bytes[event.fields.lowerBound..<end])
+        return batch.bytes[event.fields.lowerBound..<end]
+    }
+
+    static func size(of event: EventBatch.Event, withPrevious: Bool) -> Int {
+        let end = withPrevious ? event.previousEnd : event.fields.upperBound
+        return Wire.bytesFieldSize(Field.events, end - event.fields.lowerBound)
     }
 
     static func appendFragmentMark(to out: inout [UInt8]) { Wire.appendVarintField(Field.fragment, 1, to: &out) }

@@ -90,21 +90,23 @@ struct WatchStream: Sendable {
     var unsentAnswers: Int = 0
     /// The owner has had no room for a response.
     var awaitsRoom = false
+    /// The owner can send a message in pieces.
+    var takesPieces: Bool = false
     /// The revision at which a requested progress notification for the whole stream is sent.
     var awaitedProgress: Int64?
     private var bytes: [UInt8] = []
     private var messages: [Range<Int>] = []
-    /// A response that is being sent in fragments, the ID of its watch, and the responses behind it. etcd's client
-    /// loses the fragments that it has if another response comes between them.
-    private var unfinished: (fragments: Fragments, id: Int64, behind: [[UInt8]])?
+    /// A long response that is being sent, and the responses behind it. etcd's client loses the fragments that it has
+    /// if another response comes between them.
+    private var unfinished: (response: LongResponse, behind: [[UInt8]])?
     private var nextID: Int64 = 0
 
     func isBlocked(_ limits: WatchLimits) -> Bool {
         awaitsRoom || unsentBytes > limits.unsentBytes || unfinished != nil
     }
 
-    /// Bytes that stay in memory for fragments that are not made yet.
-    var heldBytes: Int { unfinished?.fragments.heldBytes ?? 0 }
+    var longResponse: LongResponse? { unfinished?.response }
+    var hasOutput: Bool { !messages.isEmpty }
 
     func isFree(_ id: Int64) -> Bool { watchers[id] == nil && !compacted.contains(id) }
 
@@ -131,21 +133,18 @@ struct WatchStream: Sendable {
         return messages.count == 1
     }
 
-    /// The response that was appended last continues with these fragments.
-    mutating func continueLast(with fragments: Fragments, id: Int64) {
-        precondition(unfinished == nil, "the fragments of two responses would mix")
-        unfinished = (fragments, id, [])
+    /// Begins a long response, whose output ``appendNextPart(_:)`` makes.
+    mutating func begin(_ response: LongResponse) {
+        precondition(unfinished == nil, "the parts of two responses would mix")
+        unfinished = (response, [])
     }
 
-    /// Appends the next fragment, if there is one, and behind the last one the responses that have waited.
-    /// - Returns: whether it is the first waiting response.
-    mutating func appendNextFragment(_ limits: WatchLimits) -> Bool {
+    /// Appends the next part of the long response, and behind its last part the responses that have waited.
+    /// - Returns: whether it is the first waiting output.
+    mutating func appendNextPart(_ limits: WatchLimits) -> Bool {
         guard var rest = unfinished.take() else { return false }
-        let isFirst: Bool = append { out in
-            rest.fragments.appendNext(to: &out, limits)
-            WatchResponse.appendID(rest.id, to: &out)
-        }
-        if rest.fragments.isEmpty {
+        let isFirst: Bool = append { rest.response.appendNext(to: &$0, limits) }
+        if rest.response.isFinished {
             for response in rest.behind { _ = append { $0.append(contentsOf: response) } }
         } else {
             unfinished = rest
@@ -153,9 +152,9 @@ struct WatchStream: Sendable {
         return isFirst
     }
 
-    mutating func takeOutput() -> (bytes: [UInt8], messages: [Range<Int>]) {
+    mutating func takeOutput() -> WatchOutput {
         defer { (bytes, messages) = ([], []) }
-        return (bytes, messages)
+        return WatchOutput(bytes: bytes, messages: messages, left: unfinished?.response.left ?? 0)
     }
 }
 

@@ -169,8 +169,10 @@ extension World {
                 })
             wake(i)
         }
-        watches.hub.takeOutput { stream, bytes, messages in
-            for message in messages { send(Array(bytes[message]), on: stream, of: i, isLast: message == messages.last) }
+        watches.hub.takeOutput { stream, output in
+            for message in output.messages {
+                send(Array(output.bytes[message]), on: stream, of: i, isLast: message == output.messages.last)
+            }
         }
         let process = machines[i].process
         if watches.hub.hasWork {

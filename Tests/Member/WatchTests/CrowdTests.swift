@@ -1,8 +1,10 @@
 import Base
+import Foundation
 import MartletEtcdProto
 import MartletMVCC
 import MartletWatch
 import StoreTestSupport
+import SwiftProtobuf
 import Testing
 
 @Suite("Many watches catch up together") struct CrowdTests {
@@ -69,5 +71,50 @@ import Testing
             try watches.runHub()
         }
         #expect(watches.take(stream).reduce(0) { $0 + $1.events.count } == 1000)
+    }
+
+    /// - Parameter isInMemory: whether the hub has seen the revision.
+    @Test("A large revision counts once, and each of its watches one window", arguments: [true, false], [true, false])
+    func largeRevision(isInMemory: Bool, allowsFragments: Bool) throws {
+        var limits = WatchLimits()
+        (limits.unsentBytes, limits.responseBytes, limits.fragmentBytes) = (1000, 250, 12_000)
+        let watches = try TestWatches(limits: limits)
+        let first = watches.hub.open()
+        if isInMemory { watches.hub.receive(watch(KeyRange(key: [1], rangeEnd: []), from: 0, id: 1), on: first) }
+        try watches.settle()
+        let puts = ["a", "b", "other", "c"].map { key in
+            Etcdserverpb_RequestOp.with {
+                ($0.requestPut.key, $0.requestPut.value) = (Data(key.utf8), Data(repeating: 7, count: 5000))
+            }
+        }
+        _ = try watches.store.txn(.with { $0.success = puts })
+        var subject = WatchSubject(KeyRange(key: Array("a".utf8), rangeEnd: Array("d".utf8)))
+        subject.allowsFragments = allowsFragments
+        var description = WatchDescription(subject)
+        description.startRevision = 2
+        var streams: [Int] = []
+        // They come in pairs, and take nothing.
+        for _ in 0..<10 {
+            streams += [watches.hub.open(takesPieces: true), watches.hub.open(takesPieces: true)]
+            for stream in streams.suffix(2) { watches.hub.receive(.create(description), on: stream) }
+            for _ in 0..<5 {
+                try watches.runMember()
+                try watches.runHub()
+            }
+        }
+        func held() -> Int { streams.reduce(0) { $0 + watches.hub.heldBytes(of: $1) - limits.unsentBytes } }
+        #expect(streams.allSatisfy { watches.pieces[$0]?.bytes.count == limits.unsentBytes })
+        #expect((15_000..<21_000).contains(held()))
+        let payer = streams.removeFirst()
+        watches.hub.close(payer)
+        watches.pieces[payer] = nil
+        _ = watches.take(payer)
+        #expect(watches.hub.takeNewPayers() == streams.suffix(1) && (15_000..<21_000).contains(held()))
+        try watches.settle()
+        for stream in streams {
+            let keys = watches.take(stream).map { $0.events.map { String(decoding: $0.kv.key, as: UTF8.self) } }
+            #expect(keys == (allowsFragments ? [[], ["a", "b"], ["c"]] : [[], ["a", "b", "c"]]))
+            #expect(watches.hub.heldBytes(of: stream) == 0)
+        }
     }
 }

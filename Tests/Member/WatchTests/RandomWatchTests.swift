@@ -7,7 +7,7 @@ import Testing
     private static func limits(seed: UInt64) -> WatchLimits {
         var limits = WatchLimits()
         limits.logBytes = seed % 2 == 0 ? 2_000 : 100_000
-        limits.unsentBytes = 400
+        limits.unsentBytes = seed % 3 == 0 ? 90 : 400
         limits.responseBytes = 300
         limits.fragmentBytes = 200
         limits.selectedRanges = 2

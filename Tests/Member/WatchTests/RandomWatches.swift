@@ -40,7 +40,7 @@ struct RandomWatches {
         let last = try watches.store.txn(.with { $0.success = Self.keys.map { put($0) } }).header.revision
         checker.write(Self.keys.map { ObservedChange($0, "\(lastValue)") }, at: last)
         while !lost.isEmpty { reopen() }
-        for _ in 0..<300 {
+        for _ in 0..<1500 {
             try watches.runMember()
             try watches.runHub()
             for stream in open.keys.sorted() { watches.hub.drained(stream) }
@@ -51,7 +51,7 @@ struct RandomWatches {
 
     private mutating func step() throws {
         switch random.next(below: 21) {
-        case 0 where open.count < 4: open[watches.hub.open()] = [:]
+        case 0 where open.count < 4: open[watches.hub.open(takesPieces: open.count != 2)] = [:]
         case 1, 2: create()
         case 3 where random.chance(1, in: 3): loseStream()
         case 4:
@@ -110,6 +110,7 @@ struct RandomWatches {
         guard let stream = anyStream(), let all = open.removeValue(forKey: stream) else { return }
         watches.hub.close(stream)
         _ = watches.take(stream)
+        watches.pieces[stream] = nil
         for (_, trace) in all.sorted(by: { $0.key < $1.key }) where !traces[trace].isOver {
             traces[trace].reopen()
             lost.append(trace)

@@ -14,6 +14,8 @@ final class TestWatches {
     var hub: WatchHub
     var feed = EventFeed()
     private(set) var responses: [Int: [Etcdserverpb_WatchResponse]] = [:]
+    /// The beginning of a message in pieces, and the length that was announced.
+    var pieces: [Int: (bytes: [UInt8], length: Int?)] = [:]
     /// What the member has said and the hub has not heard yet.
     private var reports: [FeedMessage] = []
 
@@ -39,10 +41,19 @@ final class TestWatches {
         reports.removeFirst(min(count, reports.count))
         hub.work()
         var failure: (any Error)?
-        hub.takeOutput { stream, bytes, messages in
+        hub.takeOutput { stream, output in
             do {
-                for message in messages {
-                    let response = try Etcdserverpb_WatchResponse(serializedBytes: Array(bytes[message]))
+                for message in output.messages {
+                    let (former, announced) = pieces.removeValue(forKey: stream) ?? ([], nil)
+                    let (bytes, left) = (
+                        former + output.bytes[message], message == output.messages.last ? output.left : 0
+                    )
+                    #expect(announced ?? bytes.count + left == bytes.count + left)
+                    guard left == 0 else {
+                        pieces[stream] = (bytes, bytes.count + left)
+                        continue
+                    }
+                    let response = try Etcdserverpb_WatchResponse(serializedBytes: bytes)
                     responses[stream, default: []].append(response)
                 }
             } catch { failure = error }
@@ -55,7 +66,9 @@ final class TestWatches {
         for _ in 0..<200 {
             try runMember()
             try runHub()
-            for stream in responses.keys.sorted() where hub.streamCount > 0 { hub.drained(stream) }
+            for stream in Set(responses.keys).union(pieces.keys).sorted() where hub.streamCount > 0 {
+                hub.drained(stream)
+            }
         }
     }
 

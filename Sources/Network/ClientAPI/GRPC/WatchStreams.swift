@@ -24,6 +24,8 @@ final class WatchStreams<Connection: CallConnection> {
         var isPaused = false
         /// Bytes of the responses that the hub has been allowed to make, and that are not sent yet.
         var reservedBytes = 0
+        /// Bytes that have been sent of a message in pieces.
+        var pieceBytes: Int = 0
         var progress: Scheduled<Void>?
 
         init(_ call: CallKey, _ connection: Connection, _ client: StreamClient) {
@@ -97,7 +99,8 @@ final class WatchStreams<Connection: CallConnection> {
     // MARK: The client's side
 
     func open(_ key: CallKey, _ client: StreamClient, on connection: Connection) {
-        let number = hub.open()
+        // Some clients of the JSON gateway take each chunk of the body for a whole message.
+        let number = hub.open(takesPieces: Connection.announcesLengths)
         streams[number] = Stream(key, connection, client)
         numbers[key] = number
         scheduleProgress(number)
@@ -239,20 +242,15 @@ final class WatchStreams<Connection: CallConnection> {
         submitFeedRequests()
         var taken: [Int] = []
         let firstWithOutput: Int = changed.count
-        hub.takeOutput { number, bytes, messages in
+        hub.takeOutput { number, output in
             changed.append(number)
             guard let stream = streams[number] else { return }
             stream.reservedBytes = 0
-            if let call = stream.call, let connection = stream.connection {
-                for message in messages {
-                    connection.send(call.stream, message: bytes[message])
-                    report(.sent(bytes: message.count))
-                }
-                connection.flush()
-            }
+            send(output, on: stream)
             if let events = stream.local?.events {
-                for message in messages {
-                    let response = Result { try Etcdserverpb_WatchResponse(serializedBytes: Array(bytes[message])) }
+                for message in output.messages {
+                    let bytes: [UInt8] = Array(output.bytes[message])
+                    let response = Result { try Etcdserverpb_WatchResponse(serializedBytes: bytes) }
                     events.yield(with: response)
                     // There is one watch on it, which a compaction has ended.
                     if (try? response.get())?.canceled ?? false { events.finish() }
@@ -260,7 +258,8 @@ final class WatchStreams<Connection: CallConnection> {
                 taken.append(number)
             }
         }
-        for number in changed[firstWithOutput...] { holdFragments(of: number) }
+        for number in changed[firstWithOutput...] { holdRest(of: number) }
+        for number in hub.takeNewPayers() { holdRest(of: number) }
         for number in taken { hub.drained(number) }
         pauseReading()
         if hub.hasWork { scheduleWork(in: .zero) }
@@ -268,8 +267,22 @@ final class WatchStreams<Connection: CallConnection> {
 
     private func adjustWindow() { hub.setWindow(max(limits.memory.window(), 2 * ClientLimits.smallestPart)) }
 
-    /// Counts the events that stay in memory for a stream's further fragments as its client's.
-    private func holdFragments(of number: Int) {
+    private func send(_ output: WatchOutput, on stream: Stream) {
+        guard let call = stream.call, let connection = stream.connection else { return }
+        for message in output.messages {
+            if output.left > 0, message == output.messages.last {
+                connection.send(call.stream, piece: output.bytes[message], left: output.left)
+                stream.pieceBytes += message.count
+            } else {
+                connection.send(call.stream, message: output.bytes[message])
+                report(.sent(bytes: exchange(&stream.pieceBytes, with: 0) + message.count))
+            }
+        }
+        connection.flush()
+    }
+
+    /// Counts the memory for the rest of a long response as its client's.
+    private func holdRest(of number: Int) {
         let bytes: Int = hub.heldBytes(of: number)
         guard bytes > 0, let stream = streams[number], let call = stream.call else { return }
         stream.reservedBytes = bytes

@@ -116,6 +116,34 @@ import Testing
         }
     }
 
+    /// A copy of the revision for each watcher would take twice the memory.
+    @Test func watchersOfALargeRevisionDelayNobody() async throws {
+        try await withKeys { server, quick in
+            let delete = Etcdserverpb_DeleteRangeRequest.with {
+                ($0.key, $0.rangeEnd) = (Self.list.key, Self.list.rangeEnd)
+            }
+            _ = try await message("/etcdserverpb.KV/DeleteRange", delete.serializedBytes(), at: quick)
+            let watch = Etcdserverpb_WatchRequest.with {
+                $0.createRequest = .with {
+                    ($0.key, $0.rangeEnd, $0.prevKv) = (Self.list.key, Self.list.rangeEnd, true)
+                    $0.startRevision = Int64(Self.keys + 2)
+                }
+            }
+            var crowd: [(client: UnaryClient, watch: PausedCall)] = []
+            for _ in 0..<64 {
+                let client = try await UnaryClient.connect(to: server)
+                crowd.append((client, PausedCall("/etcdserverpb.Watch/Watch", try watch.serializedBytes(), at: client)))
+            }
+            // The last to come reads first.
+            for (client, call) in crowd.reversed() {
+                let messages = try await call.messages { $0.count > 1000 }
+                let events = try messages.flatMap { try Etcdserverpb_WatchResponse(serializedBytes: $0).events }
+                #expect(events.count == Self.keys && events.allSatisfy { $0.prevKv.value.count == 10_000 })
+                await client.close()
+            }
+        }
+    }
+
     @Test func listsOutlastAPhysicalCompactionAndADefragmentation() async throws {
         try await withKeys { _, client in
             let slow = try reads().map { PausedCall($0.path, $0.request, at: client) }

@@ -1,0 +1,57 @@
+internal import MartletMVCC
+
+/// The batches that long responses keep in memory. Each counts for one of its streams, the *payer*, so that further
+/// watches of a large revision need room for their windows only.
+struct HeldBatches: Sendable {
+    private struct Entry {
+        let batch: EventBatch
+        var streams: Set<Int>
+        var payer: Int
+    }
+
+    private var entries: [Entry] = []
+    /// Streams that have taken over a batch from one that has finished.
+    private var newPayers: [Int] = []
+
+    /// A batch of a later read counts as the same if it has the same changes.
+    private func index(of batch: EventBatch) -> Int? {
+        entries.firstIndex {
+            ($0.batch.first, $0.batch.last, $0.batch.bytes.count) == (batch.first, batch.last, batch.bytes.count)
+                && $0.batch.ranges == batch.ranges
+        }
+    }
+
+    func first(where isWanted: (EventBatch) -> Bool) -> EventBatch? { entries.first { isWanted($0.batch) }?.batch }
+
+    /// The memory that it would take to hold these too.
+    func addedBytes(of batches: [EventBatch]) -> Int {
+        batches.reduce(0) { $0 + (index(of: $1) == nil ? $1.bytes.count : 0) }
+    }
+
+    func bytes(paidBy stream: Int) -> Int { entries.reduce(0) { $0 + ($1.payer == stream ? $1.batch.bytes.count : 0) } }
+
+    mutating func hold(_ batches: [EventBatch], for stream: Int) {
+        for batch in batches {
+            if let known = index(of: batch) {
+                entries[known].streams.insert(stream)
+            } else {
+                entries.append(Entry(batch: batch, streams: [stream], payer: stream))
+            }
+        }
+    }
+
+    mutating func release(_ stream: Int) {
+        for index in entries.indices {
+            entries[index].streams.remove(stream)
+            guard entries[index].payer == stream, let next = entries[index].streams.max() else { continue }
+            entries[index].payer = next
+            newPayers.append(next)
+        }
+        entries.removeAll { $0.streams.isEmpty }
+    }
+
+    mutating func takeNewPayers() -> [Int] {
+        defer { newPayers = [] }
+        return newPayers
+    }
+}

@@ -49,7 +49,7 @@ extension BackupPosition {
             (origin, step) = (previous.origin, previous.origin)
             if previous.position?.isJudged == true { covered = max(covered, previous.line.start) }
         }
-        // A history of 0.3.0 has no heartbeat, so an unreadable one shows no cluster ID. This fails until it is readable.
+        // A history of 0.3.0 has no heartbeat, so an unreadable one shows no cluster ID. This throws for it.
         for end in theirs where end.time >= covered && end.position == nil { _ = try contradicts(end, 0) }
         var hasFormer = origin != first
         for end in theirs.reversed() where end.time >= covered && isFollowed(end) {

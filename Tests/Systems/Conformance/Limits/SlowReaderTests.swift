@@ -104,8 +104,12 @@ import Testing
             let json = try await RawHTTP.ask(
                 "POST", "/v3/kv/txn", port: server.options.clientPort,
                 body: Array(#"{"success":[{"request_range":{"key":"aw==","range_end":"bA=="}}]}"#.utf8))
+            // Each chunk follows a line with its length.
+            let chunks = try #require(json).body.components(separatedBy: "\r\n").enumerated().filter {
+                $0.offset % 2 == 1
+            }
             #expect(
-                try Etcdserverpb_TxnResponse(jsonString: #require(json).body)
+                try Etcdserverpb_TxnResponse(jsonString: chunks.map(\.element).joined())
                     == Etcdserverpb_TxnResponse(serializedBytes: expected[2]))
             for (place, slow) in crowd.enumerated() {
                 let isRight = try await slow.list.messages() == [expected[place % 3]]

@@ -41,16 +41,17 @@ final class Session: Sendable {
         }
     }
 
+    /// For commands that examine each member, and report its failure themselves.
     func client(at endpoint: String) throws -> EtcdClient {
         var settings: EtcdClient.Configuration = try settings
         settings.endpoints = [endpoint]
-        return try start(settings)
+        return try start(settings, logLevel: .error)
     }
 
     /// It runs until the process ends.
-    func start(_ settings: EtcdClient.Configuration) throws -> EtcdClient {
+    func start(_ settings: EtcdClient.Configuration, logLevel: Logger.Level = .warning) throws -> EtcdClient {
         var logger: Logger = Logger(label: "martletctl") { StreamLogHandler.standardError(label: $0) }
-        logger.logLevel = globals.debug ? .debug : .warning
+        logger.logLevel = globals.debug ? .debug : logLevel
         logger.debug("connecting", metadata: ["endpoints": "\(settings.endpoints)"])
         let client: EtcdClient = try EtcdClient(settings, logger: logger)
         Task { await client.run() }

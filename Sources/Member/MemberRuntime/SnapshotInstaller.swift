@@ -205,6 +205,7 @@ extension MemberConfiguration {
         #if DEBUG
             applier.fault = fault?.inApplier
         #endif
+        if compactionHashCheckInterval != nil { applier.store.hashedCompactions = .max }
         try survey(applier.store)
         return applier
     }

@@ -20,6 +20,8 @@ public final class BackendFile: Sendable {
         public init() {}
     }
 
+    private static let sampledRows: Int = 16
+
     let database: Database
     private let options: Options
 
@@ -154,8 +156,19 @@ public final class BackendFile: Sendable {
 
     /// Writes all changes as one transaction.
     func commit(_ changes: BackendChanges, room: Int = 0) throws(BackendError) -> CommitResult {
+        try load(changes.removedRows)
         try write(changes, room: room) { _ in .all }
         return CommitResult(version: try read())
+    }
+
+    /// Requests the pages of rows together, unless a sample finds them in memory. Old rows seldom are, and a page fault
+    /// for each would wait in turn, and read far around it.
+    private func load(_ rows: [RowKey]) throws(BackendError) {
+        guard rows.count >= Self.sampledRows else { return }
+        let version: StoredVersion = try read(named: "compaction")
+        let sample = stride(from: 0, to: rows.count, by: rows.count / Self.sampledRows)
+        if sample.allSatisfy({ version.isResident(rows[$0].revision) }) { return }
+        version.load([rows.map(\.revision)], limit: .max)
     }
 
     /// The keys of a bucket that a file has a place for.

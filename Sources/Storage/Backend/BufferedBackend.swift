@@ -50,6 +50,8 @@ public final class BufferedBackend {
     package var room: Int = 0
     /// The room that the last batch has passed to the file.
     private var frozenRoom: Int = 0
+    /// The removals of rows after which a commit is due.
+    package var removalLimit: Int = .max
     /// Commits so far.
     public private(set) var commits = 0
     /// The checksum over the effects of all entries applied so far.
@@ -143,7 +145,11 @@ public final class BufferedBackend {
     /// Whether a limit requires a commit now, before the interval has passed.
     public var needsCommit: Bool {
         pending.operations >= limits.batchOperations || pending.byteCount >= limits.batchBytes
+            || pending.removedRows.count >= removalLimit
     }
+
+    /// Whether a compaction should wait for the next commit. It may always remove more rows than clients add.
+    package var hasEnoughRemovals: Bool { pending.removedRows.count - 2 * pending.rows.count >= removalLimit }
 
     /// Moves all changes so far into the next commit. Nil when there are none, or a commit is running. O(1) for rows of
     /// `key`, O(n log n) for the rest.

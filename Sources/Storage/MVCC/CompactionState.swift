@@ -5,14 +5,16 @@ struct CompactionTask: Sendable {
     enum Phase: Sendable {
         /// Removes revisions from the index; the next key to visit.
         case index(from: [UInt8])
-        /// Removes rows; the next row to visit.
-        case rows(from: Revision)
+        /// Computes the hash that it records; the next row to read.
+        case hash(from: Revision)
+        /// Removes the rows of those revisions.
+        case rows
     }
 
     var revision: Int64
     /// The compaction before it, −1 for none.
     var previous: Int64
-    /// Whether the hash of the visited rows is recorded; false if the previous compaction had not finished.
+    /// Whether it reads all rows for a hash; false if none is needed, or the previous compaction had not finished.
     var recordsHash: Bool
     var phase = Phase.index(from: [])
     /// Whether any key has a revision that the compaction keeps.

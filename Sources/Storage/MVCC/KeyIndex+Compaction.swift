@@ -1,32 +1,51 @@
 internal import Base
 
 extension KeyIndex {
-    /// The result of one slice of a compaction.
-    struct CompactionSlice: Sendable {
-        /// Where the next slice starts; nil when all keys are done.
-        var resumeKey: [UInt8]?
-        /// Whether any key of the slice keeps a revision at the compaction.
-        var kept: Bool
-        var visited: Int
-    }
-
-    /// Removes the revisions that a compaction at `revision` drops from the index, leaf by leaf.
+    /// Removes the revisions that a compaction at `revision` drops from the index. It visits only leaves with history.
     /// - Parameters:
     ///   - start: the slice's first key; empty for the very first.
-    ///   - limit: number of visited keys after which the slice ends, at the end of a leaf.
-    mutating func compact(at revision: Int64, from start: [UInt8], limit: Int) -> CompactionSlice {
-        var slice = CompactionSlice(resumeKey: start, kept: false, visited: 0)
-        while let key = slice.resumeKey, slice.visited < limit {
-            let path = path(to: key.span.bytes)
-            let leaf = path.last.map { branches[$0.branch].children[$0.child] } ?? root
+    ///   - limit: number of keys with history after which the slice ends, at the end of a leaf.
+    /// - Returns: where the next slice starts; nil when all keys are done.
+    mutating func compact(at revision: Int64, from start: [UInt8], limit: Int, dropping rows: inout DroppedRows)
+        -> [UInt8]?
+    {
+        var (next, visited): ([UInt8]?, Int) = (start, 0)
+        while let key = next, visited < limit {
+            guard let (path, leaf) = firstLeafWithHistory(from: key) else { return nil }
             // Read before the leaf changes: the next leaf may be merged into this one.
-            slice.resumeKey = nextLeafKey(path)
-            slice.visited += leaves[leaf].count
-            if compactLeaf(leaf, at: revision) { slice.kept = true }
+            next = nextLeafKey(path)
+            visited += leaves[leaf].tally.withHistory
+            compactLeaf(leaf, at: revision, &rows)
             rebalance(path, leaf)
         }
         precondition(liveCount <= count, "a compaction at \(revision) has removed live keys")
-        return slice
+        return next
+    }
+
+    /// Whether any key has a revision that is not after `revision`. O(keys) when none does.
+    func hasRevision(through revision: Int64) -> Bool {
+        leaves.contains { leaf in
+            leaf.records.contains {
+                $0.modifiedMain <= revision || history.newest(in: $0.history, through: revision) != nil
+            }
+        }
+    }
+
+    /// The leaf of `key` or the first after it that has history. O(log n).
+    private func firstLeafWithHistory(from key: [UInt8]) -> (path: [Step], leaf: Int)? {
+        var path: [Step] = path(to: key.span.bytes)
+        var node: Int = path.last.map { branches[$0.branch].children[$0.child] } ?? root
+        while true {
+            if tally(of: node, level: height - path.count).withHistory > 0 {
+                if path.count == height { return (path, node) }
+                path.append(Step(branch: node, child: 0))
+            } else {
+                while let last = path.last, last.child + 1 == branches[last.branch].children.count { path.removeLast() }
+                if path.isEmpty { return nil }
+                path[path.count - 1].child += 1
+            }
+            node = branches[path[path.count - 1].branch].children[path[path.count - 1].child]
+        }
     }
 
     /// The smallest separator after the leaf at the end of `path`: every key of the next leaf is at or after it.
@@ -37,25 +56,31 @@ extension KeyIndex {
         return nil
     }
 
-    private mutating func compactLeaf(_ leaf: Int, at revision: Int64) -> Bool {
-        var anyKept = false
+    private mutating func compactLeaf(_ leaf: Int, at revision: Int64, _ rows: inout DroppedRows) {
         var remaining: [Int] = []
+        var change: Tally = Tally()
+        change.withHistory = -leaves[leaf].tally.withHistory
         for slot in 0..<leaves[leaf].count {
             var record = leaves[leaf].records[slot]
-            var keepsKey = true
             if record.modifiedMain <= revision {
-                history.release(record.history)
-                record.history = 0
-                keepsKey = !record.isTombstone || record.modifiedMain == revision
-                if keepsKey { anyKept = true }
-            } else {
-                let (slot, kept) = history.compact(record.history, at: revision)
-                record.history = slot
-                if kept { anyKept = true }
+                history.collect(record.history, through: record.modified, into: &rows)
+                history.release(exchange(&record.history, with: 0))
+                if record.isTombstone, record.modifiedMain < revision {
+                    rows.add(RevisionHistory.Entry(main: record.modifiedMain, sub: record.sub, isTombstone: true))
+                    continue
+                }
+            } else if let newest = history.newest(in: record.history, through: revision) {
+                let isKept: Bool = !newest.isTombstone || newest.main == revision
+                let last: Revision = isKept ? newest.revision.predecessor : newest.revision
+                history.collect(record.history, through: last, into: &rows)
+                record.history = history.compact(record.history, at: revision).slot
             }
             leaves[leaf].records[slot] = record
-            if keepsKey { remaining.append(slot) }
+            change.withHistory += Tally(record).withHistory
+            remaining.append(slot)
         }
+        leaves[leaf].tally.add(change)
+        add(change, above: leaf)
         if remaining.count < leaves[leaf].count {
             count -= leaves[leaf].count - remaining.count
             var keys = KeyBlock(capacity: remaining.count)
@@ -65,7 +90,6 @@ extension KeyIndex {
             leaves[leaf].records = remaining.map { records[$0] }
         }
         assert(leaves[leaf].keys.count == leaves[leaf].count, "leaf \(leaf) has keys without a record")
-        return anyKept
     }
 
     /// Merges an underfull leaf with a sibling, then does the same for the branches above.
@@ -128,4 +152,9 @@ extension KeyIndex {
             setParent(of: root, level: height, to: -1)
         }
     }
+}
+
+extension Revision {
+    /// The last revision that can exist before this one.
+    fileprivate var predecessor: Revision { sub > 0 ? Revision(main: main, sub: sub - 1) : .end(of: main - 1) }
 }

@@ -8,16 +8,20 @@ extension KeyIndex {
         var live: Int = 0
         /// None of the keys was created or deleted after this main revision. Updates do not move it.
         var changed: Int64 = 0
+        /// Keys of which a compaction may remove something: an older revision, or their tombstone.
+        var withHistory: Int = 0
 
         init() {}
 
         init(_ record: KeyRecord) {
             live = record.isTombstone ? 0 : 1
             changed = record.created > 0 ? record.created : record.modifiedMain
+            withHistory = record.history != 0 || record.isTombstone ? 1 : 0
         }
 
         mutating func add(_ other: Tally) {
             live += other.live
+            withHistory += other.withHistory
             changed = max(changed, other.changed)
         }
 

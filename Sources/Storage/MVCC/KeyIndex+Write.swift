@@ -32,8 +32,9 @@ extension KeyIndex {
         leaves[position.leaf].records[position.slot] = record
         var change: Tally = Tally(record)
         change.live -= Tally(old).live
-        // Most changes are updates, which leave the tallies alone.
-        guard change.live != 0 || change.changed > leaves[position.leaf].tally.changed else { return }
+        change.withHistory -= Tally(old).withHistory
+        // Most changes are further updates, which leave the tallies alone.
+        guard change.live != 0 || change.withHistory != 0 || change.changed > leaves[position.leaf].tally.changed else { return }
         leaves[position.leaf].tally.add(change)
         add(change, above: position.leaf)
     }

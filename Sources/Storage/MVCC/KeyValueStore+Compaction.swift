@@ -3,6 +3,11 @@ internal import MartletBackend
 internal import MartletEtcdProto
 
 extension KeyValueStore {
+    /// Up to this size a compaction's hash costs next to nothing, so `HashKV` answers exactly as etcd's does.
+    private static let alwaysHashedBytes: Int = 32 << 20
+    /// About so many bytes of rows are removed in one commit, which has to read their pages.
+    private static let removedBytesPerCommit: Int = 64 << 20
+
     /// Drops the history at or below `revision`, except for what a read at `revision` needs. Reads below it fail
     /// immediately; `compactStep` frees the memory and removes the rows.
     ///
@@ -11,9 +16,11 @@ extension KeyValueStore {
     public func compact(_ revision: Int64) throws(StoreError) {
         if revision <= compactRevision { throw .rejected(.compacted) }
         if revision > currentRevision { throw .rejected(.futureRevision) }
+        let isHashed: Bool = hashedCompactions > 0 || backend.liveBytes <= Self.alwaysHashedBytes
+        hashedCompactions = max(0, hashedCompactions - 1)
         compaction.start(
             CompactionTask(
-                revision: revision, previous: compactRevision, recordsHash: compaction.running == nil))
+                revision: revision, previous: compactRevision, recordsHash: isHashed && compaction.running == nil))
         compactRevision = revision
         ledger?.dropHistory(through: revision)
         backend.put(
@@ -41,9 +48,8 @@ extension KeyValueStore {
     public static let compactionSlice = 100
 
     /// Removes the next slice of compacted history.
-    /// - Parameter limit: size of the slice. A key of the index counts 1, a row 1 plus 1 for each KiB, because the hash
-    ///   of a compaction reads the whole row. A slice ends with the first leaf of the index, or row, that reaches the
-    ///   limit.
+    /// - Parameter limit: size of the slice. A key with history counts 1, as does a removed row; a hashed row counts 1
+    ///   plus 1 for each KiB. A slice ends with the first leaf of the index, or row, that reaches the limit.
     public func compactStep(limit: Int = compactionSlice) throws(StoreError) -> CompactionProgress {
         precondition(limit > 0, "a compaction step of \(limit)")
         guard var task = compaction.running else { return .idle }
@@ -52,37 +58,31 @@ extension KeyValueStore {
             "removal at \(task.revision), compacted at \(compactRevision), revision \(currentRevision)")
         switch task.phase {
         case .index(let start):
-            let slice = index.compact(at: task.revision, from: start, limit: limit)
-            if slice.kept { task.keepsAny = true }
-            task.phase = slice.resumeKey.map { .index(from: $0) } ?? .rows(from: .zero)
-            compaction.update(task)
-            return .running(task.revision)
-        case .rows(let start):
-            guard let next = try compactRows(&task, from: start, limit: limit) else {
-                finish(task)
-                return .finished(task.revision)
+            if start.isEmpty {
+                let rowBytes: Int = backend.liveBytes / (index.count + index.history.count + 1)
+                backend.removalLimit = max(limit, Self.removedBytesPerCommit / (rowBytes + 1))
             }
-            task.phase = .rows(from: next)
-            compaction.update(task)
-            return .running(task.revision)
+            let next: [UInt8]? = index.compact(at: task.revision, from: start, limit: limit, dropping: &droppedRows)
+            task.phase = next.map { .index(from: $0) } ?? (task.recordsHash ? .hash(from: .zero) : .rows)
+            if next == nil, task.recordsHash { task.keepsAny = index.hasRevision(through: task.revision) }
+        case .hash(let start):
+            task.phase = try hashRows(&task, from: start, limit: limit).map { .hash(from: $0) } ?? .rows
+        case .rows:
+            guard droppedRows.sort(limit: limit), try removeRows(limit: limit) else { break }
+            finish(task)
+            return .finished(task.revision)
         }
+        compaction.update(task)
+        return .running(task.revision)
     }
 
-    /// Removes those of the next rows that the compaction does not keep.
-    /// - Returns: the next row to visit; nil when all are done.
-    private func compactRows(_ task: inout CompactionTask, from start: Revision, limit: Int) throws(StoreError)
+    /// Adds the next rows to the compaction's hash, before any is removed.
+    /// - Returns: the next row to read; nil when all are done.
+    private func hashRows(_ task: inout CompactionTask, from start: Revision, limit: Int) throws(StoreError)
         -> Revision?
     {
-        var next: Revision?
-        var left = limit
-        var removed: [RowKey] = []
-        let index = index
-        var hash = task.hash
-        var ledger: SpaceLedger? = self.ledger.take()
-        defer { self.ledger = ledger }
-        let (revision, previous, keepsAny, recordsHash) = (
-            task.revision, task.previous, task.keepsAny, task.recordsHash
-        )
+        var (next, left, hash): (Revision?, Int, KeyValueHash.Accumulator) = (nil, limit, task.hash)
+        let (index, revision, previous, keepsAny) = (index, task.revision, task.previous, task.keepsAny)
         do throws(BackendError) {
             try backend.forEachRow(from: start, through: revision) { (row, value) throws(BackendError) -> Bool in
                 guard left > 0 else {
@@ -91,25 +91,44 @@ extension KeyValueStore {
                 }
                 left -= 1 + value.count >> 10
                 let isKept = try index.keeps(row, value, compactedAt: revision)
-                if !isKept { removed.append(row) }
-                if !isKept, let surveyed = ledger?.next, row.revision < surveyed {
-                    let (prefix, bytes): ([UInt8], Int) = try Self.charge(row, value)
-                    ledger?.add(-bytes, to: prefix)
-                }
-                if recordsHash, row.isHashed(compactedAt: previous, keepsAny: keepsAny, isKept: isKept) {
-                    hash.update(row, value)
-                }
+                if row.isHashed(compactedAt: previous, keepsAny: keepsAny, isKept: isKept) { hash.update(row, value) }
                 return true
             }
         } catch {
             throw .backend(error)
         }
         task.hash = hash
-        assert(zip(removed, removed.dropFirst()).allSatisfy { $0 < $1 }, "rows to be removed do not ascend")
         precondition(next.map { start < $0 } ?? true, "a step of the compaction over no rows, at \(start)")
-        for row in removed { backend.removeRow(row) }
-        counters.compactedRows += removed.count
         return next
+    }
+
+    /// Removes the oldest of the dropped rows. It reads them only for the ledger.
+    /// - Returns: whether all are removed.
+    private func removeRows(limit: Int) throws(StoreError) -> Bool {
+        for _ in 0..<limit {
+            guard let row = droppedRows.popFirst() else {
+                droppedRows = DroppedRows()
+                return true
+            }
+            if let surveyed = ledger?.next, row.revision < surveyed { try discharge(row) }
+            backend.removeRow(row)
+            counters.compactedRows += 1
+        }
+        return false
+    }
+
+    private func discharge(_ row: RowKey) throws(StoreError) {
+        var charge: (prefix: [UInt8], bytes: Int)?
+        do throws(BackendError) {
+            try backend.forEachRow(from: row.revision, through: row.revision.main) {
+                (found, value) throws(BackendError) -> Bool in
+                if found == row { charge = try Self.charge(row, value) }
+                return false
+            }
+        } catch {
+            throw .backend(error)
+        }
+        if let charge { ledger?.add(-charge.bytes, to: charge.prefix) }
     }
 
     private func finish(_ task: CompactionTask) {

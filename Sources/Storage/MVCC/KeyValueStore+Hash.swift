@@ -104,6 +104,13 @@ extension KeyValueStore {
         try beginHash(try decoding { () throws(WireError) in try WireMessage(request).signed(1) })
     }
 
+    /// Notes a peer's `HashKVRequest`. One for the compaction revision shows that the leader compares the hashes of
+    /// compactions, so the next ones record theirs.
+    package func noteCheck(_ request: [UInt8]) {
+        guard (try? WireMessage(request).signed(1)) == compactRevision, compactRevision < currentRevision else { return }
+        hashedCompactions = max(hashedCompactions, CompactionState.hashLimit)
+    }
+
     /// Appends a hash as an encoded `HashKVResponse`.
     public func append(_ hash: KeyValueHash, header: ResponseHeader, to out: inout [UInt8]) {
         var header = header

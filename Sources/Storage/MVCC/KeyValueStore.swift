@@ -27,6 +27,9 @@ public final class KeyValueStore {
     /// Changes in the open transaction; the next one gets this as its sub revision.
     var changes: Int64 = 0
     var compaction = CompactionState()
+    var droppedRows: DroppedRows = DroppedRows()
+    /// How many further compactions record a hash for a corruption check, although the store is large.
+    package var hashedCompactions: Int = 0
     /// Nil unless the owner wants to know who holds the space. See ``surveyRows(limit:isFetched:)``.
     package var ledger: SpaceLedger?
     public internal(set) var counters = StoreCounters()

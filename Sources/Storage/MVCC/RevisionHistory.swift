@@ -2,7 +2,7 @@ package import Base
 
 /// The older revisions of keys, oldest first, in one slot for each key that has any.
 package struct RevisionHistory: Sendable {
-    package struct Entry: Sendable {
+    package struct Entry: Comparable, Sendable {
         package var main: Int64
         private var subAndFlag: UInt32
 
@@ -15,6 +15,8 @@ package struct RevisionHistory: Sendable {
         package var sub: UInt32 { subAndFlag & ~(1 << 31) }
         package var isTombstone: Bool { subAndFlag >> 31 == 1 }
         var revision: Revision { Revision(main: main, sub: Int64(sub)) }
+
+        package static func < (a: Entry, b: Entry) -> Bool { a.revision < b.revision }
     }
 
     /// Maximum number of entries in one array; the older entries of a key with more are kept in full chunks of this
@@ -55,6 +57,16 @@ package struct RevisionHistory: Sendable {
 
     /// The entries of a slot. O(n).
     package func entries(of slot: UInt32) -> [Entry] { chunks(before: slot).flatMap { $0 } + slots[slot].entries }
+
+    /// Notes the entries of a slot that are not after `revision`. O(log n + chunks).
+    func collect(_ slot: UInt32, through revision: Revision, into dropped: inout DroppedRows) {
+        guard slot != 0 else { return }
+        for chunk in chunks(before: slot) { dropped.add(chunk[..<Self.upperBound(chunk, revision)]) }
+        switch slots[slot] {
+        case .one(let entry): if entry.revision <= revision { dropped.add(entry) }
+        case .many(let entries): dropped.add(entries[..<Self.upperBound(entries, revision)])
+        }
+    }
 
     private func chunks(before slot: UInt32) -> [[Entry]] {
         // Most slots are short, so this avoids a dictionary lookup in most cases.

@@ -94,6 +94,7 @@ extension Member {
         case .hash: try commits.requestCopy(for: address, of: request.caller, toHash: true, context)
         case .defragment: try defragmentation.accept(address, context)
         case .hashKV(let bytes):
+            if request.isFromPeer { context.applier.store.noteCheck(bytes) }
             // A peer gives up after the limit for a request, and says nothing.
             let end: Instant = request.isFromPeer ? deadline : readLimit(request)
             try integrity.acceptHash(bytes, for: address, of: request.caller, until: end, context)

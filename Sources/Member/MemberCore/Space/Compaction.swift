@@ -56,6 +56,7 @@ struct Compaction {
             }
             if ranges.needsHistory(before: revision) { return }
         }
+        if store.backend.hasEnoughRemovals { return }
         do throws(StoreError) {
             guard case .finished(let revision) = try store.compactStep(limit: context.configuration.compactionSlice)
             else { return }

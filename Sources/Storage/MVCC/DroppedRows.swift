@@ -1,0 +1,32 @@
+internal import Base
+internal import MartletBackend
+
+/// The rows whose revisions a compaction has dropped from the index. They leave the file oldest first: after a crash a
+/// put must not have lost the tombstone that ended it.
+struct DroppedRows: Sendable {
+    /// The histories of busy keys, which are too long to sort in the step that drops them.
+    private var unsorted: [ArraySlice<RevisionHistory.Entry>] = []
+    private var sorted: MinHeap<RevisionHistory.Entry> = MinHeap()
+
+    mutating func add(_ entry: RevisionHistory.Entry) { sorted.insert(entry) }
+
+    mutating func add(_ entries: ArraySlice<RevisionHistory.Entry>) {
+        if entries.count > 16 { unsorted.append(entries) } else { for entry in entries { add(entry) } }
+    }
+
+    /// Sorts about `limit` more rows.
+    /// - Returns: whether all are sorted, so that ``popFirst()`` may be called.
+    mutating func sort(limit: Int) -> Bool {
+        var left: Int = limit
+        while left > 0, let entries = unsorted.popLast() {
+            for entry in entries { add(entry) }
+            left -= entries.count
+        }
+        return unsorted.isEmpty
+    }
+
+    mutating func popFirst() -> RowKey? {
+        assert(unsorted.isEmpty, "an older row may be unsorted")
+        return sorted.popMin().map { RowKey($0.revision, isTombstone: $0.isTombstone) }
+    }
+}

@@ -21,7 +21,7 @@ public struct AppliedEntry {
     public var outcome: Outcome
     /// Set if the response needs more reads than the budget allowed; running it produces the response.
     public var reads: ReadRun?
-    /// The entry has had no effect yet and must be applied again.
+    /// The entry has had no visible effect yet and must be applied again.
     public var isUnfinished = false
     /// The response must wait until the compaction has removed its rows.
     public var waitsForCompaction = false

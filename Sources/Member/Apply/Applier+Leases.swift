@@ -28,13 +28,12 @@ extension Applier {
     }
 
     func revokeLease(
-        _ bytes: [UInt8], at range: Range<Int>, header: ResponseHeader, into out: inout [UInt8],
-        _ applied: inout AppliedEntry
+        _ bytes: [UInt8], at range: Range<Int>, header: ResponseHeader, _ budget: inout ReadBudget,
+        into out: inout [UInt8], _ applied: inout AppliedEntry
     ) throws(StoreError) {
         let id = try decoding { () throws(WireError) in try leaseID(in: bytes, at: range) }
-        try store.revokeLease(id)
+        try store.beginRevocation(id, header: header, &budget, into: &out)
         applied.leases = .revoked(id)
-        appendHeader(header, to: &out)
     }
 
     /// The lease ID in a `LeaseRevokeRequest`.

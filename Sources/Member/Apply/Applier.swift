@@ -28,6 +28,8 @@ public final class Applier {
     public var finished: [AppliedRequests] = []
     /// The unfinished compares of an entry that need more than one call.
     private var comparing: (index: LogIndex, evaluation: CompareEvaluation)?
+    /// The result so far of the entry whose write is unfinished.
+    private var writing: AppliedEntry?
     #if DEBUG
         /// A fault to inject, for the simulation.
         package var fault: ApplyFault?
@@ -63,7 +65,7 @@ public final class Applier {
     }
 
     /// Applies an entry of type `.normal` with a limited number of reads. If the budget is spent before the changes are
-    /// determined, call it again; if it is spent later, the result contains the remaining reads of the response.
+    /// complete, call it again; if it is spent later, the result contains the remaining reads of the response.
     /// - Parameter isAwaited: whether a client waits for the response to the request with this ID. If not, nothing is
     ///   read for the response.
     public func apply(
@@ -111,42 +113,58 @@ public final class Applier {
             {
                 throw .noPasswordHash(index: entry.index)
             }
-            var applied = AppliedEntry(requestID: request.id, outcome: .none)
-            let start = out.count
-            do throws(StoreError) {
+            return try execute(request, kind, entry, at: range, header: header, &budget, isAwaited, into: &out)
+        }
+    }
+
+    private func execute(
+        _ request: InternalRequest, _ kind: InternalRequest.Kind, _ entry: Entry, at range: Range<Int>,
+        header: ResponseHeader, _ budget: inout ReadBudget, _ isAwaited: (UInt64) -> Bool, into out: inout [UInt8]
+    ) throws(ApplyError) -> AppliedEntry {
+        var applied = writing.take() ?? AppliedEntry(requestID: request.id, outcome: .none)
+        let start = out.count
+        do throws(StoreError) {
+            var hasResponse: Bool = true
+            if !store.isWriting {
                 if alarms.contains(.corrupt), kind.isRefusedWhenCorrupt { throw .rejected(.corrupt) }
                 if auth.isEnabled, !has(.trustProposer) { try authorize(request, kind, in: entry.data, at: range) }
-                if let change = AuthRequest.Kind(kind) {
-                    try changeAuth(change, entry, at: range)
-                    appendHeader(header, to: &out)
-                    applied.outcome = .response(start..<out.count)
-                } else if kind == .authenticate {
-                    try authenticate(entry, at: range, header: header, into: &out)
-                    applied.outcome = .response(start..<out.count)
-                } else if kind.isForKeys {
-                    try access(kind, entry, at: range, header: header, &budget, isAwaited, into: &out, &applied)
-                    applied.outcome = .response(start..<out.count)
-                } else if try dispatch(kind, in: entry.data, at: range, header: header, into: &out, &applied) {
-                    applied.outcome = .response(start..<out.count)
-                }
-            } catch {
-                out.removeSubrange(start...)
-                switch error {
-                case .rejected(let error): applied.outcome = .failure(error)
-                // The same bytes fail on every member, so the state stays the same without stopping.
-                case .malformed(let error):
-                    applied.outcome = .failure(EtcdError(.internal, "malformed request: \(error)"))
-                case .backend(let error): throw .backend(index: entry.index, error)
-                }
             }
-            if applied.exceedsQuota, case .response = applied.outcome {
-                out.removeSubrange(start...)
-                applied.reads = nil
-                applied.outcome = .failure(.noSpace)
+            if store.isWriting {
+                applied.reads = try store.continueWrite(&budget, into: &out)
+            } else if let change = AuthRequest.Kind(kind) {
+                try changeAuth(change, entry, at: range)
+                appendHeader(header, to: &out)
+            } else if kind == .authenticate {
+                try authenticate(entry, at: range, header: header, into: &out)
+            } else if kind.isForKeys {
+                try access(kind, entry, at: range, header: header, &budget, isAwaited, into: &out, &applied)
+            } else if kind == .leaseRevoke {
+                try revokeLease(entry.data, at: range, header: header, &budget, into: &out, &applied)
+            } else {
+                hasResponse = try dispatch(kind, in: entry.data, at: range, header: header, into: &out, &applied)
             }
-            if !applied.isUnfinished { count(kind, applied.outcome) }
-            return applied
+            if hasResponse { applied.outcome = .response(start..<out.count) }
+        } catch {
+            out.removeSubrange(start...)
+            switch error {
+            case .rejected(let error): applied.outcome = .failure(error)
+            // The same bytes fail on every member, so the state stays the same without stopping.
+            case .malformed(let error):
+                applied.outcome = .failure(EtcdError(.internal, "malformed request: \(error)"))
+            case .backend(let error): throw .backend(index: entry.index, error)
+            }
         }
+        if store.isWriting {
+            writing = applied
+            applied.isUnfinished = true
+        }
+        if applied.exceedsQuota, case .response = applied.outcome {
+            out.removeSubrange(start...)
+            applied.reads = nil
+            applied.outcome = .failure(.noSpace)
+        }
+        if !applied.isUnfinished { count(kind, applied.outcome) }
+        return applied
     }
 
     private func count(_ kind: InternalRequest.Kind, _ outcome: AppliedEntry.Outcome) {
@@ -217,14 +235,13 @@ public final class Applier {
         into out: inout [UInt8], _ applied: inout AppliedEntry
     ) throws(StoreError) -> Bool {
         switch kind {
-        case .range, .put, .deleteRange, .txn: preconditionFailure("a request for keys")
+        case .range, .put, .deleteRange, .txn, .leaseRevoke: preconditionFailure("a request for keys")
         case .compaction:
             let command = try decoding { () throws(WireError) in try CompactionCommand(bytes, at: range) }
             try store.compact(command.revision)
             applied.waitsForCompaction = command.isPhysical
             appendHeader(header, to: &out)
         case .leaseGrant: try grantLease(bytes, at: range, header: header, into: &out, &applied)
-        case .leaseRevoke: try revokeLease(bytes, at: range, header: header, into: &out, &applied)
         case .leaseCheckpoint: try checkpointLeases(bytes, at: range, header: header, into: &out, &applied)
         case .alarm: try changeAlarms(bytes, at: range, header: header, into: &out)
         case .clusterVersionSet:

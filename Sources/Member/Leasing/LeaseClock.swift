@@ -30,14 +30,19 @@ struct LeaseClock: Sendable {
     private var revocations = IndexedPriorityQueue<Instant>()
     /// By slot: when its next checkpoint is due.
     private var checkpoints = IndexedPriorityQueue<Instant>()
+    /// Nil once all have a slot.
+    private var inherited: InheritedLeases?
     private var nextPass: Instant
     /// Until this time the former leader may still acknowledge renewals.
     private let graceEnd: Instant
     /// Until this time leases expire late: see ``Lessor/renewalsAreDelayed(at:)``.
     var lenientUntil: Instant
 
-    init(_ settings: LessorSettings, at now: Instant, grace: Duration) {
+    init(_ settings: LessorSettings, inheriting leases: [LeaseID: LeaseRecord], at now: Instant, grace: Duration) {
         self.settings = settings
+        inherited = InheritedLeases(leases)
+        slots.reserveCapacity(leases.count)
+        slotOfLease.reserveCapacity(leases.count)
         graceEnd = now + grace
         nextPass = now
         lenientUntil = now
@@ -62,6 +67,30 @@ struct LeaseClock: Sendable {
         now < slots[slot].end + lateness(at: now) && !revocations.contains(slot)
     }
 
+    // MARK: Inherited leases
+
+    var isInheriting: Bool { inherited != nil }
+
+    /// - Parameter limit: each lease counts twice.
+    mutating func inherit(limit: Int, at now: Instant) {
+        guard var rest = inherited.take() else { return }
+        for _ in 0..<limit {
+            if rest.isEmpty { break }
+            guard let (lease, end) = rest.step(end: { graceEnd + timeLeft($0) }) else { continue }
+            add(lease, endingAt: end, isInherited: true, at: now)
+        }
+        if !rest.isEmpty { inherited = rest }
+    }
+
+    /// A lease's slot. One that is still to be inherited gets it now.
+    private mutating func slot(of id: LeaseID, at now: Instant) -> Int? {
+        if let slot = slotOfLease[id] { return slot }
+        guard let lease = inherited?[id] else { return nil }
+        inherited?.remove(id)
+        add(lease, endingAt: graceEnd + timeLeft(lease), isInherited: true, at: now)
+        return slotOfLease[id]
+    }
+
     // MARK: Changes
 
     mutating func add(_ lease: LeaseRecord, endingAt end: Instant, isInherited: Bool, at now: Instant) {
@@ -83,6 +112,7 @@ struct LeaseClock: Sendable {
     }
 
     mutating func remove(_ id: LeaseID) {
+        inherited?.remove(id)
         guard let slot = slotOfLease.removeValue(forKey: id) else { return }
         ends.remove(slot)
         revocations.remove(slot)
@@ -95,7 +125,7 @@ struct LeaseClock: Sendable {
     }
 
     mutating func note(_ checkpoint: LeaseCheckpoint, at now: Instant) {
-        guard let slot = slotOfLease[checkpoint.id] else { return }
+        guard let slot = slot(of: checkpoint.id, at: now) else { return }
         if checkpoint.remaining > 0, slots[slot].pendingCheckpoints > 0 { slots[slot].pendingCheckpoints -= 1 }
         // A reset is a renewal, which a former leader may have acknowledged.
         if checkpoint.remaining <= 0, slots[slot].checkpoint > 0, !revocations.contains(slot) { restart(slot, at: now) }
@@ -115,7 +145,7 @@ struct LeaseClock: Sendable {
     }
 
     mutating func extend(_ id: LeaseID, at now: Instant) {
-        guard let slot = slotOfLease[id], isAlive(slot, at: now) else { return }
+        guard let slot = slot(of: id, at: now), isAlive(slot, at: now) else { return }
         restart(slot, at: now)
     }
 
@@ -126,7 +156,7 @@ struct LeaseClock: Sendable {
     }
 
     mutating func renew(_ id: LeaseID, at now: Instant) -> Lessor.Renewal {
-        guard let slot = slotOfLease[id] else { return .notFound }
+        guard let slot = slot(of: id, at: now) else { return .notFound }
         guard isAlive(slot, at: now) else { return .ended }
         // A leader without checkpoints resets those of others, too: the next leader would start from them.
         if slots[slot].checkpoint > 0 || slots[slot].pendingCheckpoints > 0 { return .checkpointed }
@@ -137,6 +167,7 @@ struct LeaseClock: Sendable {
 
     func timeToLive(of id: LeaseID, at now: Instant) -> (granted: Int64, left: Duration)? {
         slotOfLease[id].map { (slots[$0].timeToLive, slots[$0].end - now) }
+            ?? inherited?[id].map { (granted($0.timeToLive), graceEnd + timeLeft($0) - now) }
     }
 
     // MARK: What is due

@@ -33,17 +33,19 @@ public struct Lessor: Sendable {
     ///   - leases: all existing leases.
     ///   - grace: nil for that of the settings.
     public mutating func promote(_ leases: [LeaseRecord], at now: Instant, grace: Duration? = nil) {
-        let grace = grace ?? settings.grace
-        var clock = LeaseClock(settings, at: now, grace: grace)
-        var ends = leases.map { (record: $0, end: now + clock.timeLeft($0) + grace) }
-        ends.sort { $0.end == $1.end ? $0.record.id < $1.record.id : $0.end < $1.end }
-        if ends.count >= LessorLimits.crowd {
-            let distance = Duration.seconds(1) / LessorLimits.endsPerSecond
-            for i in ends.indices.dropFirst() { ends[i].end = max(ends[i].end, ends[i - 1].end + distance) }
-        }
-        for (record, end) in ends { clock.add(record, endingAt: end, isInherited: true, at: now) }
-        primary = clock
+        beginPromotion(Dictionary(uniqueKeysWithValues: leases.map { ($0.id, $0) }), at: now, grace: grace)
+        continuePromotion(limit: .max, at: now)
     }
+
+    /// Promotes in steps. The lessor answers for all leases at once, but lets one expire only after its step.
+    public mutating func beginPromotion(_ leases: [LeaseID: LeaseRecord], at now: Instant, grace: Duration? = nil) {
+        primary = LeaseClock(settings, inheriting: leases, at: now, grace: grace ?? settings.grace)
+    }
+
+    public var isPromoting: Bool { primary?.isInheriting ?? false }
+
+    /// - Parameter limit: size of the step; each lease counts twice.
+    public mutating func continuePromotion(limit: Int, at now: Instant) { primary?.inherit(limit: limit, at: now) }
 
     /// Makes this member's lessor secondary: another member leads, or there is no leader.
     public mutating func demote() { primary = nil }

@@ -225,6 +225,7 @@ package final class Member {
             compaction.removeHistory(
                 behind: &ranges, isAwaited: defragmentation.isRequested, isUrgent: space.isScarce(context), context)
         }
+        leases.continuePromotion(context)
         let survey: SurveyFetch? = reserve?.survey(context)
         integrity.computeHashes(context)
         refuseClientsInQuarantine()
@@ -270,7 +271,7 @@ package final class Member {
     /// When the next iteration is due even if no event arrives.
     private var nextIteration: Instant {
         let hasWork =
-            hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests
+            hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests || leases.isPromoting
             || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
             || !admission.awaitingWindow.isEmpty && isWindowOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }
@@ -336,7 +337,8 @@ package final class Member {
     /// What log and backend file do not hold yet, for a clean stop. The commit must not be written before all of the
     /// log is durable. After ``backendCommitted(_:)`` there may be another one. No iteration may follow.
     package func lastWork() -> (log: WALWork?, commit: CommitBatch?) {
-        (context.node.releaseHeldState(), commits.takeHeld() ?? context.applier.backend.freeze())
+        finishWrite()
+        return (context.node.releaseHeldState(), commits.takeHeld() ?? context.applier.backend.freeze())
     }
 
     /// The backend thread has written a batch after the last iteration.

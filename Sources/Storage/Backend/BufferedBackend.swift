@@ -59,6 +59,8 @@ public final class BufferedBackend {
     /// Whether an entry is being applied, and where the rows that it writes begin in the pending ones.
     var recordsEffects = false
     var effectsStart = 0
+    /// The pending rows end inside a revision, so no commit may begin.
+    package var isInsideRevision: Bool = false
 
     /// - Parameter version: of a file whose buckets exist (`BackendFile.open` creates them).
     public init(_ version: StoredVersion, limits: BackendLimits = BackendLimits()) throws(BackendError) {
@@ -155,7 +157,7 @@ public final class BufferedBackend {
     /// `key`, O(n log n) for the rest.
     public func freeze() -> CommitBatch? {
         precondition(!recordsEffects, "a commit would hold a part of an entry")
-        guard !isCommitting, hasChanges else { return nil }
+        guard !isCommitting, !isInsideRevision, hasChanges else { return nil }
         precondition(frozen.isEmpty && frozen.rows.isEmpty, "the batch before has not been written")
         precondition(frozenIndex <= consistentIndex, "the consistent index fell from \(frozenIndex)")
         if consistentIndex > .zero, consistentIndex != frozenIndex || !pending.isEmpty {

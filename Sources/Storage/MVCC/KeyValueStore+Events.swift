@@ -35,7 +35,8 @@ extension KeyValueStore {
         let (ranges, hasPrevious) = (batch.ranges, batch.hasPrevious)
         let lastRevision = batch.next.sub > 0 ? batch.next.main : .max
         do throws(BackendError) {
-            try backend.forEachRow(from: batch.next) { (row, value) throws(BackendError) -> Bool in
+            try backend.forEachRow(from: batch.next, through: currentRevision) {
+                (row, value) throws(BackendError) -> Bool in
                 guard left > 0, row.revision.main <= lastRevision, bytes.count < byteLimit || row.revision.sub > 0
                 else {
                     stopped = row.revision

@@ -75,7 +75,8 @@ extension KeyValueStore {
         var (left, next): (Int, Revision?) = (limit, nil)
         let (index, compacted): (KeyIndex, Int64) = (index, compactRevision)
         do throws(BackendError) {
-            try backend.forEachRow(from: ledger.next) { (row, value) throws(BackendError) -> Bool in
+            try backend.forEachRow(from: ledger.next, through: currentRevision) {
+                (row, value) throws(BackendError) -> Bool in
                 guard left > 0 else {
                     next = row.revision
                     return false

@@ -27,7 +27,7 @@ extension KeyValueStore {
         _ command: TxnCommand, in bytes: [UInt8], header: ResponseHeader, after evaluation: CompareEvaluation? = nil,
         isAwaited: Bool = true, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> ReadRun? {
-        precondition(changes == 0, "a transaction inside another")
+        precondition(changes == 0 && !isWriting, "a transaction inside another")
         var evaluation = evaluation
         if evaluation == nil {
             evaluation = beginCompares(command, in: bytes)
@@ -39,14 +39,11 @@ extension KeyValueStore {
         try checkRanges(command, path)
 
         if command.txns[0].success.count + command.txns[0].failure.count > 1 { counters.txns += 1 }
-        let before = currentRevision
-        var response = isAwaited ? takeSpareResponse() : nil
-        try execute(command, path, in: bytes, &response)
-        var header = header
-        header.revision = readRevision
-        endTransaction()
-        guard let response else { return nil }
-        return try finish(ReadRun(bytes, header, keeping: before, response), &budget, into: &out)
+        var execution = TxnExecution(
+            command: command, path: path, bytes: bytes, header: header, walk: TxnWalk(command, path),
+            response: isAwaited ? takeSpareResponse() : nil)
+        execution.response?.parts.append(.txn(succeeded: path.succeeded[0], end: 0))
+        return try execute(consume execution, &budget, into: &out)
     }
 
     /// The walk for those compares of a transaction that cover key ranges, at the current revision; nil if there are
@@ -136,40 +133,69 @@ extension KeyValueStore {
 
     // MARK: Execution
 
-    /// Executes the chosen branch, and records for the response the reads with their revisions.
-    private func execute(
-        _ command: TxnCommand, _ path: TxnPath, in bytes: [UInt8], _ response: inout ResponseParts?
-    ) throws(StoreError) {
-        /// The response parts of the open transactions; each gets its end when that is known.
-        var open = [response?.parts.count ?? 0]
-        response?.parts.append(.txn(succeeded: path.succeeded[0], end: 0))
-        var walk = TxnWalk(command, path)
-        while let step = walk.next(in: command, path) {
-            switch step {
-            case .operation(.range(let range)):
-                guard response != nil else { continue }
-                counters.ranges += 1
-                response?.parts.append(.range(range, sees: try resolve(range.revision), revision: readRevision))
-            case .operation(.put(let put)):
-                let previous = try executePut(put, in: bytes)
-                response?.parts.append(.put(previous: put.returnsPrevious ? previous : nil, revision: readRevision))
-            case .operation(.deleteRange(let delete)):
-                let sees = try resolve(0)
-                let count = executeDeleteRange(delete, in: bytes)
-                response?.parts.append(.deleteRange(delete, count: count, sees: sees, revision: readRevision))
-            case .operation(.empty), .operation(.txn): response?.parts.append(.empty)
-            case .begin:
-                open.append(response?.parts.count ?? 0)
-                response?.parts.append(.txn(succeeded: false, end: 0))
-            case .end(let txn):
-                guard let own = open.popLast(), let end = response?.parts.count else { continue }
-                response?.parts[own] = .txn(succeeded: path.succeeded[txn], end: end)
+    /// Executes the rest of the chosen branch, and records for the response the reads with their revisions.
+    func execute(_ execution: consuming TxnExecution, _ budget: inout ReadBudget, into out: inout [UInt8])
+        throws(StoreError) -> ReadRun?
+    {
+        var txn: TxnExecution = consume execution
+        while true {
+            if var deletion = txn.deletion.take() {
+                guard delete(&deletion, in: txn.bytes, &budget) else {
+                    txn.deletion = deletion
+                    pause(.txn(txn))
+                    return nil
+                }
+                txn.response?.parts.append(
+                    .deleteRange(deletion.command, count: deletion.count, sees: deletion.sees, revision: readRevision))
             }
+            guard let step = txn.walk.next(in: txn.command, txn.path) else { break }
+            try perform(step, &txn)
         }
-        precondition(open.count == 1, "\(open.count - 1) nested transactions have not ended")
-        precondition(changes == 0 || !command.isReadOnly, "a transaction without changes has made \(changes)")
-        if let end = response?.parts.count { response?.parts[open[0]] = .txn(succeeded: path.succeeded[0], end: end) }
+        precondition(txn.open.isEmpty, "\(txn.open.count) nested transactions have not ended")
+        precondition(changes == 0 || !txn.command.isReadOnly, "a transaction without changes has made \(changes)")
+        let before: Int64 = currentRevision
+        var header: ResponseHeader = txn.header
+        header.revision = readRevision
+        endTransaction()
+        guard var response = txn.response.take() else { return nil }
+        response.parts[0] = .txn(succeeded: txn.path.succeeded[0], end: response.parts.count)
+        return try finish(ReadRun(txn.bytes, header, keeping: before, response), &budget, into: &out)
     }
+
+    private func perform(_ step: TxnWalk.Step, _ txn: inout TxnExecution) throws(StoreError) {
+        switch step {
+        case .operation(.range(let range)):
+            guard txn.response != nil else { return }
+            counters.ranges += 1
+            txn.response?.parts.append(.range(range, sees: try resolve(range.revision), revision: readRevision))
+        case .operation(.put(let put)):
+            let previous = try executePut(put, in: txn.bytes)
+            txn.response?.parts.append(.put(previous: put.returnsPrevious ? previous : nil, revision: readRevision))
+        case .operation(.deleteRange(let delete)): txn.deletion = RangeDeletion(delete, sees: try resolve(0))
+        case .operation(.empty), .operation(.txn): txn.response?.parts.append(.empty)
+        case .begin:
+            txn.open.append(txn.response?.parts.count ?? 0)
+            txn.response?.parts.append(.txn(succeeded: false, end: 0))
+        case .end(let nested):
+            guard let own = txn.open.popLast(), let end = txn.response?.parts.count else { return }
+            let succeeded: Bool = txn.path.succeeded[nested]
+            txn.response?.parts[own] = .txn(succeeded: succeeded, end: end)
+        }
+    }
+}
+
+/// The progress of a transaction's operations.
+struct TxnExecution {
+    let command: TxnCommand
+    let path: TxnPath
+    let bytes: [UInt8]
+    let header: ResponseHeader
+    var walk: TxnWalk
+    /// Nil if no client waits for it.
+    var response: ResponseParts?
+    /// The response parts of the open nested transactions; each gets its end when that is known.
+    var open: [Int] = []
+    var deletion: RangeDeletion?
 }
 
 // MARK: - Compares

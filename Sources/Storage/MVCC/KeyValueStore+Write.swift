@@ -8,7 +8,7 @@ extension KeyValueStore {
     public func put(
         _ command: PutCommand, in bytes: [UInt8], header: ResponseHeader, into out: inout [UInt8]
     ) throws(StoreError) {
-        precondition(changes == 0, "a put inside another transaction")
+        precondition(changes == 0 && !isWriting, "a put inside another transaction")
         if command.lease != 0, leases[LeaseID(command.lease)] == nil { throw .rejected(.leaseNotFound) }
         if command.ignoresValue || command.ignoresLease, !exists(bytes.span.bytes.extracting(command.key)) {
             throw .rejected(.keyNotFound)
@@ -37,21 +37,9 @@ extension KeyValueStore {
         _ command: DeleteRangeCommand, in bytes: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget,
         into out: inout [UInt8]
     ) throws(StoreError) -> ReadRun? {
-        precondition(changes == 0, "a deletion inside another transaction")
-        let before = currentRevision
-        let count = executeDeleteRange(command, in: bytes)
-        var header = header
-        header.revision = readRevision
-        endTransaction()
-        guard command.returnsPrevious, count > 0 else {
-            header.append(to: &out)
-            if count > 0 { Wire.appendVarintField(2, UInt64(count), to: &out) }
-            return nil
-        }
-        var response = takeSpareResponse()
-        response.parts.append(
-            .deleteRange(command, count: count, sees: .end(of: before), revision: header.revision))
-        return try finish(ReadRun(bytes, header, keeping: before, response), &budget, into: &out)
+        precondition(changes == 0 && !isWriting, "a deletion inside another transaction")
+        let deletion: RangeDeletion = RangeDeletion(command, sees: .end(of: currentRevision))
+        return try deleteRange(deletion, in: bytes, header: header, &budget, into: &out)
     }
 
     /// Whether a key exists now.
@@ -99,42 +87,6 @@ extension KeyValueStore {
         counters.puts += 1
         counters.putBytes += key.count + value.count
     }
-
-    /// - Returns: how many keys there were.
-    func executeDeleteRange(_ command: DeleteRangeCommand, in bytes: [UInt8]) -> Int {
-        let span = bytes.span.bytes
-        let positions = livePositions(from: span.extracting(command.key), to: span.extracting(command.rangeEnd))
-        counters.deletes += 1
-        for position in positions { delete(at: position) }
-        return positions.count
-    }
-
-    private func livePositions(from start: RawSpan, to end: RawSpan) -> [KeyIndex.Position] {
-        var positions: [KeyIndex.Position] = []
-        index.forEachRun(from: start, to: end) { leaf, slots in
-            for slot in slots where !index.leaves[leaf].records[slot].isTombstone {
-                positions.append(KeyIndex.Position(leaf: leaf, slot: slot))
-            }
-            return true
-        }
-        return positions
-    }
-
-    private func delete(at position: KeyIndex.Position) {
-        if index.leaves[position.leaf].records[position.slot].hasLease {
-            leases.detach(Array(index.leaves[position.leaf].keys.key(at: position.slot)))
-        }
-        deleteRow(at: position)
-    }
-
-    /// Deletes a key without a lease, or one whose lease is being revoked.
-    private func deleteRow(at position: KeyIndex.Position) {
-        let revision = nextRevision
-        backend.putTombstone(revision, key: index.leaves[position.leaf].keys.key(at: position.slot))
-        index.tombstone(at: position, revision)
-        assert(backend.lastPendingRow == revision, "tombstone \(revision) is not the last row")
-        changes += 1
-    }
 }
 
 // MARK: - Leases
@@ -149,13 +101,9 @@ extension KeyValueStore {
 
     /// Deletes a lease and its keys in one revision, in key order. O(keys log n).
     public func revokeLease(_ id: LeaseID) throws(StoreError) {
-        precondition(changes == 0, "a revocation inside another transaction")
+        precondition(changes == 0 && !isWriting, "a revocation inside another transaction")
         guard leases[id] != nil else { throw .rejected(.leaseNotFound) }
-        let positions = index.positions(of: leases.remove(id))
-        for position in positions { deleteRow(at: position) }
-        counters.deletes += positions.count
-        backend.delete(LeaseRecord.key(of: id), in: .lease)
-        endTransaction()
+        removeLease(id)
     }
 
     /// Records the remaining seconds of a lease; an unknown lease is ignored.
@@ -172,6 +120,8 @@ extension KeyValueStore {
 
     /// All leases, ascending by ID.
     public var leaseRecords: [LeaseRecord] { leases.sorted }
+
+    package var leasesByID: [LeaseID: LeaseRecord] { leases.records }
 
     /// The keys attached to a lease, ascending.
     public func keys(ofLease id: LeaseID) -> [[UInt8]] { leases.keys(of: id) }

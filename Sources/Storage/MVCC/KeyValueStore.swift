@@ -15,7 +15,7 @@ public import MartletBackend
 ///
 /// Invariants: (1) every revision in the index after the compaction revision has its row in the backend; (2) rows
 /// without an index entry are only those that a compaction is about to remove; (3) outside of a call no transaction is
-/// open (`changes == 0`).
+/// open (`changes == 0`); (4) rows and revisions after `currentRevision` are those of an unfinished write.
 public final class KeyValueStore {
     public let backend: BufferedBackend
     var index = KeyIndex()
@@ -26,6 +26,8 @@ public final class KeyValueStore {
     public internal(set) var compactRevision: Int64 = -1
     /// Changes in the open transaction; the next one gets this as its sub revision.
     var changes: Int64 = 0
+    /// A write that goes on in the next call, and its `changes`.
+    var unfinished: (write: UnfinishedWrite, changes: Int64)?
     var compaction = CompactionState()
     var droppedRows: DroppedRows = DroppedRows()
     /// How many further compactions record a hash for a corruption check, although the store is large.

@@ -70,6 +70,8 @@ struct LeaseTable: Sendable {
     /// The keys attached to a lease, ascending. O(n log n).
     func keys(of id: LeaseID) -> [[UInt8]] { (keysOfLease[id] ?? []).sorted(by: precedes) }
 
+    func unsortedKeys(of id: LeaseID) -> Set<[UInt8]> { keysOfLease[id] ?? [] }
+
     mutating func areKeys(of id: LeaseID, within ranges: [KeyRange]) -> Bool {
         guard let keys = keysOfLease[id], covers[id]?.contains(ranges) != true else { return true }
         guard keys.allSatisfy({ Self.holds(ranges, $0) }) else { return false }

@@ -9,6 +9,8 @@ public struct ReadBudget: Sendable {
     private var left: Int
     /// Bytes that the present response may still get.
     var room: Int = .max
+    /// Whether a large deletion stops when the budget is spent; see ``KeyValueStore/isWriting``.
+    package var dividesWrites: Bool = false
 
     /// - Parameter units: a unit is a result of up to 1 KiB or work of the same duration, less than a microsecond.
     public init(units: Int, window: Int = .max) {
@@ -43,6 +45,15 @@ public struct ReadBudget: Sendable {
         left &-= ReadBudget.keysPerUnit &* (1 &+ bytes >> 10)
         room &-= bytes
     }
+
+    /// Deducts a deleted key of `bytes`.
+    @inline(__always)
+    mutating func delete(_ bytes: Int) { left &-= ReadBudget.keysPerUnit &* (1 &+ bytes >> 10) }
+
+    var endsWrites: Bool { dividesWrites && left <= 0 }
+
+    /// Whether so many keys are deleted in this slice.
+    func allowsDeletions(_ keys: Int) -> Bool { !dividesWrites || keys <= max(1, left / ReadBudget.keysPerUnit) }
 
     /// Deducts a copy of `bytes` in memory.
     @inline(__always)

@@ -31,6 +31,29 @@ extension Instant {
         lessor.takeDue(at: .at(seconds)).ended.map(\.rawValue)
     }
 
+    /// - Parameter step: that before which the clients act, among the 200 that 100 leases take.
+    @Test(arguments: [0, 50, 102, 199]) func aPromotionInStepsAnswersAtOnce(step: Int) {
+        let leases = (1...100).map { lease($0, 10 + $0) }
+        var (lessor, whole) = (Lessor(Self.withCheckpoints), primary(leases, settings: Self.withCheckpoints))
+        lessor.beginPromotion(Dictionary(uniqueKeysWithValues: leases.map { ($0.id, $0) }), at: .at(0))
+        lessor.continuePromotion(limit: step, at: .at(0))
+        #expect(lessor.isPromoting && lessor.timeToLive(of: LeaseID(100), at: .at(0))?.left == .seconds(111))
+        func act(_ lessor: inout Lessor) {
+            #expect(lessor.renew(LeaseID(5), at: .at(9)) == .renewed(15))
+            lessor.extend(LeaseID(6), at: .at(9))
+            lessor.checkpointed(LeaseCheckpoint(id: LeaseID(7), remaining: 3), at: .at(9))
+            #expect(lessor.renew(LeaseID(7), at: .at(9)) == .checkpointed)
+            for id: Int64 in [1, 8, 9] { lessor.revoked(LeaseID(id)) }
+            #expect(lessor.renew(LeaseID(8), at: .at(9)) == .notFound)
+            lessor.granted(lease(9, 50), at: .at(9))
+        }
+        act(&lessor)
+        act(&whole)
+        lessor.continuePromotion(limit: 200 - step, at: .at(9))
+        #expect(!lessor.isPromoting && lessor.isConsistent)
+        for second in 10...120 { #expect(Set(ended(&lessor, at: Double(second))) == Set(ended(&whole, at: Double(second)))) }
+    }
+
     @Test func aSecondaryKnowsNothing() {
         var lessor = Lessor(Self.settings)
         lessor.granted(lease(1, 5), at: .at(0))

@@ -10,6 +10,7 @@ extension Member {
     /// Handles what raft has ready until there is nothing left in this iteration.
     func runRaft(_ output: inout MemberOutput) {
         entries.budget = ReadBudget(units: context.configuration.applySlice, window: ClientLimits.appliedWindow)
+        (entries.budget.dividesWrites, entries.yieldsToCommit) = (true, false)
         applyCommitted()
         limitBacklog()
         while context.failure == nil, let ready = context.node.next() {

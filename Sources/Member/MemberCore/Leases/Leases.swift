@@ -52,7 +52,14 @@ struct Leases {
 
     private mutating func promote(_ context: MemberContext) {
         let grace = context.configuration.has(.forgetRenewals) ? .seconds(-1.5) : context.leaderLease.grace(context)
-        lessor.promote(context.applier.store.leaseRecords, at: context.now, grace: grace)
+        lessor.beginPromotion(context.applier.store.leasesByID, at: context.now, grace: grace)
+        continuePromotion(context)
+    }
+
+    var isPromoting: Bool { lessor.isPromoting }
+
+    mutating func continuePromotion(_ context: MemberContext) {
+        lessor.continuePromotion(limit: context.configuration.applySlice, at: context.now)
     }
 
     // MARK: Applied entries

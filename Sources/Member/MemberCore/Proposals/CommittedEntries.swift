@@ -4,7 +4,7 @@ internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 
-/// Committed entries that are being applied, in order. An entry that has to read much before it changes anything
+/// Committed entries that are being applied, in order. An entry that has to compare or to delete many keys
 /// continues in the next iteration, and those behind it wait: meanwhile the member serves its peers and clients.
 struct CommittedEntries {
     private var batches: [ApplyWork] = []
@@ -12,6 +12,9 @@ struct CommittedEntries {
     private var applied = 0
     /// What may still be read for entries in this iteration.
     var budget = ReadBudget(units: 0)
+    /// No further entry is applied in this iteration. The backend can commit only between two, and would otherwise find
+    /// one large deletion after the other.
+    var yieldsToCommit: Bool = false
     /// Bytes of entries applied since the last snapshot was begun.
     var bytesSinceSnapshot = 0
     /// Bytes of entries applied since the log in memory was last trimmed.

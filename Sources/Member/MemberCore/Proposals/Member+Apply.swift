@@ -10,10 +10,11 @@ internal import RaftCore
 // From committed entries to applied ones and answered clients.
 extension Member {
     func applyCommitted(isBounded: Bool = true) {
-        while context.failure == nil, let entry = entries.next, !(isBounded && isBackendAtBound) {
+        while context.failure == nil, let entry = entries.next, !(isBounded && (isBackendAtBound || entries.yieldsToCommit)) {
             precondition(
                 entry.index == context.appliedIndex.next(),
                 "entry \(entry.index) is applied after entry \(context.appliedIndex)")
+            entries.yieldsToCommit = context.applier.store.isWriting
             do throws(MemberError) {
                 guard try apply(entry) else { return }
             } catch {
@@ -36,7 +37,14 @@ extension Member {
         precondition(entries.isEmpty || context.failure != nil, "an entry would be applied to the new store alone")
     }
 
-    /// - Returns: false if the entry had no effect yet and has to be applied again in the next iteration.
+    /// Finishes a large deletion, so that the backend can commit.
+    func finishWrite() {
+        guard context.applier.store.isWriting else { return }
+        (entries.budget, entries.yieldsToCommit) = (ReadBudget(units: .max), false)
+        applyCommitted()
+    }
+
+    /// - Returns: false if the entry has no visible effect yet and has to be applied again in the next iteration.
     private func apply(_ entry: Entry) throws(MemberError) -> Bool {
         switch entry.type {
         case .normal: return try applyCommand(entry)

@@ -187,6 +187,9 @@ extension Member {
             do throws(EtcdError) {
                 let identity: ClientIdentity = try context.authorizeAgain(read)
                 switch read.body {
+                // A lease's keys have no history, so they would show a part of the deletion. The next read index is
+                // behind it.
+                case .lease(let lease) where lease.wantsKeys && context.applier.store.isWriting: rounds.enqueue(read)
                 case .lease(let lease): leases.answer(LeaseWaiter(lease, read), context)
                 case .downgrade(let message):
                     try versions.downgrade(message, to: read.address, read.deadline, context)

@@ -38,13 +38,17 @@ struct ServerProcess {
                 continuation.yield(.ended(.failure(error)))
             }
         }
+        let starting: Task<Void, Never> = Task { await ServiceManager.extendStart() }
         var hasOpened: Bool = false
         var received: TerminationSignals.Signal?
         for await event in events {
             if case .ended = event { audit?.close() }
             switch event {
             case .member(.opening): hasOpened = true
-            case .member(.ready): announce()
+            case .member(.ready):
+                starting.cancel()
+                await starting.value
+                announce()
             case .member(.stopping): ServiceManager.notify(.stopping)
             case .member(.failed(let error)):
                 // Without waiting for the shutdown: the disk may hang.

@@ -12,11 +12,11 @@ public enum SelfFinding: String, Sendable {
 /// Requests to the other members when their data may differ.
 public enum CorruptionWork: Sendable, Equatable {
     /// Requests the hash at a revision from all other members; `CorruptionReport.hashes` returns the responses with the
-    /// number.
-    case askHashes(number: UInt64, revision: Int64)
+    /// number. `reading` is the time that they get besides that of a request.
+    case askHashes(number: UInt64, revision: Int64, reading: Duration = .zero)
     /// Requests that a Martlet member compares itself with the others. The result comes as
     /// `CorruptionReport.divergenceReportAnswered`.
-    case reportDivergence(MemberID)
+    case reportDivergence(MemberID, reading: Duration = .zero)
     /// Fetches the database of the first of these members that provides it; `CorruptionReport.databaseFetched` returns
     /// it.
     case fetchDatabase(from: [MemberID])

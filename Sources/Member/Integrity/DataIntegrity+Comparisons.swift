@@ -94,8 +94,9 @@ extension DataIntegrity {
         guard let own = round.own else { preconditionFailure("comparison \(round.number) has no own hash") }
         schedule.round = round
         schedule.round?.stage = .asking
-        schedule.round?.deadline = step.requestLimit
-        step.decide(.send(.askHashes(number: round.number, revision: own.hash.revision)))
+        // Later than the requests' own end, so that one silent peer does not void the answers of the others.
+        schedule.round?.deadline = step.requestLimit + step.reading * 2
+        step.decide(.send(.askHashes(number: round.number, revision: own.hash.revision, reading: step.reading)))
     }
 
     /// The network has a report about the members' data.
@@ -242,7 +243,8 @@ extension DataIntegrity {
             } else if answers.contains(where: { $0.member == finding.member && $0.state != nil }) {
                 guard !schedule.reported.contains(finding.member) else { continue }
                 schedule.reported.append(finding.member)
-                step.decide(.send(.reportDivergence(finding.member)))
+                // It may have to finish a comparison, and then hashes its store before its peers do.
+                step.decide(.send(.reportDivergence(finding.member, reading: step.reading * 4)))
             } else {
                 step.decide(.raiseAlarm(of: finding.member))
             }

@@ -8,6 +8,8 @@ package struct IntegrityStep: Sendable {
     package let now: Instant
     /// When a request that is sent to a peer now ends without a response.
     package var requestLimit: Instant
+    /// How much longer a peer may take if it has to read its whole store.
+    package var reading: Duration = .zero
     package var isLeader = false
     package var hasLeader = false
     /// The number of members of the cluster, this one included.

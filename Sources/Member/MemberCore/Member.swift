@@ -216,6 +216,7 @@ package final class Member {
         let awaitsDatabase =
             context.quarantine != nil && context.configuration.resyncsCorruptMember
             && !context.configuration.has(.trimBehindFetchedDatabase)
+        snapshots.observeReceivers(context)
         if mayShortenLog, !awaitsDatabase { snapshots.trimLog(context, bytes: &entries.bytesSinceTrim) }
     }
 

@@ -70,6 +70,8 @@ public struct MemberConfiguration: Sendable {
     package var applySlice = MemberLimits.readsPerIteration
     /// See `ClientLimits.requests`. Tests make it smaller.
     package var maxWaitingRequests: Int = ClientLimits.requests
+    /// The memory that the process may use, the file's cache included.
+    package var memoryBytes: Int = 4 << 30
     /// `--client-memory-bytes`, from which the memory for unfinished responses follows.
     package var clientMemoryBytes: Int = ClientLimits.defaultBudget
     /// The fewest rows in the backend's file for which a range is answered with a plan; nil if the sinks take none.
@@ -173,6 +175,9 @@ public struct MemberConfiguration: Sendable {
         return min(max(quotaBytes / 4, smallestReserve), .max - quotaBytes)
     }
 
+    /// The most bytes of applied entries that stay in memory for the receiver of a snapshot.
+    var logBytesForSnapshots: Int { max(1 << 30, memoryBytes / 4) }
+
     /// The bytes in use at which the NOSPACE alarm is raised; nil for no limit.
     package var alarmBytes: Int64? { quotaBytes.map { $0 + reserveBytes } }
 
@@ -261,8 +266,6 @@ public enum MemberLimits {
     public static let clearedQuotaPercent: Int64 = 90
     /// From this percentage of the quota on, space counts as scarce.
     package static let scarceQuotaPercent: Int64 = 80
-    /// The most bytes of applied entries that stay in memory for the receiver of a snapshot.
-    package static let logBytesForSnapshots: Int = 1 << 30
     /// Bytes of the backend file that one reader may keep from being reused before it is logged.
     public static let reportedReaderBytes: Int64 = 256 << 20
     /// The interval between these log lines.

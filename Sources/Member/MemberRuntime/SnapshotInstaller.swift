@@ -185,6 +185,9 @@ extension MemberConfiguration {
         // Free pages, and a leader with a larger quota, take the file beyond the quota.
         options.mapCapacity =
             backendMapCapacity ?? quotaBytes.map { max(32 << 30, 4 * Int(min($0, 1 << 42))) } ?? 1 << 38
+        // The transfer of a full store takes long enough for clients to write as much again.
+        options.maxHeldBytes = max(options.maxHeldBytes, Int(quotaBytes ?? .max))
+        options.cacheBytes = memoryBytes / 2
         options.syncs = !unsafeNoSync
         options.founder = "\(ServerVersion.etcd.majorMinor)"
         return options

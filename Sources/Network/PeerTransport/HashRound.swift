@@ -125,32 +125,33 @@ extension PeerHash.State {
 extension TransportCore {
     func perform(_ work: CorruptionWork) {
         switch work {
-        case .askHashes(let number, let revision): requestHashes(number: number, revision: revision)
-        case .reportDivergence(let member): reportDivergence(member)
+        case .askHashes(let number, let revision, let reading):
+            requestHashes(number: number, revision: revision, timeout: requestTimeout + TimeAmount(reading))
+        case .reportDivergence(let member, let reading):
+            reportDivergence(member, timeout: requestTimeout + TimeAmount(reading))
         case .fetchDatabase(let members): fetchDatabase(from: members[...])
         case .answerDivergenceReport(let number, let finding): divergenceReports.removeValue(forKey: number)?(finding)
         }
     }
 
-    private func requestHashes(number: UInt64, revision: Int64) {
+    private func requestHashes(number: UInt64, revision: Int64, timeout: TimeAmount) {
         let round = HashRound(count: peers.count) { [weak self] hashes in
             self?.report(.corruption(.hashes(number: number, hashes)))
         }
         for peer in peers {
             PeerHash.request(
                 from: peer.id, urls: peer.urls.urls, revision: revision, clusterID: identity.clusterID,
-                through: connector,
-                timeout: requestTimeout
+                through: connector, timeout: timeout
             ) { round.add($0) }
         }
     }
 
-    private func reportDivergence(_ member: MemberID) {
+    private func reportDivergence(_ member: MemberID, timeout: TimeAmount) {
         let url = peer(member)?.urls.current ?? ""
         SinglePeerRequest.send(
             .POST, "/martlet/divergence", to: url,
             headers: HTTPHeaders([(PeerHeader.clusterID, identity.clusterID.description)]), through: connector,
-            timeout: requestTimeout
+            timeout: timeout
         ) { [weak self] result in
             var finding: SelfFinding?
             if case .success(let response) = result, response.status == 200, let json = try? JSON.parse(response.body) {
@@ -161,16 +162,12 @@ extension TransportCore {
     }
 
     /// Another member reports that this one's data differ.
-    /// - Parameter finish: called once, with the member's finding; nil when it does not respond.
+    /// - Parameter finish: called once, with the member's finding; nil when too many wait for it.
     func divergenceReported(_ finish: @escaping (SelfFinding?) -> Void) {
         guard divergenceReports.count < PeerLimits.divergenceReports else { return finish(nil) }
         lastDivergenceReport += 1
         let number = lastDivergenceReport
         divergenceReports[number] = finish
-        let bound = NIOLoopBound(self, eventLoop: eventLoop)
-        eventLoop.scheduleTask(in: requestTimeout) {
-            bound.value.divergenceReports.removeValue(forKey: number)?(nil)
-        }
         report(.corruption(.divergenceReported(number: number)))
     }
 }

@@ -57,11 +57,24 @@ final class MemberClient {
     /// How long a request from another member waits until this one has applied what was committed when it arrived.
     private static let leaseTimeout: Duration = .seconds(1)
 
-    func hash(atRevision revision: Int64, finish: @escaping (Result<HashResponse, EtcdError>) -> Void) {
+    /// - Parameter isAwaited: whether the peer still waits. etcd does so for seconds, and a large store takes minutes.
+    func hash(
+        atRevision revision: Int64, isAwaited: @escaping () -> Bool,
+        finish: @escaping (Result<HashResponse, EtcdError>) -> Void
+    ) {
         var request: [UInt8] = []
         Wire.appendVarintField(1, UInt64(bitPattern: revision), to: &request)
+        cancel(lastCallID + 1, unless: isAwaited)
         submit(.hashKV(request)) { result in
             finish(result.flatMap { bytes in HashResponse(bytes).map { .success($0) } ?? .failure(.stopped) })
+        }
+    }
+
+    private func cancel(_ callID: UInt64, unless isAwaited: @escaping () -> Bool) {
+        core.eventLoop.assumeIsolated().scheduleTask(in: core.requestTimeout) { [weak self, weak core] in
+            guard let self, core != nil, waiting[callID] != nil else { return }
+            if isAwaited() { return cancel(callID, unless: isAwaited) }
+            submit([ClientRequest(callID: callID, body: .cancel, deadline: nil, isFromPeer: true)])
         }
     }
 

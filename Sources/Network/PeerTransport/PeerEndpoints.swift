@@ -64,9 +64,12 @@ final class PeerEndpoints {
         memberClient = MemberClient(core)
     }
 
-    /// - Parameter respond: called once, on the event loop.
+    /// - Parameters:
+    ///   - isAwaited: whether the peer is still connected.
+    ///   - respond: called once, on the event loop.
     func serve(
-        _ route: PeerRoute, _ head: HTTPRequestHead, body: [UInt8], respond: @escaping (PeerResponse) -> Void
+        _ route: PeerRoute, _ head: HTTPRequestHead, body: [UInt8], isAwaited: @escaping () -> Bool = { true },
+        respond: @escaping (PeerResponse) -> Void
     ) {
         switch route {
         case .probing:
@@ -82,7 +85,7 @@ final class PeerEndpoints {
         case .members: members(respond)
         case .report: report(respond)
         case .promote(let id): promote(id, respond)
-        case .hashKV: hashKV(head, body, respond)
+        case .hashKV: hashKV(head, body, isAwaited, respond)
         case .divergence: divergence(head, respond)
         case .downgradeEnabled: downgradeEnabled(respond)
         case .leases, .leasesInternal: lease(route, head, body, respond)
@@ -150,7 +153,8 @@ final class PeerEndpoints {
     }
 
     private func hashKV(
-        _ head: HTTPRequestHead, _ body: [UInt8], _ respond: @escaping (PeerResponse) -> Void
+        _ head: HTTPRequestHead, _ body: [UInt8], _ isAwaited: @escaping () -> Bool,
+        _ respond: @escaping (PeerResponse) -> Void
     ) {
         if let id = head.headers.first(name: PeerHeader.clusterID), id != core.identity.clusterID.description {
             return respond(PeerResponse(.clusterIDMismatch, clusterID: core.identity.clusterID))
@@ -158,7 +162,7 @@ final class PeerEndpoints {
         guard let revision = Self.revision(in: body) else {
             return respond(.text(400, "error unmarshalling request"))
         }
-        memberClient.hash(atRevision: revision) { [memberClient, core] result in
+        memberClient.hash(atRevision: revision, isAwaited: isAwaited) { [memberClient, core] result in
             var response: PeerResponse
             switch result {
             case .success(let hash):

@@ -24,6 +24,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     private var keepsAlive = true
     /// The requests that have begun on this connection.
     private var requests: UInt64 = 0
+    /// The peer is silent because it waits for this member, as for the check of a snapshot or for a hash.
+    private var isAwaited: Bool = false
 
     private enum State {
         case idle
@@ -74,7 +76,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         case .post(_, let buffer): core.incoming.release(buffer.readableBytes)
         case .idle, .refused, .request, .awaitingDatabase: break
         }
-        state = .idle
+        (state, isAwaited) = (.idle, false)
         context.fireChannelInactive()
     }
 
@@ -84,7 +86,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         if event is IdleStateHandler.IdleStateEvent, case .database(let response) = state, response.hasProgressed() {
             return
         }
-        if event is IdleStateHandler.IdleStateEvent { context.close(promise: nil) }
+        if event is IdleStateHandler.IdleStateEvent, !isAwaited { context.close(promise: nil) }
+        if event as? ChannelEvent == .inputClosed { isAwaited = false }
         // A peer that has closed its sending side does not read a stream any longer, but still waits for other
         // responses.
         if event as? ChannelEvent == .inputClosed, case .stream = state { context.close(promise: nil) }
@@ -214,6 +217,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
             core.incoming.release(buffer.readableBytes)
             accept(&buffer, from: introduction.from, context)
         case .snapshot(let receiver):
+            isAwaited = true
             let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
             receiver.end { [weak self] result in
                 guard let self else { return }
@@ -226,10 +230,12 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
                 }
             }
         case .request(let route, let head, let body):
-            state = .idle
+            (state, isAwaited) = (.idle, true)
             core.idleConnections.isBusy(context.channel)
             let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
-            endpoints.serve(route, head, body: body) { [weak self] in self?.respond($0, bound.value) }
+            endpoints.serve(
+                route, head, body: body, isAwaited: { [weak self] in self?.isAwaited ?? false },
+                respond: { [weak self] in self?.respond($0, bound.value) })
         }
     }
 
@@ -274,6 +280,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     private func respond(_ response: PeerResponse, _ context: ChannelHandlerContext) {
+        isAwaited = false
         guard context.channel.isActive else { return }
         var headers = HTTPHeaders(response.headers)
         if response.status != 204 { headers.add(name: "Content-Length", value: String(response.body.count)) }

@@ -180,6 +180,7 @@ extension ServerConfiguration {
         member.plannedRangeRows = 64
         member.clientMemoryBytes = clientServer.memoryLimit
         member.maxWaitingRequests = ClientLimits.Budget(bytes: member.clientMemoryBytes).requests
+        member.memoryBytes = ProcessResources().usableBytes ?? member.memoryBytes
         member.name = name
         member.dataDirectory = resolvedDataDirectory
         member.walDirectory = walDirectory.isEmpty ? nil : walDirectory

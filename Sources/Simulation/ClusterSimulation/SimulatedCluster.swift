@@ -436,10 +436,10 @@ package final class SimulatedCluster {
             }
             databasesFetched += 1
             if !holdsFetchedDatabases { tellFetchedDatabase(sender) }
-        case .askHashes(let number, let revision):
+        case .askHashes(let number, let revision, _):
             members[sender]?.receive(
                 .corruption(.hashes(number: number, hashes(at: revision, except: sender))))
-        case .reportDivergence(let id):
+        case .reportDivergence(let id, _):
             guard let receiver = responder(id, for: sender) else {
                 members[sender]?.receive(.corruption(.divergenceReportAnswered(id, nil)))
                 return

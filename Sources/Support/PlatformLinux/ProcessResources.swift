@@ -5,6 +5,8 @@ public struct ProcessResources: Sendable, Equatable {
     /// Nil where there is no limit, or it cannot be read.
     public private(set) var processors: Int?
     public private(set) var memoryBytes: Int?
+    /// The machine's memory, or `memoryBytes` if that is less.
+    public private(set) var usableBytes: Int?
 
     /// - Parameter disk: has `/proc` and `/sys/fs/cgroup`.
     public init(on disk: any Disk = LinuxDisk()) {
@@ -28,6 +30,9 @@ public struct ProcessResources: Sendable, Equatable {
         }
         self.processors = processors.filter { $0 > 0 }.min()
         memoryBytes = memory.min()
+        // The file begins with `MemTotal: N kB`.
+        if case let kilobytes?? = numbers("/proc/meminfo").dropFirst().first { memory.append(kilobytes << 10) }
+        usableBytes = memory.min()
     }
 
     /// The directories of the process's groups, and of all above them, whose limits hold as well.

@@ -10,6 +10,7 @@ private struct Trial {
     private(set) var quarantine: Quarantine?
     var isLeader = false
     var applied = LogIndex(20)
+    var reading = Duration.zero
     var now = Instant(nanoseconds: 0)
 
     init(comparisonInterval: Duration? = nil) {
@@ -25,7 +26,7 @@ private struct Trial {
         var step = IntegrityStep(
             localID: MemberID(1), now: now, requestLimit: now + .seconds(5), quarantine: quarantine)
         step.isLeader = isLeader
-        step.hasLeader = true
+        (step.hasLeader, step.reading) = (true, reading)
         step.memberCount = 3
         step.storeIndex = applied
         step.applied = applied
@@ -59,6 +60,18 @@ private struct Trial {
 }
 
 @Suite struct DataIntegrityTests {
+    @Test func thePeersOfALargeStoreHaveTimeToReadIt() {
+        var trial = Trial()
+        trial.reading = .seconds(600)
+        _ = trial.handle { $0.suspectSelf($1) }
+        #expect(trial.handle { $0.update(&$1) } == [.hashStore])
+        #expect(trial.hashed(7) == [.send(.askHashes(number: 1, revision: 10, reading: .seconds(600)))])
+        trial.now += .seconds(600)
+        _ = trial.handle { $0.update(&$1) }
+        _ = trial.peersHashed(8, number: 1)
+        #expect(trial.quarantine != nil)
+    }
+
     @Test("A member that a quorum contradicts goes into quarantine, and leaves it with another member's data")
     func fromReportToRecovery() throws {
         var trial = Trial()

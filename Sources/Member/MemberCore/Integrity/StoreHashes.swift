@@ -1,3 +1,4 @@
+internal import MartletBackend
 internal import MartletMVCC
 internal import Platform
 
@@ -44,6 +45,11 @@ struct StoreHashes {
         assert(limit > 0, "no client could get a hash")
         self.limit = limit
         nextSlice = now
+    }
+
+    /// How long a hash may take on a slow disk, behind those for the other members. Zero for a small store.
+    static func longestReading(of store: KeyValueStore) -> Duration {
+        .seconds(store.backend.sizeInUse / (16 << 20) + store.keyCount / 50_000)
     }
 
     /// When the next slice is due; nil while no hash is requested.

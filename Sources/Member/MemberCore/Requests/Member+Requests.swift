@@ -95,8 +95,9 @@ extension Member {
         case .defragment: try defragmentation.accept(address, context)
         case .hashKV(let bytes):
             if request.isFromPeer { context.applier.store.noteCheck(bytes) }
-            // A peer gives up after the limit for a request, and says nothing.
-            let end: Instant = request.isFromPeer ? deadline : readLimit(request)
+            let limit: Instant = request.isFromPeer ? deadline : context.now + MemberLimits.longestRead
+            let reading: Duration = StoreHashes.longestReading(of: context.applier.store)
+            let end: Instant = min(request.deadline ?? limit + reading, limit + reading)
             try integrity.acceptHash(bytes, for: address, of: request.caller, until: end, context)
         case .downgrade(let message):
             try VersionAgreement.checkDowngrade(message, context)

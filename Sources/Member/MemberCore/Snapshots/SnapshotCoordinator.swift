@@ -93,7 +93,7 @@ struct SnapshotCoordinator {
         // A follower that gets a snapshot now needs the entries behind it. If they are more than the database, the
         // next snapshot is cheaper.
         let keepsLog = keepsLog(context)
-        let database = keepsLog ? min(context.applier.backend.sizeInUse, MemberLimits.logBytesForSnapshots) : 0
+        let database = keepsLog ? min(context.applier.backend.sizeInUse, context.configuration.logBytesForSnapshots) : 0
         do {
             try context.node.compact(
                 at: completion.index, confState: snapshot.metadata.confState,
@@ -131,12 +131,21 @@ struct SnapshotCoordinator {
         }
     }
 
-    private func keepsLog(_ context: MemberContext) -> Bool {
-        sending.keepsLog(at: context.now) { peer in
-            guard context.node.isLeader, let match = context.node.status.progress[peer]?.match else { return false }
-            return match < context.node.applied
-                && context.node.applied.rawValue - match.rawValue > context.configuration.snapshotCatchUpEntries / 2
+    /// Once a tick.
+    mutating func observeReceivers(_ context: MemberContext) {
+        sending.noteProgress(at: context.now) { peer in
+            Self.isBehind(peer, context) ? context.node.status.progress[peer]?.match ?? .zero : .zero
         }
+    }
+
+    private func keepsLog(_ context: MemberContext) -> Bool {
+        sending.keepsLog(at: context.now) { Self.isBehind($0, context) }
+    }
+
+    private static func isBehind(_ peer: MemberID, _ context: MemberContext) -> Bool {
+        guard context.node.isLeader, let match = context.node.status.progress[peer]?.match else { return false }
+        return match < context.node.applied
+            && context.node.applied.rawValue - match.rawValue > context.configuration.snapshotCatchUpEntries / 2
     }
 
     // MARK: Snapshots for peers

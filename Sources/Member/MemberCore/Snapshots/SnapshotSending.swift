@@ -31,7 +31,7 @@ package struct SnapshotSending {
     private var failures: [Failure] = []
     private var keepsLogUntil = Instant(nanoseconds: 0)
     /// Peers that may still be installing their snapshots, and when the log stops waiting for them.
-    private var receivers: [(peer: MemberID, until: Instant)] = []
+    private var receivers: [(peer: MemberID, until: Instant, match: LogIndex)] = []
     private let retention: Duration
 
     /// - Parameter logRetention: how long the log is kept for the receiver of a snapshot after its arrival.
@@ -87,7 +87,7 @@ package struct SnapshotSending {
             if let former { failures.remove(at: former) }
             keepsLogUntil = now + retention
             // The receiver reads all of it. If the log moved on meanwhile, it would need the next one, without end.
-            receivers.append((peer, keepsLogUntil + retention * (Double(bytes) / Double(1 << 30))))
+            receivers.append((peer, keepsLogUntil + retention * (Double(bytes) / Double(1 << 30)), .zero))
             return nil
         }
         let pause = former.map { min(failures[$0].pause * 2, Self.longestPause) } ?? Self.shortestPause
@@ -95,6 +95,14 @@ package struct SnapshotSending {
         if let former { failures[former] = failure } else { failures.append(failure) }
         checkInvariants()
         return pause
+    }
+
+    /// The log goes on waiting for a receiver that is behind and moves.
+    /// - Parameter match: the last entry that a peer has; zero if it has caught up.
+    package mutating func noteProgress(at now: Instant, match: (MemberID) -> LogIndex) {
+        receivers = receivers.filter { now < $0.until }.map { peer, until, former in
+            (peer, match(peer) > former ? max(until, now + retention) : until, match(peer))
+        }
     }
 
     /// A peer was removed from the cluster.

@@ -12,6 +12,7 @@ import Testing
         let options = TestServer.Options(
             dataDirectory: directory + "/data", environment: ["NOTIFY_SOCKET": directory + "/notify"])
         let server = try await TestServer.start(program, options)
+        #expect(try await notices.next() == "EXTEND_TIMEOUT_USEC=90000000")
         #expect(try await notices.next() == "READY=1")
         await server.stop()
         #expect(try await notices.next() == "STOPPING=1")

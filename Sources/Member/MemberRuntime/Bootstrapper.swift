@@ -36,6 +36,8 @@ package struct Bootstrapper {
     let raftLog: LogSink?
     /// Lines for the log of the process.
     package internal(set) var lines: [LogLine] = []
+    /// Of the backend file that was opened last.
+    private var rows: IndexedRows?
 
     package init(
         _ configuration: MemberConfiguration, disk: any Disk, clock: any Clock, seed: UInt64,
@@ -268,9 +270,11 @@ package struct Bootstrapper {
     mutating func openBackendFile() throws(MemberError) -> BackendFile {
         let start = clock.now()
         let file: BackendFile
+        let rows: IndexedRows = IndexedRows()
+        self.rows = rows
         do throws(BackendError) {
             file = try BackendFile.openUntouched(
-                configuration.backendPath, on: disk, options: configuration.backendFileOptions)
+                configuration.backendPath, on: disk, options: configuration.backendFileOptions, rows: rows)
         } catch .locked {
             throw MemberError(
                 .inUse,
@@ -312,7 +316,7 @@ package struct Bootstrapper {
 
     mutating func openStore(_ file: BackendFile, _ cluster: RaftCluster) throws(MemberError) -> Applier {
         do {
-            let applier = try configuration.openApplier(try file.read(), passwords) { _ in cluster }
+            let applier = try configuration.openApplier(try file.read(), rows: rows.take(), passwords) { _ in cluster }
             lines.append(LogLine(.info, "kvstore restored", ["current-rev": "\(applier.store.currentRevision)"]))
             return applier
         } catch {

@@ -1,5 +1,6 @@
 public import Base
 internal import MartletBackend
+internal import MartletMVCC
 public import MartletMemberCore
 internal import MartletMembership
 public import Platform
@@ -19,14 +20,15 @@ extension MemberConfiguration {
     public func checkReceivedDatabase(
         _ path: String, of index: LogIndex, on disk: any Disk, passwords: any Passwords
     ) throws {
-        let file = try BackendFile.openUntouched(path, on: disk, options: backendFileOptions)
+        let rows: IndexedRows = IndexedRows()
+        let file = try BackendFile.openUntouched(path, on: disk, options: backendFileOptions, rows: rows)
         defer { try? file.close() }
         let applied = LogIndex(try file.schema().consistentIndex)
         guard applied > .zero, applied <= index else {
             throw ReceivedDatabaseError(
                 description: "the database holds the state of entry \(applied), not of \(index)")
         }
-        _ = try openApplier(try file.read(named: "received"), passwords) { backend in
+        _ = try openApplier(try file.read(named: "received"), rows: rows, passwords) { backend in
             try RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: backend)
         }
     }

@@ -195,7 +195,8 @@ extension MemberConfiguration {
 
     /// Reads a member's state out of its backend file. O(rows).
     func openApplier(
-        _ version: StoredVersion, _ passwords: any Passwords, cluster: (BufferedBackend) throws -> RaftCluster
+        _ version: StoredVersion, rows: IndexedRows? = nil, _ passwords: any Passwords,
+        cluster: (BufferedBackend) throws -> RaftCluster
     ) throws -> Applier {
         let backend = try BufferedBackend(version, limits: BackendLimits(batchOperations: backendBatchLimit))
         var limits = ApplyLimits(quotaBytes: alarmBytes ?? 0)
@@ -203,7 +204,7 @@ extension MemberConfiguration {
         limits.persistsLeaseCheckpoints = persistsLeaseCheckpoints
         // etcd's default cost: entries do not contain the one that their member used.
         let applier = try Applier(
-            KeyValueStore(backend), cluster: cluster(backend), limits: limits,
+            KeyValueStore(backend, rows: rows), cluster: cluster(backend), limits: limits,
             hashPassword: { password, salt in passwords.bcrypt(password, salt: salt, cost: 10) })
         #if DEBUG
             applier.fault = fault?.inApplier

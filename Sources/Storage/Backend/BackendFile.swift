@@ -16,6 +16,8 @@ public final class BackendFile: Sendable {
         public var founder: String?
         /// Bytes of freed pages that one reader may keep from being reused; a reader that keeps more expires.
         public var maxHeldBytes = 4 << 30
+        /// See `Database.Options.cacheBytes`.
+        public var cacheBytes: Int = .max
 
         public init() {}
     }
@@ -61,13 +63,13 @@ public final class BackendFile: Sendable {
 
     /// Opens the file at `path`; does not write to an existing file. Call `createBuckets` before anything but `schema`.
     public static func openUntouched(
-        _ path: String, on disk: any Disk, options: Options = Options()
+        _ path: String, on disk: any Disk, options: Options = Options(), reader: (any OpeningReader)? = nil
     ) throws(BackendError) -> BackendFile {
-        try open(path, on: disk, options: options, finalPath: nil)
+        try open(path, on: disk, options: options, finalPath: nil, reader: reader)
     }
 
     private static func open(
-        _ path: String, on disk: any Disk, options: Options, finalPath: String?
+        _ path: String, on disk: any Disk, options: Options, finalPath: String?, reader: (any OpeningReader)? = nil
     ) throws(BackendError) -> BackendFile {
         do throws(BoltError) {
             var databaseOptions = Database.Options()
@@ -76,7 +78,8 @@ public final class BackendFile: Sendable {
             databaseOptions.mapCapacity = options.mapCapacity
             databaseOptions.noSync = !options.syncs
             databaseOptions.maxHeldBytes = options.maxHeldBytes
-            return BackendFile(try Database.open(path, on: disk, options: databaseOptions), options)
+            databaseOptions.cacheBytes = options.cacheBytes
+            return BackendFile(try Database.open(path, on: disk, options: databaseOptions, reader: reader), options)
         } catch {
             throw BackendError(error)
         }

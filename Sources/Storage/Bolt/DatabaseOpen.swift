@@ -8,21 +8,23 @@ extension Database {
     ///   `.checksumError` when neither meta page is valid, `.corrupted` when the pages contradict the format, `.disk`.
     /// - Complexity: O(bytes in use): every page in use is read once, to check it and to find the free ones.
     public static func open(
-        _ path: String, on disk: any Disk, options: Options = .init()
+        _ path: String, on disk: any Disk, options: Options = .init(), reader: (any OpeningReader)? = nil
     ) throws(BoltError) -> Database {
         guard Layout.isPageSize(options.pageSize) else {
             throw .invalidOptions(
                 reason: "page size \(options.pageSize), expected a power of two in \(Layout.pageSizes)")
         }
         let file = try openOrCreate(path, on: disk, options: options)
-        do { return try open(file, options: options) } catch {
+        do { return try open(file, options: options, reader) } catch {
             // The first error is the one to report.
             try? file.close()
             throw error
         }
     }
 
-    private static func open(_ file: any DiskFile, options: Options) throws(BoltError) -> Database {
+    private static func open(_ file: any DiskFile, options: Options, _ reader: (any OpeningReader)?) throws(BoltError)
+        -> Database
+    {
         let size = try onDisk { () throws(DiskError) in try file.size() }
         guard size > 0 else { throw .invalidDatabase(file: file.path, reason: "the file is empty") }
         let (meta, older, damage) = try Meta.load(file)
@@ -31,9 +33,11 @@ extension Database {
         let mapping = try map(file, size: Int(size), wanted: options.mapCapacity, pageSize: meta.pageSize)
         precondition(mapping.capacity >= Int(meta.pageCount) * meta.pageSize, "the mapping has room for all pages")
         let source = PageSource(path: options.finalPath ?? file.path, pageSize: meta.pageSize, mapping: mapping)
+        var reachable = Reachability(of: DatabaseVersion(source: source, meta: meta))
+        (reachable.reader, reachable.requestsPages) = (reader, size > options.cacheBytes)
         let (free, isChecksummed) =
             options.isSecondLook
-            ? (Freelist(), false) : try freePages(source, meta: meta, older: older, fileSize: size)
+            ? (Freelist(), false) : try freePages(&reachable, source, meta: meta, older: older, fileSize: size)
         var space = WriterSpace(free: free, fileSize: size, isChecksummed: isChecksummed)
         // An earlier process may have ended before its sweep, or never have made one.
         space.vacuum.released(free.freeCount)
@@ -135,9 +139,8 @@ extension Database {
     ///
     /// The walk reads every page in use and verifies its checksum: each start checks the whole file.
     private static func freePages(
-        _ source: PageSource, meta: Meta, older: Meta?, fileSize: Int64
+        _ reachable: inout Reachability, _ source: PageSource, meta: Meta, older: Meta?, fileSize: Int64
     ) throws(BoltError) -> (free: Freelist, isChecksummed: Bool) {
-        var reachable = Reachability(of: DatabaseVersion(source: source, meta: meta))
         try reachable.walk()
         let isChecksummed = reachable.pageWithoutChecksum == nil
         if let addition = meta.addition, addition.isChecksummed, let page = reachable.pageWithoutChecksum {

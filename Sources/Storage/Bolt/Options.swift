@@ -28,9 +28,18 @@ extension Database {
         /// Bytes of unused pages that one reader may pin. A reader that pins more expires, so that a leaked reader
         /// cannot make the file grow without limit.
         public var maxHeldBytes = 4 << 30
+        /// A larger file does not stay in memory, so `open` reads its pages and none around them.
+        public var cacheBytes: Int = .max
 
         public init() {}
     }
+}
+
+/// Gets the items of a top-level bucket, in order, while ``Database/open(_:on:options:reader:)`` checks their pages. An
+/// inline bucket is left out. What it has got counts only if that call succeeds.
+public protocol OpeningReader: AnyObject {
+    var bucket: [UInt8] { get }
+    func read(key: Span<UInt8>, value: Span<UInt8>)
 }
 
 /// Space and transactions of a database at one moment.

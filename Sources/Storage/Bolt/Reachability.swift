@@ -9,6 +9,12 @@ struct Reachability {
     private let known: PageSet
     /// A page without a checksum, if there is one.
     private(set) var pageWithoutChecksum: UInt64?
+    var reader: (any OpeningReader)?
+    /// Whether it requests the children of a branch together. A page fault reads far around its page, which is wasted
+    /// if that has left the memory again when its turn comes.
+    var requestsPages: Bool = false
+    /// The mean length in pages of the children that were requested last.
+    private var childPages: UInt64 = 1
 
     /// - Parameter known: the pages of another version of the same file, or none.
     init(of version: DatabaseVersion, apartFrom known: Reachability? = nil) {
@@ -32,26 +38,54 @@ struct Reachability {
     /// - Complexity: O(bytes of the pages in use).
     mutating func walk() throws(BoltError) {
         precondition(pages.count == 0, "a second walk would find every page reached before")
-        try walk(version.meta.root, depth: 0)
+        try walk(version.meta.root, in: .root, depth: 0)
         assert(UInt64(pages.count) + Layout.firstPage <= version.meta.pageCount, "more pages in use than there are")
     }
 
-    private mutating func walk(_ id: UInt64, depth: Int) throws(BoltError) {
+    private enum Place { case root, bucketOfReader, other }
+
+    private mutating func walk(_ id: UInt64, in place: Place, depth: Int) throws(BoltError) {
         if known.contains(id) { return }
         let page = try version.page(id)
         guard depth < Layout.maxDepth else { throw page.corrupted("deeper than \(Layout.maxDepth) levels") }
         try insert(PageRun(start: id, count: page.overflow + 1))
         if try !page.verifyChecksum() { pageWithoutChecksum = pageWithoutChecksum ?? id }
         if page.isLeaf {
-            try walkLeaf(page, depth: depth)
+            try walkLeaf(page, in: place, depth: depth)
         } else {
-            for index in 0..<page.count { try walk(try page.branchElement(index).child, depth: depth + 1) }
+            if requestsPages { requestChildren(of: page) }
+            for index in 0..<page.count { try walk(try page.branchElement(index).child, in: place, depth: depth + 1) }
         }
     }
 
-    private mutating func walkLeaf(_ page: Page, depth: Int) throws(BoltError) {
+    /// Damage is left to the walk.
+    private mutating func requestChildren(of branch: Page) {
+        let children: [UInt64] = (0..<branch.count).compactMap { try? branch.branchElement($0).child }
+            .filter { (Layout.firstPage..<version.meta.pageCount).contains($0) }.sorted()
+        guard var start = children.first else { return }
+        // Only a child's first page tells its length. Neighbours are taken to touch, and are read in one piece.
+        for (child, next) in zip(children, children.dropFirst() + [.max]) where next - child > 2 * childPages {
+            version.source.request(start, pages: Int(child - start) + 1)
+            start = next
+        }
+        var pages: Int = children.count
+        for child in children {
+            guard let overflow = try? version.page(child).overflow, overflow > 0 else { continue }
+            version.source.request(child + 1, pages: overflow)
+            pages += overflow
+        }
+        childPages = UInt64(pages / children.count)
+    }
+
+    private mutating func walkLeaf(_ page: Page, in place: Place, depth: Int) throws(BoltError) {
         for index in 0..<page.count {
             let element = try page.leafElement(index)
+            if place == .bucketOfReader, let reader {
+                let value: PageBytes = element.isBucket ? page.bytes.slice(0, 0) : page.value(element)
+                try page.key(element).withSpan { (key) throws(BoltError) in
+                    try value.withSpan { (value) throws(BoltError) in reader.read(key: key, value: value) }
+                }
+            }
             guard element.isBucket else { continue }
             let (header, inline) = try BucketHeader.decode(page, element)
             if let inline {
@@ -59,7 +93,8 @@ struct Reachability {
                     throw page.corrupted("bucket inside an inline bucket")
                 }
             } else {
-                try walk(header.root, depth: depth + 1)
+                let isRead: Bool = place == .root && page.key(element).array == reader?.bucket
+                try walk(header.root, in: isRead ? .bucketOfReader : .other, depth: depth + 1)
             }
         }
     }

@@ -1,17 +1,22 @@
 internal import Base
-internal import MartletBackend
+package import MartletBackend
 internal import MartletEtcdProto
 
 extension KeyValueStore {
     /// Builds the index and the leases from the backend and determines the revisions (docs/formats/backend.md,
     /// "Opening").
-    func restore() throws(StoreError) {
+    func restore(_ indexed: IndexedRows?) throws(StoreError) {
         precondition(index.count == 0 && changes == 0, "a store in use is restored")
         let finished = try compactionMark(MetaKey.finishedCompactRevision)
         let scheduled = try compactionMark(MetaKey.scheduledCompactRevision)
         compactRevision = finished ?? -1
+        var rows: RestoredRows = indexed?.take() ?? RestoredRows()
+        // A small bucket has no pages of its own, and a damaged row gets its error here.
+        if rows.last == nil { try restoreRows(into: &rows) }
+        swap(&index, &rows.index)
+        swap(&leases, &rows.leases)
+        currentRevision = max(currentRevision, rows.last?.main ?? 0)
         try restoreLeases()
-        try restoreRows()
         currentRevision = max(currentRevision, finished ?? 0, scheduled ?? 0)
         if let scheduled, scheduled > compactRevision {
             // The compaction did not finish before the restart; reads below its revision have been refused since it was
@@ -50,51 +55,57 @@ extension KeyValueStore {
         }
     }
 
-    private func restoreRows() throws(StoreError) {
-        // Kept in local variables: Swift checks each access to a class property for exclusivity, four times for each
-        // row.
-        var index = KeyIndex()
-        swap(&index, &self.index)
-        var newest = currentRevision
-        var hasLeases = !leases.isEmptyOfKeys
-        defer {
-            self.index = index
-            currentRevision = newest
-        }
+    private func restoreRows(into rows: inout RestoredRows) throws(StoreError) {
         do throws(BackendError) {
             try backend.forEachRow(from: .zero) { (row, value) throws(BackendError) -> Bool in
-                do throws(WireError) {
-                    let keyValue = try StoredKeyValue(decoding: value)
-                    let key = value.bytes.extracting(keyValue.key)
-                    // A row without any bytes only raises the revision (`etcdutl snapshot restore --bump-revision`). It
-                    // stays in the index, under the empty key, which no request can name, because hashes include it and
-                    // compactions keep it.
-                    guard key.byteCount > 0 || (value.isEmpty && !row.isTombstone) else {
-                        throw WireError.truncated(offset: 0)
-                    }
-                    guard (0..<RowKey.mainLimit).contains(keyValue.version) else {
-                        throw WireError.outOfRange(field: 4)
-                    }
-                    guard keyValue.createRevision <= row.revision.main else { throw WireError.outOfRange(field: 2) }
-                    let hasLease = keyValue.lease != 0
-                    guard
-                        index.restore(
-                            key, row, created: keyValue.createRevision, version: keyValue.version, hasLease: hasLease)
-                    else { throw WireError.outOfRange(field: 1) }
-                    if hasLease {
-                        leases.attach(key.array, to: LeaseID(keyValue.lease))
-                        hasLeases = true
-                    } else if hasLeases {
-                        leases.detach(key.array)
-                    }
-                    newest = max(newest, row.revision.main)
-                    return true
-                } catch {
+                do throws(WireError) { try rows.add(row, value) } catch {
                     throw .malformedRow(bucket: "key", key: row.encoded, reason: "\(error)")
                 }
+                return true
             }
         } catch {
             throw .backend(error)
         }
+    }
+}
+
+/// The index and the leases' keys, built while the backend's file is opened.
+package final class IndexedRows: RowReader {
+    /// Nil after a damaged row, and once a store has taken them.
+    private var rows: RestoredRows? = RestoredRows()
+
+    package init() {}
+
+    package func read(_ row: RowKey?, _ value: Span<UInt8>) {
+        guard let row, rows?.last.map({ $0 < row.revision }) ?? true, (try? rows?.add(row, value)) != nil else {
+            return rows = nil
+        }
+    }
+
+    fileprivate func take() -> RestoredRows? { rows.take() }
+}
+
+private struct RestoredRows {
+    var index: KeyIndex = KeyIndex()
+    var leases: LeaseTable = LeaseTable()
+    private(set) var last: Revision?
+
+    mutating func add(_ row: RowKey, _ value: Span<UInt8>) throws(WireError) {
+        let keyValue = try StoredKeyValue(decoding: value)
+        let key = value.bytes.extracting(keyValue.key)
+        // A row without any bytes only raises the revision (`etcdutl snapshot restore --bump-revision`). It stays in
+        // the index, under the empty key, which no request can name, because hashes include it and compactions keep it.
+        guard key.byteCount > 0 || (value.isEmpty && !row.isTombstone) else { throw .truncated(offset: 0) }
+        guard (0..<RowKey.mainLimit).contains(keyValue.version) else { throw .outOfRange(field: 4) }
+        guard keyValue.createRevision <= row.revision.main else { throw .outOfRange(field: 2) }
+        let hasLease = keyValue.lease != 0
+        guard index.restore(key, row, created: keyValue.createRevision, version: keyValue.version, hasLease: hasLease)
+        else { throw .outOfRange(field: 1) }
+        if hasLease {
+            leases.attach(key.array, to: LeaseID(keyValue.lease))
+        } else if !leases.isEmptyOfKeys {
+            leases.detach(key.array)
+        }
+        last = row.revision
     }
 }

@@ -43,9 +43,12 @@ public final class KeyValueStore {
     private static let spareBytes = 64 << 10
 
     /// Restores the store from `backend`. O(rows).
-    public init(_ backend: BufferedBackend) throws(StoreError) {
+    public convenience init(_ backend: BufferedBackend) throws(StoreError) { try self.init(backend, rows: nil) }
+
+    /// - Parameter rows: those of the backend's file, which must not have changed since.
+    package init(_ backend: BufferedBackend, rows: IndexedRows?) throws(StoreError) {
         self.backend = backend
-        try restore()
+        try restore(rows)
     }
 
     /// Number of existing keys.

@@ -18,7 +18,9 @@ extension ProcessStatistics {
     /// The bytes that the process has had read from disks, or written to them.
     static func diskBytes() -> Int {
         text("/proc/self/io").split(separator: "\n").map { $0.split(separator: " ") }
-            .filter { ["read_bytes:", "write_bytes:"].contains($0.first ?? "") }.reduce(0) { $0 + (Int($1.last ?? "") ?? 0) }
+            .filter { ["read_bytes:", "write_bytes:"].contains($0.first ?? "") }.reduce(0) {
+                $0 + (Int($1.last ?? "") ?? 0)
+            }
     }
 
     /// The running threads, ordered by ID.

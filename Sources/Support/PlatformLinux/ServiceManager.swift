@@ -16,7 +16,9 @@ public enum ServiceManager {
     public static func extendStart() async {
         var former: (seconds: Double, bytes: Int) = (-.infinity, 0)
         repeat {
-            let used: (seconds: Double, bytes: Int) = (ProcessStatistics.current().cpuSeconds, ProcessStatistics.diskBytes())
+            let used: (seconds: Double, bytes: Int) = (
+                ProcessStatistics.current().cpuSeconds, ProcessStatistics.diskBytes()
+            )
             if used.seconds - former.seconds >= 3 || used.bytes - former.bytes >= 16 << 20 { notify(.starting) }
             former = used
         } while (try? await Task.sleep(for: .seconds(30))) != nil

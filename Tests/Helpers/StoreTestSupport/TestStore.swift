@@ -34,8 +34,13 @@ package final class TestStore {
     /// Closes and reopens the file; uncommitted changes are lost.
     package func reopen() throws {
         try file.close()
-        file = try BackendFile.open(path, on: disk)
-        store = try KeyValueStore(BufferedBackend(try file.read()))
+        // As a member's start does, with a file that is larger than the memory.
+        let rows = IndexedRows()
+        var options = BackendFile.Options()
+        options.cacheBytes = 0
+        file = try BackendFile.openUntouched(path, on: disk, options: options, rows: rows)
+        try file.createBuckets()
+        store = try KeyValueStore(BufferedBackend(try file.read()), rows: rows)
         index = store.backend.consistentIndex.rawValue
     }
 

@@ -51,7 +51,9 @@ extension Instant {
         act(&whole)
         lessor.continuePromotion(limit: 200 - step, at: .at(9))
         #expect(!lessor.isPromoting && lessor.isConsistent)
-        for second in 10...120 { #expect(Set(ended(&lessor, at: Double(second))) == Set(ended(&whole, at: Double(second)))) }
+        for second in 10...120 {
+            #expect(Set(ended(&lessor, at: Double(second))) == Set(ended(&whole, at: Double(second))))
+        }
     }
 
     @Test func aSecondaryKnowsNothing() {

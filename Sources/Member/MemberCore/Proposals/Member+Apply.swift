@@ -10,7 +10,9 @@ internal import RaftCore
 // From committed entries to applied ones and answered clients.
 extension Member {
     func applyCommitted(isBounded: Bool = true) {
-        while context.failure == nil, let entry = entries.next, !(isBounded && (isBackendAtBound || entries.yieldsToCommit)) {
+        while context.failure == nil, let entry = entries.next,
+            !(isBounded && (isBackendAtBound || entries.yieldsToCommit))
+        {
             precondition(
                 entry.index == context.appliedIndex.next(),
                 "entry \(entry.index) is applied after entry \(context.appliedIndex)")

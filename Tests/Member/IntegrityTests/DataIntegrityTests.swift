@@ -66,7 +66,7 @@ private struct Trial {
         _ = trial.handle { $0.suspectSelf($1) }
         #expect(trial.handle { $0.update(&$1) } == [.hashStore])
         #expect(trial.hashed(7) == [.send(.askHashes(number: 1, revision: 10, reading: .seconds(600)))])
-        trial.now += .seconds(600)
+        trial.now = trial.now + .seconds(600)
         _ = trial.handle { $0.update(&$1) }
         _ = trial.peersHashed(8, number: 1)
         #expect(trial.quarantine != nil)

@@ -5,7 +5,7 @@ struct CompactionTask: Sendable {
     enum Phase: Sendable {
         /// Removes revisions from the index; the next key to visit.
         case index(from: [UInt8])
-        /// Computes the hash that it records; the next row to read.
+        /// Computes the hash that it records, and removes the rows that it has read; the next row to read.
         case hash(from: Revision)
         /// Removes the rows of those revisions.
         case rows

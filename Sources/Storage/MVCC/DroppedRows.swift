@@ -15,7 +15,7 @@ struct DroppedRows: Sendable {
     }
 
     /// Sorts about `limit` more rows.
-    /// - Returns: whether all are sorted, so that ``popFirst()`` may be called.
+    /// - Returns: whether all are sorted, so that ``popFirst(before:)`` may be called.
     mutating func sort(limit: Int) -> Bool {
         var left: Int = limit
         while left > 0, let entries = unsorted.popLast() {
@@ -25,8 +25,9 @@ struct DroppedRows: Sendable {
         return unsorted.isEmpty
     }
 
-    mutating func popFirst() -> RowKey? {
+    mutating func popFirst(before end: Revision) -> RowKey? {
         assert(unsorted.isEmpty, "an older row may be unsorted")
+        guard let first = sorted.min, first.revision < end else { return nil }
         return sorted.popMin().map { RowKey($0.revision, isTombstone: $0.isTombstone) }
     }
 }

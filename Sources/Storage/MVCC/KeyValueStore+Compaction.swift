@@ -66,9 +66,15 @@ extension KeyValueStore {
             task.phase = next.map { .index(from: $0) } ?? (task.recordsHash ? .hash(from: .zero) : .rows)
             if next == nil, task.recordsHash { task.keepsAny = index.hasRevision(through: task.revision) }
         case .hash(let start):
-            task.phase = try hashRows(&task, from: start, limit: limit).map { .hash(from: $0) } ?? .rows
+            guard droppedRows.sort(limit: limit) else { break }
+            let next: Revision? = try hashRows(&task, from: start, limit: limit)
+            // Rows that still wait for a commit are then never written.
+            _ = try removeRows(before: next ?? .end(of: task.revision), limit: limit)
+            task.phase = next.map { .hash(from: $0) } ?? .rows
         case .rows:
-            guard droppedRows.sort(limit: limit), try removeRows(limit: limit) else { break }
+            guard droppedRows.sort(limit: limit), try removeRows(before: .end(of: task.revision), limit: limit)
+            else { break }
+            droppedRows = DroppedRows()
             finish(task)
             return .finished(task.revision)
         }
@@ -76,7 +82,7 @@ extension KeyValueStore {
         return .running(task.revision)
     }
 
-    /// Adds the next rows to the compaction's hash, before any is removed.
+    /// Adds the next rows to the compaction's hash, before they are removed.
     /// - Returns: the next row to read; nil when all are done.
     private func hashRows(_ task: inout CompactionTask, from start: Revision, limit: Int) throws(StoreError)
         -> Revision?
@@ -103,13 +109,10 @@ extension KeyValueStore {
     }
 
     /// Removes the oldest of the dropped rows. It reads them only for the ledger.
-    /// - Returns: whether all are removed.
-    private func removeRows(limit: Int) throws(StoreError) -> Bool {
+    /// - Returns: whether all before `end` are removed.
+    private func removeRows(before end: Revision, limit: Int) throws(StoreError) -> Bool {
         for _ in 0..<limit {
-            guard let row = droppedRows.popFirst() else {
-                droppedRows = DroppedRows()
-                return true
-            }
+            guard let row = droppedRows.popFirst(before: end) else { return true }
             if let surveyed = ledger?.next, row.revision < surveyed { try discharge(row) }
             backend.removeRow(row)
             counters.compactedRows += 1

@@ -6,6 +6,7 @@ public struct MinHeap<Element: Comparable & Sendable>: Sendable {
 
     @inlinable public var count: Int { items.count }
     @inlinable public var isEmpty: Bool { items.isEmpty }
+    @inlinable public var min: Element? { items.first }
 
     @inlinable public mutating func insert(_ element: Element) {
         var position: Int = items.count

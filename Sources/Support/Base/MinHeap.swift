@@ -1,14 +1,14 @@
 /// A binary heap, for sorting more elements than one step of work may. O(log n) for a change.
-public struct MinHeap<Element: Comparable & Sendable>: Sendable {
+@usableFromInline package struct MinHeap<Element: Comparable & Sendable>: Sendable {
     @usableFromInline var items: [Element] = []
 
-    @inlinable public init() {}
+    @inlinable package init() {}
 
-    @inlinable public var count: Int { items.count }
-    @inlinable public var isEmpty: Bool { items.isEmpty }
-    @inlinable public var min: Element? { items.first }
+    @inlinable package var count: Int { items.count }
+    @inlinable package var isEmpty: Bool { items.isEmpty }
+    @inlinable package var min: Element? { items.first }
 
-    @inlinable public mutating func insert(_ element: Element) {
+    @inlinable package mutating func insert(_ element: Element) {
         var position: Int = items.count
         items.append(element)
         while position > 0, items[position] < items[(position - 1) / 2] {
@@ -17,7 +17,7 @@ public struct MinHeap<Element: Comparable & Sendable>: Sendable {
         }
     }
 
-    @inlinable public mutating func popMin() -> Element? {
+    @inlinable package mutating func popMin() -> Element? {
         guard !items.isEmpty else { return nil }
         items.swapAt(0, items.count - 1)
         let least: Element = items.removeLast()

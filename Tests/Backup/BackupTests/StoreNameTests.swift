@@ -89,7 +89,12 @@ import Testing
                     "AWS_ENDPOINT_URL_S3": "https://127.0.0.1:\(store.localAddress?.port ?? 0)",
                 ]
                 let bucket = try cloud.store(.webIdentity, variables, patience: .brief)
-                #expect(throws: (any Error).self) { try bucket.put([1], to: "history-1/a") }
+                let error = #expect(throws: (any Error).self) { try bucket.put([1], to: "history-1/a") }
+                if heard.text.withLock({ $0.contains("PUT") }) {
+                    #expect(error.map { "\($0)" }?.contains("the store answers 403") == true)
+                } else {
+                    #expect(error is OperationError)
+                }
             }
             #expect(heard.text.withLock { $0 }.hasPrefix("connected"))
         }

@@ -38,6 +38,23 @@ tests:
       - eval_time: 1441m
         expr: *firing
         exp_samples: []
+  - name: a large store has longer intervals, until the ages exceed those too
+    interval: 1m
+    input_series:
+      - {series: martlet_backup_age_seconds, values: "1+0x200"}
+      - {series: martlet_backup_verify_interval_seconds, values: "9000+0x200"}
+      - {series: martlet_backup_snapshot_interval_seconds, values: "12000+0x200"}
+      - {series: martlet_backup_verified_age_seconds, values: "36000+0x100 36001+0x100"}
+      - {series: martlet_backup_snapshot_age_seconds, values: "36000+0x100 36001+0x100"}
+    promql_expr_test:
+      - eval_time: 100m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 140m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="MartletBackupUnverified"}', value: 1}
+          - {labels: '{alertname="MartletBackupSnapshotOld"}', value: 1}
   - name: the checks have stopped
     interval: 1m
     input_series:

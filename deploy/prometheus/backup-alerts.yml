@@ -18,8 +18,10 @@ groups:
           summary: The remote copy of the backup lacks the cluster's latest changes.
           description: The files wait on {{ $labels.instance }}, whose log says why. Check the store and the credentials.
       - alert: MartletBackupUnverified
-        # Four times the default --verify-interval. The age is +Inf for as long as a fault lasts.
-        expr: martlet_backup_verified_age_seconds > 2 * 3600
+        # The age is +Inf for as long as a fault lasts.
+        expr: >-
+          martlet_backup_verified_age_seconds > 2 * 3600
+          unless martlet_backup_verified_age_seconds <= 4 * martlet_backup_verify_interval_seconds
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -40,8 +42,9 @@ groups:
           summary: No backup is running, or none is scraped.
           description: Check `systemctl status martlet-backup`.
       - alert: MartletBackupSnapshotOld
-        # Three times the default --snapshot-interval.
-        expr: martlet_backup_snapshot_age_seconds > 3 * 3600
+        expr: >-
+          martlet_backup_snapshot_age_seconds > 3 * 3600
+          unless martlet_backup_snapshot_age_seconds <= 3 * martlet_backup_snapshot_interval_seconds
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -8,6 +8,13 @@ package final class BackupStatus: Sendable {
         var completeAt: ContinuousClock.Instant?
         var snapshotAt: ContinuousClock.Instant?
         var verifiedAt: ContinuousClock.Instant?
+        /// The intervals in effect, see ``Pace``.
+        var snapshotInterval: Duration = .zero
+        var verifyInterval: Duration = .zero
+        /// Before these, no snapshot is taken because of its interval, or because the users have changed.
+        var snapshotRest: (regular: ContinuousClock.Instant, users: ContinuousClock.Instant) = (.now, .now)
+        /// Whether the last attempt at a snapshot has failed.
+        var hasSnapshotFailed: Bool = false
         /// When a snapshot was last stored only because the users had changed.
         var usersSnapshotAt: ContinuousClock.Instant?
         /// Whether the last scrub found no damaged or missing file. False before the first scrub.
@@ -46,9 +53,8 @@ package final class BackupStatus: Sendable {
     /// In the text format of Prometheus.
     var metrics: String {
         let figures: Figures = figures
-        func age(_ instant: ContinuousClock.Instant?) -> String {
-            instant.map { "\(((.now - $0) / .milliseconds(1)).rounded() / 1000)" } ?? "+Inf"
-        }
+        func seconds(_ time: Duration) -> String { "\((time / .milliseconds(1)).rounded() / 1000)" }
+        func age(_ instant: ContinuousClock.Instant?) -> String { instant.map { seconds(.now - $0) } ?? "+Inf" }
         // A backup counts as verified only after both the trial restore and the check of the uploaded objects.
         let verifiedAt: ContinuousClock.Instant? = figures.verifiedAt.flatMap { local in
             guard figures.isIntact else { return nil }
@@ -59,6 +65,8 @@ package final class BackupStatus: Sendable {
             ("age_seconds", "gauge", "Time since the backup last had all changes.", age(figures.completeAt)),
             ("snapshot_age_seconds", "gauge", "Age of the newest snapshot.", age(figures.snapshotAt)),
             ("verified_age_seconds", "gauge", "Time since a check last found no fault.", age(verifiedAt)),
+            ("snapshot_interval_seconds", "gauge", "Time between snapshots.", seconds(figures.snapshotInterval)),
+            ("verify_interval_seconds", "gauge", "Time between trial restores.", seconds(figures.verifyInterval)),
             ("revision", "gauge", "The newest revision that can be restored.", "\(figures.revision)"),
             ("failures_total", "counter", "Failed connections, writes, snapshots and checks.", "\(figures.failures)"),
         ]

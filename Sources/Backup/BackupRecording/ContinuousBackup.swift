@@ -7,18 +7,21 @@ internal import MartletOperations
 /// Streams a cluster's writes into a directory, with a snapshot at each interval. See docs/operating/backup.md.
 package struct ContinuousBackup: Sendable {
     package struct Settings: Sendable {
-        package var snapshotInterval: Duration
+        package var snapshots: Pace
         /// How far back every state can be restored.
         package var retention: Duration
         /// How long writes are collected for one change file.
         package var flushInterval: Duration
-        /// The time between trial restores.
-        package var verifyInterval: Duration
+        /// Of the trial restores.
+        package var trials: Pace
 
-        package init(snapshotInterval: Duration, retention: Duration, flushInterval: Duration, verifyInterval: Duration)
-        {
-            self.verifyInterval = verifyInterval
-            (self.snapshotInterval, self.retention, self.flushInterval) = (snapshotInterval, retention, flushInterval)
+        /// An interval that is nil follows the size of the store.
+        package init(
+            snapshotInterval: Duration?, retention: Duration, flushInterval: Duration, verifyInterval: Duration?
+        ) {
+            snapshots = Pace(snapshotInterval, default: .seconds(3600))
+            trials = Pace(verifyInterval, default: .seconds(1800))
+            (self.retention, self.flushInterval) = (retention, flushInterval)
         }
     }
 
@@ -53,6 +56,7 @@ package struct ContinuousBackup: Sendable {
     ) throws {
         let writer: BackupWriter = try BackupWriter(directory)
         (self.settings, self.status) = (settings, status)
+        status.update { ($0.snapshotInterval, $0.verifyInterval) = (settings.snapshots.least, settings.trials.least) }
         let clock: BackupClock = BackupClock(after: try writer.runTime())
         copy = try destination.map {
             try RemoteCopy(of: writer, to: $0, settings, status: status)

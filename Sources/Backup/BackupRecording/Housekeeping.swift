@@ -34,7 +34,7 @@ struct Housekeeping: Sendable {
         (self.settings, self.writer, self.clock, self.status, self.copy) = (settings, writer, clock, status, copy)
         merger = ChangeMerger(recipients: recipients)
         // The span is half an interval short, because snapshots are not taken exactly on time.
-        let span: Double = settings.snapshotInterval / .milliseconds(1) * (Double(Thinning.usualCount) - 0.5)
+        let span: Double = settings.snapshots.least / .milliseconds(1) * (Double(Thinning.usualCount) - 0.5)
         thinning = Thinning(keeping: Thinning.usualCount, span: Int64(min(span, 1e18)))
         checked = (try? JSONDecoder().decode(Checked.self, from: Data(contentsOf: file))) ?? Checked()
         thinning.staying = Set(checked.neededSnapshots.compactMap { BackupName($0) })
@@ -42,7 +42,7 @@ struct Housekeeping: Sendable {
 
     /// Runs until its task is cancelled.
     func run() async throws {
-        let wanted = min(settings.retention / 8, settings.verifyInterval)
+        let wanted = min(settings.retention / 8, settings.trials.least)
         var state = self
         while true {
             state = try await blocking { [state] interrupt in
@@ -104,6 +104,6 @@ struct Housekeeping: Sendable {
         let problems = try checked.scrub.round(
             at: writer.location, advancing: nextScrub != nil, horizon: horizon, interrupt: interrupt)
         for problem in problems { status.failed("older states are lost: \(problem)") }
-        (isIntact, nextScrub) = (problems.isEmpty, .now + settings.verifyInterval)
+        (isIntact, nextScrub) = (problems.isEmpty, .now + settings.trials.least)
     }
 }

@@ -66,7 +66,7 @@ final class RemoteCopy: Sendable {
         (self.writer, store, self.status) = (writer, destination.store.name, status)
         listingInterval = min(
             max(settings.retention / 8, Self.listingIntervals.lowerBound), Self.listingIntervals.upperBound)
-        (verifyInterval, keep) = (settings.verifyInterval, Int64(settings.retention / .milliseconds(1)))
+        (verifyInterval, keep) = (settings.trials.least, Int64(settings.retention / .milliseconds(1)))
         status.update { $0.remote = RemoteAge() }
     }
 

@@ -25,6 +25,8 @@ struct SnapshotSchedule: Sendable {
     let status: BackupStatus
     let copy: RemoteCopy?
 
+    private var verifyInterval: Duration { status.figures.verifyInterval }
+
     /// Runs until it is cancelled, fails fatally, or wants another member. Other failures must not stop the watch.
     /// - Parameters:
     ///   - revision: the member's revision when the watch began.
@@ -32,8 +34,7 @@ struct SnapshotSchedule: Sendable {
     func run(with source: BackupSource, from revision: Int64, mayLeave: Bool) async throws {
         try await waitUntilDurable(revision)
         var pause: Duration = Self.retryPauses.lowerBound
-        var nextTrial: ContinuousClock.Instant = (status.figures.verifiedAt ?? .now - settings.verifyInterval)
-        nextTrial += settings.verifyInterval
+        var nextTrial: ContinuousClock.Instant = status.figures.verifiedAt?.advanced(by: verifyInterval) ?? .now
         while true {
             var isAsking: Bool = false
             do {
@@ -64,10 +65,10 @@ struct SnapshotSchedule: Sendable {
     }
 
     private func untilDue(_ users: UsersVersion?) async -> Duration {
-        guard let newest = await recorder.snapshot, users == nil || users == newest.position.users,
-            let taken = status.figures.snapshotAt
-        else { return .zero }
-        return settings.snapshotInterval - (.now - taken)
+        let figures: BackupStatus.Figures = status.figures
+        guard let newest = await recorder.snapshot, let taken = figures.snapshotAt else { return .zero }
+        guard users == nil || users == newest.position.users else { return figures.snapshotRest.users - .now }
+        return max(taken + figures.snapshotInterval, figures.snapshotRest.regular) - .now
     }
 
     private func checkFiles() async throws {
@@ -82,22 +83,23 @@ struct SnapshotSchedule: Sendable {
     /// - Returns: the time until the next trial.
     private func verify() async throws -> Duration {
         guard let newest = await recorder.snapshot else { return Self.usersInterval }
+        let start: ContinuousClock.Instant = .now
         do {
             let revision: Int64 = try await blocking { try writer.rehearse(from: newest, interrupt: $0) }
-            status.update { $0.verifiedAt = .now }
+            status.update { ($0.verifiedAt, $0.verifyInterval) = (.now, settings.trials.interval(after: .now - start)) }
             status.log("verified that revision \(revision) restores")
-            return settings.verifyInterval
+            return verifyInterval
         } catch let damage as BackupDamage {
             await distrust(damage)
         } catch let refusal as RestoreRefusal {
             status.update { $0.verifiedAt = nil }
             status.failed("a restore of the newest state refuses: \(refusal.reason)")
-            return settings.verifyInterval
+            return settings.trials.interval(after: .now - start)
         } catch {
             try Task.checkCancellation()
             status.failed("cannot verify the newest state: \(error)")
         }
-        return min(settings.verifyInterval, Self.retryPauses.upperBound)
+        return max(min(verifyInterval, Self.retryPauses.upperBound), settings.trials.rest(after: .now - start))
     }
 
     private func distrust(_ damage: BackupDamage) async {
@@ -108,8 +110,9 @@ struct SnapshotSchedule: Sendable {
     private func take(from source: BackupSource, users: UsersVersion?) async throws {
         guard let history = await recorder.history else { return }
         status.update { $0.isTakingSnapshot = true }
-        defer { status.update { $0.isTakingSnapshot = false } }
         let start: ContinuousClock.Instant = .now
+        var (waited, hasFailed): (Duration, Bool) = (.zero, true)
+        defer { rest(after: .now - start - waited, hasFailed: hasFailed) }
         // The first change of users in an interval gets a snapshot, since older releases read no users from marks.
         // Further ones keep only the mark file, so that they do not fill the disk.
         let isForUsers: Bool = await recorder.snapshot != nil && isRecent(status.figures.snapshotAt)
@@ -117,12 +120,13 @@ struct SnapshotSchedule: Sendable {
         let file: ReceivedSnapshot = try ReceivedSnapshot(for: writer)
         let header: BackupHeader
         do {
-            header = try await mark(file, from: source, in: history, users: users ?? UsersVersion())
+            header = try await mark(file, from: source, in: history, users: users ?? UsersVersion(), &waited)
             if isKept { try await blocking { _ in try file.publish(as: header) } }
         } catch {
             file.discard()
             throw error
         }
+        hasFailed = false
         if !isKept, let link = header.name?.link {
             await recorder.marked(header.position.users, at: link)
             status.log("recorded the users at revision \(header.position.revision)")
@@ -136,14 +140,27 @@ struct SnapshotSchedule: Sendable {
         try await blocking { _ in file.discard() }
     }
 
+    /// Keeps the snapshots to their share of the time. After a single failure the next attempt follows at once.
+    private func rest(after took: Duration, hasFailed: Bool) {
+        status.update { figures in
+            let failedBefore: Bool = exchange(&figures.hasSnapshotFailed, with: hasFailed)
+            let rest: Duration = hasFailed && !failedBefore ? .zero : settings.snapshots.rest(after: took)
+            // Until its snapshot a change of users cannot be restored, so those may take half of the time.
+            figures.snapshotRest = (.now - took + rest, .now + min(rest, took))
+            if !hasFailed { figures.snapshotInterval = settings.snapshots.interval(after: took) }
+            figures.isTakingSnapshot = false
+        }
+    }
+
     private func isRecent(_ instant: ContinuousClock.Instant?) -> Bool {
-        instant.map { .now - $0 < settings.snapshotInterval } ?? false
+        instant.map { .now - $0 < status.figures.snapshotInterval } ?? false
     }
 
     /// Downloads a snapshot, and writes its mark file.
     /// - Returns: the header for the snapshot's own file.
     private func mark(
-        _ file: ReceivedSnapshot, from source: BackupSource, in history: Int64, users: UsersVersion
+        _ file: ReceivedSnapshot, from source: BackupSource, in history: Int64, users: UsersVersion,
+        _ waited: inout Duration
     ) async throws -> BackupHeader {
         var position: BackupPosition = await recorder.durable
         let arrival: (time: Int64, runTime: Int64, steps: Int) = try await receive(file, from: source)
@@ -152,7 +169,7 @@ struct SnapshotSchedule: Sendable {
             throw OperationError("the member has sent revision \(revision), and had \(position.revision) before")
         }
         // A snapshot that is ahead of the change files could hold writes that a revert of the cluster then undoes.
-        try await waitUntilDurable(revision)
+        waited = try await ContinuousClock().measure { try await waitUntilDurable(revision) }
         (position.revision, position.checksums, position.users) = (revision, [], users)
         let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
         position.usersChecksum = state.usersChecksum

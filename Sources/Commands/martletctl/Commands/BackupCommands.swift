@@ -28,11 +28,13 @@ struct BackupCommands: ParsableCommand {
 
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private, completion: .directory) var operands: [String] = []
-        @Option(help: "The time between snapshots.") var snapshotInterval: Timeout = Timeout(seconds: 3600)
+        @Option(help: "The time between snapshots; by default 1h, or ten times what one takes if that is more.")
+        var snapshotInterval: Timeout?
         @Option(help: "How far back every state can be restored.") var keep: Timeout = Timeout(seconds: 24 * 3600)
         @Option(help: "How long changes are collected for one file.")
         var flushInterval: Timeout = Timeout(milliseconds: 500)
-        @Option(help: "The time between trial restores.") var verifyInterval: Timeout = Timeout(seconds: 1800)
+        @Option(help: "The time between trial restores; by default 30m, or ten times what one takes if that is more.")
+        var verifyInterval: Timeout?
         @Option(help: "A recipient of age for whom the location's files are encrypted; may be repeated.")
         var encryptTo: CommaList?
         @Option(help: "Where the files are written, in clear, before they go to the location.", completion: .directory)
@@ -42,8 +44,8 @@ struct BackupCommands: ParsableCommand {
         func run(_ session: Session) async throws {
             let place: String = try operands.only("backup run takes one directory or URL")
             try PodRelease.requireOwnNamespace(toWrite: place)
-            guard snapshotInterval.duration >= .seconds(1), flushInterval.duration >= .milliseconds(10),
-                keep.duration >= .zero, verifyInterval.duration >= .seconds(1)
+            guard [snapshotInterval, verifyInterval].allSatisfy({ $0.map { $0.duration >= .seconds(1) } ?? true }),
+                flushInterval.duration >= .milliseconds(10), keep.duration >= .zero
             else {
                 throw CommandFailure(
                     .arguments,
@@ -64,8 +66,8 @@ struct BackupCommands: ParsableCommand {
             if globals.maxRecvBytes <= 0 { limits.maxResponseBytes = ContinuousBackup.responseBytes }
             let client: EtcdClient = try session.start(limits)
             let settings: ContinuousBackup.Settings = ContinuousBackup.Settings(
-                snapshotInterval: snapshotInterval.duration, retention: keep.duration,
-                flushInterval: flushInterval.duration, verifyInterval: verifyInterval.duration)
+                snapshotInterval: snapshotInterval?.duration, retention: keep.duration,
+                flushInterval: flushInterval.duration, verifyInterval: verifyInterval?.duration)
             let backup: ContinuousBackup = try ContinuousBackup(
                 in: directory, copyingTo: destination, settings, status: status)
             if destination != nil { status.log("writing to \(directory), and copying to \(place)") }

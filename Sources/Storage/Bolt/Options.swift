@@ -11,9 +11,9 @@ extension Database {
         public var finalPath: String?
         /// Opens an existing file for reading only, under a lock that other readers share.
         public var readOnly = false
-        /// Opens for reading only, without the lock and without checking the pages: for a second reader of a file that
-        /// this process opens and checks at the same time. At most one commit may be made until the last transaction of
-        /// this reader has ended, as the next commit reuses pages.
+        /// Opens for reading only, without the lock and without checking the pages: for a look at a file that may be
+        /// open elsewhere. At most one commit may be made there until the last transaction of this reader has ended, as
+        /// the next commit reuses pages.
         public var isSecondLook = false
         /// Omits every sync. A crash of the machine may then lose the whole file.
         public var noSync = false
@@ -21,7 +21,7 @@ extension Database {
         /// it, so this only serves other readers of the file.
         public var persistFreelist = false
         /// Bytes of pages that a commit may move towards the start of the file, so that the file can be cut. With 0 the
-        /// file only grows, as bbolt's does.
+        /// file only grows, as bbolt's does. It counts for each 128 MiB of the file, up to 16 GiB; so do the visits.
         public var vacuumBytes = 512 << 10
         /// Pages that a commit may visit to find those to move.
         public var vacuumVisits = 1024

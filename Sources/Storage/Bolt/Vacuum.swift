@@ -30,10 +30,13 @@ struct Vacuum: Sendable {
 
     /// Free pages left for the next commits, so that they need not extend the file at once.
     private static let slack = 16
-    /// The most bytes that one commit cuts off: a file system frees blocks one extent after the other.
+    /// The bytes that one commit cuts off a small file: a file system frees blocks one extent after the other.
     private static let cutStep: Int64 = 16 << 20
     /// Free pages at the end that justify a commit without other changes.
     static let worthCutting = 32
+
+    /// By how much the limits of a commit grow with the file, so that a large one also shrinks within minutes.
+    static func pace(fileSize: Int64) -> Int { Int(min(max(fileSize >> 27, 1), 128)) }
 
     mutating func released(_ pages: Int) { releasedPages += pages }
     mutating func loosened(_ bytes: Int) { looseBytes += bytes }
@@ -95,7 +98,8 @@ struct Vacuum: Sendable {
     func cutLength(fileSize: Int64, shortest: Int64, pageSize: Int) -> Int64? {
         let room = Vacuum.growth(shortest, pageSize: pageSize)
         guard !isCutRefused, fileSize > shortest + room + room / 2 else { return nil }
-        let length = max(shortest + room / 2 / Int64(pageSize) * Int64(pageSize), fileSize - Vacuum.cutStep)
+        let step: Int64 = Vacuum.cutStep * Int64(min(Vacuum.pace(fileSize: fileSize), 32))
+        let length = max(shortest + room / 2 / Int64(pageSize) * Int64(pageSize), fileSize - step)
         precondition(length >= shortest, "a version that may be read would lose pages")
         precondition(length < fileSize, "a cut makes the file shorter")
         return length

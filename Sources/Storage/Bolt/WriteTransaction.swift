@@ -152,9 +152,10 @@ public final class WriteTransaction {
         guard database.options.vacuumBytes > 0 else { return }
         if pages.isVacuumDue(coming: 0) { pages.space.vacuum.begin(pagesInUse: Int(pages.pagesInUse)) }
         guard let position = pages.space.vacuum.position else { return }
+        let pace: Int = Vacuum.pace(fileSize: pages.space.fileSize)
         var sweep = Sweep(
-            cutoff: pages.space.vacuum.cutoff, byteLimit: database.options.vacuumBytes,
-            visitLimit: database.options.vacuumVisits)
+            cutoff: pages.space.vacuum.cutoff, byteLimit: database.options.vacuumBytes * pace,
+            visitLimit: database.options.vacuumVisits * pace)
         let next = try rootBucket.sweep(from: position[...], &sweep)
         precondition(sweep.visits > 0, "a sweep without progress never ends")
         pages.space.vacuum.advance(to: next, moved: sweep.pagesMoved)

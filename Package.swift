@@ -318,10 +318,10 @@ var targets: [Target] = [
             "MartletWatch", "MartletIntegrity",
             "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore", "MartletMemberRuntime",
             "MartletEtcdProto", "Checkers", "Simulation",
-            "StoreTestSupport", protobuf, yams,
+            "MartletBolt", protobuf, yams,
         ], resources: [.embedInCode("Scenarios.yaml")]),
     .executableTarget(
-        name: "martlet-sim", dependencies: ["Checkers", "ClusterSimulation", "Simulation", "TestSupport", arguments],
+        name: "martlet-sim", dependencies: ["Checkers", "ClusterSimulation", "Simulation", arguments],
         path: "Sources/Commands/martlet-sim",
         swiftSettings: strict),
     .executableTarget(
@@ -410,7 +410,7 @@ var targets: [Target] = [
             "MartletBackend",
             "MartletMVCC", "MartletWatch",
             "MartletIntegrity", "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore",
-            "MartletMemberRuntime", "MartletEtcdProto", "StoreTestSupport",
+            "MartletMemberRuntime", "MartletEtcdProto", "MartletBolt",
             "Checkers", "Simulation", "ClusterSimulation", "TestSupport", logging, protobuf,
         ]),
     tests(
@@ -464,7 +464,7 @@ var targets: [Target] = [
         [
             "Base", "Platform", "MartletPlatformLinux", "RaftCore", "MartletRaftProto", "MartletAuth",
             "MartletMembership", "MartletMemberCore", "MartletTLS",
-            "MartletHTTP2", "MartletClientAPI", "MartletEtcdProto", "ClusterSimulation", "StoreTestSupport", "Checkers",
+            "MartletHTTP2", "MartletClientAPI", "MartletEtcdProto", "ClusterSimulation", "Checkers",
             "HTTP2TestSupport", "MartletClient",
             "HTTPTestSupport", "TestSupport", protobuf, nioCore, nioPosix, logging,
         ]),

@@ -1,5 +1,4 @@
 import Foundation
-import TestSupport
 
 /// A scenario with a seed or several, and perhaps a bug. Searches run it in a process of its own, so a failed
 /// assertion ends only that one.
@@ -65,8 +64,9 @@ struct PlannedRun: Sendable {
 
     /// The seed, the commit that is checked out in the current directory, and the command that repeats the run.
     func replayLine() async -> String {
-        let git = try? await Subprocess.run("/usr/bin/env", ["git", "describe", "--always", "--dirty"])
-        let commit = git?.text.split(separator: "\n").first.map { ", commit \($0)" } ?? ""
+        let git = try? await Process.output(of: ["git", "describe", "--always", "--dirty"])
+        let commit =
+            git.flatMap { $0.status == 0 ? $0.text.split(separator: "\n").last : nil }.map { ", commit \($0)" } ?? ""
         return "seed \(seed)\(commit); to repeat it: martlet-sim \(arguments.joined(separator: " "))"
     }
 
@@ -74,12 +74,10 @@ struct PlannedRun: Sendable {
     func run(_ options: [String] = []) async -> Result {
         let program = Bundle.main.executablePath ?? CommandLine.arguments[0]
         do {
-            let result = try await Subprocess.run(
-                program, arguments + ["--quiet"] + options, environment: ["SWIFT_BACKTRACE": "enable=no"],
-                timeout: .seconds(600))
+            let result = try await Process.output(of: [program] + arguments + ["--quiet"] + options)
             return Result(
-                hasFailed: result.status != 0, end: "\(result.signalled ? "signal" : "status") \(result.status)",
-                output: result.text + result.errorText)
+                hasFailed: result.status != 0, end: "\(result.isSignalled ? "signal" : "status") \(result.status)",
+                output: result.text)
         } catch {
             return Result(hasFailed: true, end: "no result", output: "\(error)")
         }

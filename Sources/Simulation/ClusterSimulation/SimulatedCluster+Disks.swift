@@ -3,7 +3,6 @@ internal import MartletIntegrity
 internal import MartletMemberCore
 internal import Platform
 package import PlatformSim
-internal import StoreTestSupport
 
 // What happens to the members' disks from outside: faults, and databases that the network stores there.
 extension SimulatedCluster {

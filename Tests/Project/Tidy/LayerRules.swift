@@ -101,10 +101,10 @@ enum LayerRules {
         "ClusterSimulation": [
             "Base", "Platform", "PlatformLinux", "PlatformSim", "RaftCore", "Backend", "MVCC", "Watch", "Integrity",
             "Auth", "Membership", "Apply", "MemberCore", "MemberRuntime", "EtcdProto", "Checkers", "Simulation",
-            "StoreTestSupport", "SwiftProtobuf", "Yams", "Foundation", "Synchronization",
+            "Bolt", "SwiftProtobuf", "Yams", "Foundation", "Synchronization",
         ],
         "martlet-sim": [
-            "Checkers", "ClusterSimulation", "Simulation", "TestSupport", "ArgumentParser", "Foundation",
+            "Checkers", "ClusterSimulation", "Simulation", "ArgumentParser", "Foundation",
             "Synchronization",
         ],
         // It uses POSIX, Dialing and TLSCore on Linux alone.

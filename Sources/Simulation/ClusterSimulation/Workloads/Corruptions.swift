@@ -1,7 +1,6 @@
 internal import Base
 internal import MartletEtcdProto
 internal import MartletMemberCore
-internal import StoreTestSupport
 internal import SwiftProtobuf
 
 /// Changes a value in the backend file of one member, which the cluster has to notice and repair. No other client reads

@@ -1,8 +1,8 @@
+import ClusterSimulation
 import Foundation
 import MartletEtcdProto
 import MartletPlatformLinux
 import Platform
-import StoreTestSupport
 import SwiftProtobuf
 import TestSupport
 import Testing

@@ -1,7 +1,7 @@
+import ClusterSimulation
 import Foundation
 import MartletEtcdProto
 import MartletPlatformLinux
-import StoreTestSupport
 import TestSupport
 import Testing
 

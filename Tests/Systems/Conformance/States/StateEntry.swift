@@ -1,9 +1,9 @@
+import ClusterSimulation
 import Foundation
 import MartletClient
 import MartletEtcdProto
 import MartletPlatformLinux
 import NIOCore
-import StoreTestSupport
 import SwiftProtobuf
 import TestSupport
 import Testing

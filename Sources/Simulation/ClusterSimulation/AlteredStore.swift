@@ -1,13 +1,13 @@
 internal import MartletBolt
-public import Platform
+package import Platform
 
 /// Changes a backend file without its member, like a bug or a faulty disk: the file stays well formed but has wrong
 /// data.
-public enum AlteredStore {
+package enum AlteredStore {
     private static let rows = Array("key".utf8)
 
     /// Replaces the value of the newest row that has one by another value of the same length.
-    public static func changeNewestValue(in path: String, on disk: any Disk) throws {
+    package static func changeNewestValue(in path: String, on disk: any Disk) throws {
         let database = try open(path, on: disk)
         let transaction = try database.beginWrite()
         guard let bucket = try transaction.bucket(rows) else { throw NothingToAlter() }
@@ -26,7 +26,7 @@ public enum AlteredStore {
     }
 
     /// Replaces the value of the first row of a bucket for which `change` returns one.
-    public static func changeRow(
+    package static func changeRow(
         of bucket: String, in path: String, on disk: any Disk, to value: (_ old: [UInt8]) -> [UInt8]?
     ) throws {
         let database = try open(path, on: disk)
@@ -51,5 +51,5 @@ public enum AlteredStore {
         return try Database.open(path, on: disk, options: options)
     }
 
-    public struct NothingToAlter: Error {}
+    package struct NothingToAlter: Error {}
 }

@@ -1,0 +1,25 @@
+import Foundation
+
+extension Process {
+    /// Runs a command for at most ten minutes, on a thread of its own.
+    /// - Returns: how it has ended, and its standard output and standard error.
+    static func output(of command: [String]) async throws -> (status: Int32, isSignalled: Bool, text: String) {
+        try await withCheckedThrowingContinuation { continuation in
+            Thread.detachNewThread {
+                let (process, pipe): (Process, Pipe) = (Process(), Pipe())
+                process.executableURL = URL(filePath: "/usr/bin/env")
+                process.arguments = ["SWIFT_BACKTRACE=enable=no", "timeout", "--foreground", "-sKILL", "600"] + command
+                (process.standardOutput, process.standardError) = (pipe, pipe)
+                continuation.resume(
+                    with: Result {
+                        try process.run()
+                        let text: String = String(
+                            decoding: try pipe.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)
+                        try pipe.fileHandleForReading.close()
+                        process.waitUntilExit()
+                        return (process.terminationStatus, process.terminationReason == .uncaughtSignal, text)
+                    })
+            }
+        }
+    }
+}

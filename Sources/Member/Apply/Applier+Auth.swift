@@ -31,7 +31,7 @@ extension Applier {
                     leased: leased)
             case .leaseRevoke:
                 let id = try decoded { () throws(WireError) in try leaseID(in: bytes, at: range) }
-                try auth.check(store.keys(ofLease: id), identity)
+                try auth.check(keysOf: id, identity, leased: leased)
             case .authEnable, .authDisable, .authUserAdd, .authUserDelete, .authUserChangePassword,
                 .authUserGrantRole, .authUserRevokeRole, .authUserList, .authRoleAdd, .authRoleDelete,
                 .authRoleGrantPermission, .authRoleRevokePermission, .authRoleList:

@@ -94,13 +94,14 @@ extension AuthStore {
         if command.returnsPrevious { try checkRead(identity, key: key) }
     }
 
-    /// Checks that the user may delete these keys by revoking their lease. An administrator may, at any auth revision:
-    /// a leader revokes expired leases as root. O(1) for an administrator, otherwise O(keys).
+    /// Checks that the user may delete the keys of a lease by revoking it, or only read them. An administrator may, at
+    /// any auth revision: a leader revokes expired leases as root.
     public mutating func check(
-        _ leased: @autoclosure () -> [[UInt8]], _ identity: ClientIdentity
+        keysOf lease: LeaseID, onlyReads: Bool = false, _ identity: ClientIdentity, leased: LeasedKeys
     ) throws(EtcdError) {
-        guard isEnabled, !rights(of: identity.user).isRoot else { return }
-        for key in leased() { try checkWrite(identity, key: key[...]) }
+        guard isEnabled, case let rights = rights(of: identity.user), !rights.isRoot, !leased(lease, []) else { return }
+        try checkIdentity(identity)
+        guard leased(lease, onlyReads ? rights.reads : rights.writes) else { throw .permissionDenied }
     }
 
     /// Checks that the user may see that these keys are attached to a lease. An administrator may, as above.

@@ -5,7 +5,7 @@ internal import MartletMVCC
 struct Rights: Sendable {
     /// The role `root`: everything.
     var isRoot = false
-    private var reads: [KeyRange] = []
+    private(set) var reads: [KeyRange] = []
     private(set) var writes: [KeyRange] = []
     /// For reversed ranges.
     private var readTree = PermissionTree([])

@@ -40,7 +40,7 @@ struct ComparisonSchedule: Sendable {
         var applied: LogIndex
     }
 
-    /// How often a member in quarantine checks whether it still differs.
+    /// How often a member in quarantine checks whether it still differs; less often if a hash takes longer.
     static let quarantineInterval: Duration = .seconds(10)
     /// How often, and at which interval, a member that may differ queries its peers, which may be behind.
     static let attempts = 4

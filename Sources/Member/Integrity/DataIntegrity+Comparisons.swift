@@ -29,7 +29,7 @@ extension DataIntegrity {
             schedule.nextCompaction = configuration.compactionInterval.map { step.now + $0 }
             if isChecking { checkCompactions(&step) }
         } else if step.quarantine != nil, schedule.nextOwn == nil, step.hasLeader {
-            schedule.nextOwn = step.now + ComparisonSchedule.quarantineInterval
+            schedule.nextOwn = step.now + max(ComparisonSchedule.quarantineInterval, step.reading)
         }
     }
 

@@ -97,13 +97,6 @@ public struct Lessor: Sendable {
         primary?.timeToLive(of: id, at: now)
     }
 
-    /// Leases ordered by expiry; in the given order while secondary. O(n log n).
-    public func ordered(_ leases: [LeaseID], at now: Instant) -> [LeaseID] {
-        guard let primary else { return leases }
-        let ends = leases.map { (id: $0, left: primary.timeToLive(of: $0, at: now)?.left ?? .zero) }
-        return ends.sorted { $0.left == $1.left ? $0.id < $1.id : $0.left < $1.left }.map(\.id)
-    }
-
     // MARK: Due proposals
 
     /// Returns the revocations and checkpoints to propose, at most once in `LessorLimits.passInterval` and within the

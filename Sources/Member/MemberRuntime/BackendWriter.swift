@@ -131,6 +131,7 @@ package struct BackendWriter {
             completion.longReaders = readers.filter { $0.heldBytes >= MemberLimits.reportedReaderBytes }
             report(.committed(completion))
             defragmenter.committed(changes)
+            installer.received.release(behind: slot.file)
         case .defragment: report(.defragmented(try defragmenter.step(slot)))
         case .copy: report(.copied(try slot.file.beginCopy(named: "snapshot for a peer")))
         case .copyForClient(let order): copy(for: order, report)

@@ -316,7 +316,9 @@ package struct Bootstrapper {
 
     mutating func openStore(_ file: BackendFile, _ cluster: RaftCluster) throws(MemberError) -> Applier {
         do {
-            let applier = try configuration.openApplier(try file.read(), rows: rows.take(), passwords) { _ in cluster }
+            let applier = try configuration.openApplier(try file.read(), rows: rows.take()?.take(), passwords) { _ in
+                cluster
+            }
             lines.append(LogLine(.info, "kvstore restored", ["current-rev": "\(applier.store.currentRevision)"]))
             return applier
         } catch {

@@ -14,22 +14,28 @@ extension MemberConfiguration {
     /// Reads the database of a received snapshot in the same way as its installation: once raft has accepted the
     /// snapshot, the member's own log and database are gone, and an unreadable one would make the member unusable.
     /// Blocks; may be called on any thread.
-    /// - Parameter index: of the snapshot.
+    /// - Parameters:
+    ///   - index: of the snapshot.
+    ///   - received: keeps the key index for the installation.
     /// - Throws: why it cannot be installed.
     /// - Complexity: O(size of the database).
     public func checkReceivedDatabase(
-        _ path: String, of index: LogIndex, on disk: any Disk, passwords: any Passwords
+        _ path: String, of index: LogIndex, on disk: any Disk, passwords: any Passwords,
+        received: ReceivedIndex = ReceivedIndex()
     ) throws {
-        let rows: IndexedRows = IndexedRows()
-        let file = try BackendFile.openUntouched(path, on: disk, options: backendFileOptions, rows: rows)
+        _ = received.take()
+        let reader: IndexedRows = IndexedRows()
+        let file = try BackendFile.openUntouched(path, on: disk, options: backendFileOptions, rows: reader)
         defer { try? file.close() }
         let applied = LogIndex(try file.schema().consistentIndex)
         guard applied > .zero, applied <= index else {
             throw ReceivedDatabaseError(
                 description: "the database holds the state of entry \(applied), not of \(index)")
         }
-        _ = try openApplier(try file.read(named: "received"), rows: rows, passwords) { backend in
+        let rows: RestoredRows? = reader.take()
+        _ = try openApplier(try file.read(named: "received"), rows: rows, surveys: false, passwords) { backend in
             try RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: backend)
         }
+        received.keep(rows, of: try ReceivedIndex.Origin(file))
     }
 }

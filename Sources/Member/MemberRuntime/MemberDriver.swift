@@ -59,7 +59,7 @@ final class MemberDriver {
         let backend = try Self.startBackendThread(
             BackendWriter(
                 backendFile,
-                SnapshotInstaller(files, core, configuration, platform.passwords, threads: platform.threads),
+                SnapshotInstaller(files, core, configuration, platform.passwords, received: platform.received),
                 pipeline: writer.pipeline, clock: platform.clock),
             platform, inbox)
         backendThread = backend

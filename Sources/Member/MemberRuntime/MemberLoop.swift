@@ -15,6 +15,8 @@ public struct MemberPlatform: Sendable {
     public var threads: any Threads
     public var entropy: any Entropy
     public var passwords: any Passwords
+    /// Shared with the network, which checks the snapshots that arrive.
+    public let received: ReceivedIndex = ReceivedIndex()
 
     public init(
         disk: any Disk, clock: any Clock, threads: any Threads, entropy: any Entropy, passwords: any Passwords

@@ -29,11 +29,6 @@ package final class BackendSlot: Sendable {
     }
 }
 
-/// A file that is being opened by another thread.
-private final class OpeningFile: Sendable {
-    let result = Mutex<Result<BackendFile, any Error>?>(nil)
-}
-
 /// Replaces the member's database by that of a leader's snapshot.
 package struct SnapshotInstaller: Sendable {
     private let snapshots: Snapshotter
@@ -42,15 +37,13 @@ package struct SnapshotInstaller: Sendable {
     private let passwords: any Passwords
     private let localID: MemberID
     private let clusterID: ClusterID
-    private let threads: (any Threads)?
+    let received: ReceivedIndex
 
-    /// - Parameter threads: creates the thread that checks a database while its rows are read; nil to do both in
-    ///   sequence.
     package init(
         _ files: OpenFiles, _ core: Member, _ configuration: MemberConfiguration, _ passwords: any Passwords,
-        threads: (any Threads)? = nil
+        received: ReceivedIndex = ReceivedIndex()
     ) {
-        self.threads = threads
+        self.received = received
         snapshots = files.snapshots
         disk = files.disk
         self.passwords = passwords
@@ -140,42 +133,24 @@ package struct SnapshotInstaller: Sendable {
 }
 
 extension SnapshotInstaller {
-    /// Opens the database, which checks every page, while its rows are read on this thread. If reading fails it is
-    /// repeated afterwards: the check gives the more precise error.
+    /// Opens the database, which checks every page. The same pass builds the index, unless there is one for this file.
     private func open() throws -> (BackendFile, Applier) {
-        let opening = OpeningFile()
-        // On SMB the lock of the file would make the reads of a second mapping fail, which ends the process.
-        guard let threads, disk.isLocal(configuration.snapshotDirectory),
-            let ahead = try? BackendFile.readAhead(
-                configuration.backendPath, on: disk, options: configuration.backendFileOptions),
-            let thread = try? threads.spawn(
-                named: "snapshot",
-                body: { [self] in
-                    let result = Result { try openFile() }
-                    opening.result.withLock { $0 = result }
-                })
-        else {
-            let file = try openFile()
-            return (file, try readState(try file.read()))
+        let (path, options) = (configuration.backendPath, configuration.backendFileOptions)
+        var rows: RestoredRows?
+        let file: BackendFile
+        if let kept = received.take() {
+            file = try BackendFile.openUntouched(path, on: disk, options: options)
+            if try ReceivedIndex.Origin(file) == kept.origin { rows = kept.rows }
+        } else {
+            let reader: IndexedRows = IndexedRows()
+            file = try BackendFile.openUntouched(path, on: disk, options: options, rows: reader)
+            rows = reader.take()
         }
-        let early = try? readState(ahead)
-        thread.join()
-        guard let file = try opening.result.withLock({ $0.take() })?.get() else {
-            preconditionFailure("the thread has opened nothing and told no error")
-        }
-        guard let early else { return (file, try readState(try file.read())) }
-        early.backend.move(to: try file.read())
-        return (file, early)
-    }
-
-    private func openFile() throws(BackendError) -> BackendFile {
-        try BackendFile.open(configuration.backendPath, on: disk, options: configuration.backendFileOptions)
-    }
-
-    private func readState(_ version: StoredVersion) throws -> Applier {
-        try configuration.openApplier(version, passwords) { [clusterID, localID] backend in
+        try file.createBuckets()
+        let applier: Applier = try configuration.openApplier(try file.read(), rows: rows, passwords) { backend in
             try RaftCluster(id: clusterID, localID: localID, recoveringFrom: backend)
         }
+        return (file, applier)
     }
 }
 
@@ -195,7 +170,7 @@ extension MemberConfiguration {
 
     /// Reads a member's state out of its backend file. O(rows).
     func openApplier(
-        _ version: StoredVersion, rows: IndexedRows? = nil, _ passwords: any Passwords,
+        _ version: StoredVersion, rows: RestoredRows? = nil, surveys: Bool = true, _ passwords: any Passwords,
         cluster: (BufferedBackend) throws -> RaftCluster
     ) throws -> Applier {
         let backend = try BufferedBackend(version, limits: BackendLimits(batchOperations: backendBatchLimit))
@@ -210,7 +185,7 @@ extension MemberConfiguration {
             applier.fault = fault?.inApplier
         #endif
         if compactionHashCheckInterval != nil { applier.store.hashedCompactions = .max }
-        try survey(applier.store)
+        if surveys { try survey(applier.store) }
         return applier
     }
 }

@@ -61,6 +61,12 @@ package struct ClusterDirectory: Sendable {
         if !hasResponse { throw IncompatibleCluster(version: nil) }
     }
 
+    /// Whether a member responds at all.
+    package func reaches(_ member: ClusterMember) async -> Bool {
+        for url in member.peerURLs where await get("/version", from: url) != nil { return true }
+        return false
+    }
+
     /// The members' responses to a request for their hash, ordered by ID. All requests are sent at the same time.
     package func hashes(
         of members: [ClusterMember], atRevision revision: Int64, in cluster: ClusterID

@@ -162,9 +162,12 @@ extension TransportCore {
     }
 
     /// Another member reports that this one's data differ.
-    /// - Parameter finish: called once, with the member's finding; nil when too many wait for it.
+    /// - Parameter finish: called once, with the member's finding; with nil for the oldest when too many wait for it,
+    ///   since its sender has probably given up.
     func divergenceReported(_ finish: @escaping (SelfFinding?) -> Void) {
-        guard divergenceReports.count < PeerLimits.divergenceReports else { return finish(nil) }
+        if divergenceReports.count >= PeerLimits.divergenceReports, let oldest = divergenceReports.keys.min() {
+            divergenceReports.removeValue(forKey: oldest)?(nil)
+        }
         lastDivergenceReport += 1
         let number = lastDivergenceReport
         divergenceReports[number] = finish

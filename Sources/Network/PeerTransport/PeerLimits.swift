@@ -51,7 +51,7 @@ package enum PeerLimits {
     /// Databases that are sent at the same time to members that request them; each keeps pages of the file in use.
     static let databases = 2
     /// Members that may wait at the same time for this one to compare its data with theirs.
-    static let divergenceReports = 16
+    package static let divergenceReports = 16
     /// Senders that get responses although they are not members yet.
     package static let remotes = 64
     /// Connections from peers; a member needs two streams, a pipeline, two standby connections, one for forwarded

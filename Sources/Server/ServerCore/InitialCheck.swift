@@ -3,6 +3,7 @@ internal import Logging
 internal import MartletIntegrity
 internal import MartletMemberCore
 internal import MartletMemberRuntime
+internal import MartletMembership
 internal import MartletPeerTransport
 
 /// Compares a member's data with the other members' before it serves clients: etcd's initial corruption check, with the
@@ -10,9 +11,9 @@ internal import MartletPeerTransport
 struct InitialCheck {
     private let settings: MemberConfiguration
     private let logger: Logger
-    private let directory: ClusterDirectory
+    private let directory: (_ timeout: Duration) -> ClusterDirectory
 
-    init(_ settings: MemberConfiguration, _ directory: ClusterDirectory, _ logger: Logger) {
+    init(_ settings: MemberConfiguration, _ logger: Logger, directory: @escaping (Duration) -> ClusterDirectory) {
         self.settings = settings
         self.directory = directory
         self.logger = logger
@@ -23,9 +24,22 @@ struct InitialCheck {
     func run(_ member: BootstrappedMember) async throws {
         let id = member.memberID
         logger.info("starting initial corruption check", metadata: ["local-member-id": "\(id)"])
+        let start: ContinuousClock.Instant = .now
         let own = try member.hash()
-        let hashes = await directory.hashes(
-            of: member.otherMembers, atRevision: own.newestRevision, in: member.clusterID)
+        // A peer that runs reads as much, between its clients' requests. One that hangs must not get that time.
+        let brief: ClusterDirectory = directory(settings.requestTimeout)
+        let patient: ClusterDirectory = directory(settings.requestTimeout + (.now - start) * 10)
+        let hashes: [PeerHash] = await withTaskGroup(of: [PeerHash].self) { [cluster = member.clusterID] group in
+            for peer in member.otherMembers {
+                group.addTask {
+                    guard await brief.reaches(peer) else {
+                        return [PeerHash(member: peer.id, answer: .none("it does not respond"))]
+                    }
+                    return await patient.hashes(of: [peer], atRevision: own.newestRevision, in: cluster)
+                }
+            }
+            return await group.reduce([], +).sorted { $0.member < $1.member }
+        }
         for hash in hashes { log(hash, comparedWith: own, of: id) }
         let different = member.differing(hashes, from: own)
         guard !different.isEmpty else {

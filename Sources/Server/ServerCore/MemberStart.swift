@@ -78,10 +78,13 @@ enum MemberStart {
                 "SetMemberLocalAddr has no effect: no advertised peer URL has an IP address that others reach",
                 metadata: ["advertise-peer-urls": .array(settings.peerURLs.map { .string($0) })])
         }
+        let platform = MemberPlatform(
+            disk: disk, clock: clock, threads: LinuxThreads(), entropy: LinuxEntropy(), passwords: LinuxPasswords())
         var network: RaftTransport.Settings = RaftTransport.Settings(
             disk: disk, clock: clock, snapshotDirectory: settings.snapshotDirectory,
             checkDatabase: { [settings] path, index in
-                try settings.checkReceivedDatabase(path, of: index, on: disk, passwords: LinuxPasswords())
+                try settings.checkReceivedDatabase(
+                    path, of: index, on: disk, passwords: platform.passwords, received: platform.received)
             }, diskThreads: diskThreads,
             electionTimeout: settings.electionTimeout, requestTimeout: settings.requestTimeout,
             snapshotBytesPerSecond: configuration.snapshotSendBytesPerSecond, connectionLimit: connectionLimit,
@@ -89,8 +92,6 @@ enum MemberStart {
             servesDatabaseInsecurely: configuration.insecureDatabaseTransfer)
         network.reusesPorts = configuration.socketReusePort
         let transport = RaftTransport(network, eventLoop: eventLoop, logger: logger)
-        let platform = MemberPlatform(
-            disk: disk, clock: clock, threads: LinuxThreads(), entropy: LinuxEntropy(), passwords: LinuxPasswords())
         if try !settings.hasLog(on: disk), !configuration.socketReusePort {
             // A new log records the peer URL, which a start at another port would not correct.
             for url in configuration.listenPeerURLs
@@ -100,10 +101,10 @@ enum MemberStart {
         }
         let opened = try MemberLoop.open(settings, on: platform, logger: logger)
         if configuration.checksDataAtStart {
-            let directory = ClusterDirectory(
-                eventLoop: eventLoop, timeout: settings.requestTimeout, tls: tls.dialling,
-                source: source)
-            try await InitialCheck(settings, directory, logger).run(opened)
+            let check: InitialCheck = InitialCheck(settings, logger) { timeout in
+                ClusterDirectory(eventLoop: eventLoop, timeout: timeout, tls: tls.dialling, source: source)
+            }
+            try await check.run(opened)
         }
         let member = try MemberLoop.start(
             opened, settings, on: platform, network: transport, logger: logger, onReady: onReady,

@@ -58,7 +58,8 @@ struct StartLog {
     func warn() {
         warnOfAccess(to: configuration.resolvedDataDirectory)
         let recommendedRequestBytes: UInt64 = 10 << 20
-        let recommendedQuota: Int64 = 8 << 30
+        // The size that docs/operating/sizing.md has figures for; etcd warns from 8 GiB on.
+        let recommendedQuota: Int64 = 32 << 30
         if configuration.dataDirectory.isEmpty {
             logger.warning(
                 "'data-dir' was empty; using default", metadata: ["data-dir": "\(configuration.resolvedDataDirectory)"])

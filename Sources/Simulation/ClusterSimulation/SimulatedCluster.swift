@@ -79,8 +79,6 @@ package final class SimulatedCluster {
     package private(set) var divergenceReports: UInt64 = 0
     private var accusers: [UInt64: (accuser: Int, accused: Int)] = [:]
     package private(set) var databasesFetched = 0
-    /// Whether members that start from now on check snapshots on a thread of their own, as real ones do.
-    package var installsOnTwoThreads = false
     /// Changes databases on their way.
     package var damage: (inout [UInt8]) -> Void = { _ in }
     /// Draws the election timeouts of members that start from now on.
@@ -117,8 +115,7 @@ package final class SimulatedCluster {
     private func make(_ i: Int) throws(MemberError) -> SimulatedMember {
         try SimulatedMember(
             on: disks[i], clock: clock, machineClock: memberClocks[i], seed: seed &* 100 &+ UInt64(i),
-            configuration: configurations[i],
-            installsOnTwoThreads: installsOnTwoThreads)
+            configuration: configurations[i])
     }
 
     package subscript(i: Int) -> SimulatedMember {

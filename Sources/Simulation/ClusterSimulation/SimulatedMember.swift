@@ -79,7 +79,7 @@ package final class SimulatedMember {
 
     package init(
         on disk: any Disk, clock: ManualClock, machineClock: (any Clock)? = nil, seed: UInt64 = 1,
-        configuration: MemberConfiguration = SimulatedMember.configuration(), installsOnTwoThreads: Bool = false
+        configuration: MemberConfiguration = SimulatedMember.configuration()
     ) throws(MemberError) {
         self.disk = disk
         self.clock = clock
@@ -94,8 +94,7 @@ package final class SimulatedMember {
             opened.0, configuration: configuration, now: machineClock.now(),
             unixMilliseconds: machineClock.unixMilliseconds())
         writer = files.makeWriter(configuration, clock: machineClock)
-        let installer = SnapshotInstaller(
-            files, core, configuration, LinuxPasswords(), threads: installsOnTwoThreads ? LinuxThreads() : nil)
+        let installer = SnapshotInstaller(files, core, configuration, LinuxPasswords())
         backend = BackendWriter(BackendSlot(files.backend), installer, pipeline: writer.pipeline, clock: machineClock)
     }
 

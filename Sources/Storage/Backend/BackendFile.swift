@@ -33,23 +33,6 @@ public final class BackendFile: Sendable {
         self.options = options
     }
 
-    /// A version of the file at `path` for reading while `open` checks every page on another thread. The results may be
-    /// used only if `open` succeeds. Release the version before the second commit.
-    /// - Throws: also when buckets are missing.
-    /// - Complexity: O(1).
-    public static func readAhead(
-        _ path: String, on disk: any Disk, options: Options = Options()
-    ) throws(BackendError) -> StoredVersion {
-        var databaseOptions = Database.Options()
-        databaseOptions.mapCapacity = options.mapCapacity
-        databaseOptions.isSecondLook = true
-        let database: Database
-        do throws(BoltError) { database = try Database.open(path, on: disk, options: databaseOptions) } catch {
-            throw BackendError(error)
-        }
-        return try StoredVersion(database, named: "read ahead")
-    }
-
     /// Opens the file at `path`; creates the file and its buckets if they are missing.
     /// - Throws: `.locked` when another process has it open.
     /// - Complexity: O(pages).
@@ -120,6 +103,15 @@ public final class BackendFile: Sendable {
             return result
         } catch {
             throw BackendError(error)
+        }
+    }
+
+    /// Tells versions of files apart, by the number of their commits, their sizes and their root pages.
+    package func signature() throws(BackendError) -> [UInt64] {
+        try readOnly { (transaction) throws(BoltError) in
+            let rows: UInt64 = try transaction.bucket(BackendBucket.key.nameBytes)?.rootPage ?? 0
+            let inUse: UInt64 = UInt64(database.statistics.bytesInUse)
+            return [transaction.transactionID, UInt64(transaction.size), inUse, transaction.rootBucket.rootPage, rows]
         }
     }
 

@@ -5,12 +5,12 @@ internal import MartletEtcdProto
 extension KeyValueStore {
     /// Builds the index and the leases from the backend and determines the revisions (docs/formats/backend.md,
     /// "Opening").
-    func restore(_ indexed: IndexedRows?) throws(StoreError) {
+    func restore(_ indexed: consuming RestoredRows?) throws(StoreError) {
         precondition(index.count == 0 && changes == 0, "a store in use is restored")
         let finished = try compactionMark(MetaKey.finishedCompactRevision)
         let scheduled = try compactionMark(MetaKey.scheduledCompactRevision)
         compactRevision = finished ?? -1
-        var rows: RestoredRows = indexed?.take() ?? RestoredRows()
+        var rows: RestoredRows = indexed ?? RestoredRows()
         // A small bucket has no pages of its own, and a damaged row gets its error here.
         if rows.last == nil { try restoreRows(into: &rows) }
         swap(&index, &rows.index)
@@ -82,15 +82,16 @@ package final class IndexedRows: RowReader {
         }
     }
 
-    fileprivate func take() -> RestoredRows? { rows.take() }
+    package func take() -> RestoredRows? { rows.take() }
 }
 
-private struct RestoredRows {
-    var index: KeyIndex = KeyIndex()
-    var leases: LeaseTable = LeaseTable()
-    private(set) var last: Revision?
+/// What a store reads from the rows of its file.
+package struct RestoredRows: Sendable {
+    fileprivate var index: KeyIndex = KeyIndex()
+    fileprivate var leases: LeaseTable = LeaseTable()
+    fileprivate private(set) var last: Revision?
 
-    mutating func add(_ row: RowKey, _ value: Span<UInt8>) throws(WireError) {
+    fileprivate mutating func add(_ row: RowKey, _ value: Span<UInt8>) throws(WireError) {
         let keyValue = try StoredKeyValue(decoding: value)
         let key = value.bytes.extracting(keyValue.key)
         // A row without any bytes only raises the revision (`etcdutl snapshot restore --bump-revision`). It stays in

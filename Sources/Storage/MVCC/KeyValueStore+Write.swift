@@ -123,8 +123,12 @@ extension KeyValueStore {
 
     package var leasesByID: [LeaseID: LeaseRecord] { leases.records }
 
-    /// The keys attached to a lease, ascending.
-    public func keys(ofLease id: LeaseID) -> [[UInt8]] { leases.keys(of: id) }
+    /// The keys attached to a lease: ascending, or in any order, as etcd has them, if sorting would take an iteration.
+    public func keys(ofLease id: LeaseID) -> [[UInt8]] {
+        keyCount(ofLease: id) > 50_000 ? Array(leases.unsortedKeys(of: id)) : leases.keys(of: id)
+    }
+
+    package func keyCount(ofLease id: LeaseID) -> Int { leases.unsortedKeys(of: id).count }
 
     /// Whether each key of a lease lies in one of the ranges, which are disjoint and ascending. O(keys) the first time,
     /// and O(ranges) after that as long as the answer is yes.

@@ -28,6 +28,8 @@ public final class KeyValueStore {
     var changes: Int64 = 0
     /// A write that goes on in the next call, and its `changes`.
     var unfinished: (write: UnfinishedWrite, changes: Int64)?
+    /// ``liveKeyCount`` at `currentRevision`.
+    var keysBeforeWrite: Int = 0
     var compaction = CompactionState()
     var droppedRows: DroppedRows = DroppedRows()
     /// How many further compactions record a hash for a corruption check, although the store is large.
@@ -46,16 +48,23 @@ public final class KeyValueStore {
     public convenience init(_ backend: BufferedBackend) throws(StoreError) { try self.init(backend, rows: nil) }
 
     /// - Parameter rows: those of the backend's file, which must not have changed since.
-    package init(_ backend: BufferedBackend, rows: IndexedRows?) throws(StoreError) {
+    package init(_ backend: BufferedBackend, rows: consuming RestoredRows?) throws(StoreError) {
         self.backend = backend
         try restore(rows)
+        keysBeforeWrite = liveKeyCount
     }
 
     /// Number of existing keys.
     public var liveKeyCount: Int { index.liveCount }
 
+    /// The keys that readers see: an unfinished write does not count yet.
+    package var publishedKeyCount: Int { isWriting ? keysBeforeWrite : liveKeyCount }
+
     /// Keys in the index, including deleted ones that are not compacted yet.
     public var keyCount: Int { index.count }
+
+    /// How long a read of all rows may take on a slow disk, behind other such reads. Zero for a small store.
+    package var longestReading: Duration { .seconds(backend.sizeInUse / (16 << 20) + keyCount / 50_000) }
 
     // MARK: Transactions
 
@@ -89,7 +98,7 @@ public final class KeyValueStore {
                 || backend.lastPendingRow == Revision(main: currentRevision + 1, sub: changes - 1),
             "the last row of revision \(currentRevision + 1) is not change \(changes)")
         if changes > 0 { currentRevision += 1 }
-        changes = 0
+        (changes, keysBeforeWrite) = (0, liveKeyCount)
     }
 }
 

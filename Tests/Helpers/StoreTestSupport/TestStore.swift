@@ -40,7 +40,7 @@ package final class TestStore {
         options.cacheBytes = 0
         file = try BackendFile.openUntouched(path, on: disk, options: options, rows: rows)
         try file.createBuckets()
-        store = try KeyValueStore(BufferedBackend(try file.read()), rows: rows)
+        store = try KeyValueStore(BufferedBackend(try file.read()), rows: rows.take())
         index = store.backend.consistentIndex.rawValue
     }
 

@@ -1,3 +1,4 @@
+import Base
 import MartletAuth
 import MartletBackend
 import MartletEtcdProto
@@ -70,11 +71,14 @@ import Testing
             lookups += 1
             return [[1]]
         }
-        try store.check(keys(), ClientIdentity(user: AuthStore.rootUser, revision: 1))
+        func check(_ identity: ClientIdentity) throws {
+            try store.check(keysOf: LeaseID(1), identity) { _, _ in keys().isEmpty }
+        }
+        try check(ClientIdentity(user: AuthStore.rootUser, revision: 1))
         try store.checkRead(ofKeys: keys(), ClientIdentity(user: AuthStore.rootUser, revision: 1))
         #expect(lookups == 0)
-        #expect(throws: EtcdError.oldAuthRevision) { try store.check(keys(), ClientIdentity(user: alice, revision: 1)) }
-        #expect(throws: EtcdError.userEmpty) { try store.check(keys(), .anonymous) }
+        #expect(throws: EtcdError.oldAuthRevision) { try check(ClientIdentity(user: alice, revision: 1)) }
+        #expect(throws: EtcdError.userEmpty) { try check(.anonymous) }
     }
 
     @Test("What is stored is what etcd stores, and comes back after a restart")

@@ -93,12 +93,11 @@ import Testing
         try expectEqual(cluster, "seed \(seed), after the crash")
     }
 
-    /// Rows are read while another thread checks the file; what is applied and committed afterwards goes to that file.
+    /// Rows are read while the file is checked; what is applied and committed afterwards goes to that file.
     @Test func rowsAreReadWhileTheDatabaseIsChecked() throws {
         let cluster = try started()
         let leader = try #require(cluster.leader)
         let away = (leader + 1) % 3
-        cluster.installsOnTwoThreads = true
         cluster.crash(away, .loseUnsynced)
         for n in 0..<150 { try put("k\(n % 70)", "v\(n)", callID: 1, at: leader, cluster) }
         try cluster.restart(away)
@@ -113,11 +112,10 @@ import Testing
     }
 
     /// A database that was damaged on its way is refused, also if its rows can be read.
-    @Test(arguments: [false, true]) func aDamagedDatabaseIsNotInstalled(onTwoThreads: Bool) throws {
+    @Test func aDamagedDatabaseIsNotInstalled() throws {
         let cluster = try started()
         let leader = try #require(cluster.leader)
         let away = (leader + 1) % 3
-        cluster.installsOnTwoThreads = onTwoThreads
         cluster.crash(away, .loseUnsynced)
         for n in 0..<150 { try put("k\(n % 70)", "value \(n)", callID: 1, at: leader, cluster) }
         cluster.damage = { database in

@@ -79,6 +79,28 @@ import Testing
         return response.kvs.count
     }
 
+    @Test func aListOfLeasesTakesManyIterations() throws {
+        let member = try start(on: SimDisk(), slice: 20)
+        for id in 1...Int64(Self.keys) {
+            let grant = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (id, 100_000 - 100 * id) }
+            member.post([ClientRequest(callID: UInt64(id), body: .leaseGrant(try grant.serializedBytes()))])
+        }
+        #expect(member.run { $0.responses.count == Self.keys })
+        member.post([ClientRequest(callID: 1001, body: .leases)])
+        member.iterate()
+        // The second client does not get the list that was begun before its request.
+        member.post([ClientRequest(callID: 1002, body: .leaseRevoke(LeaseID(1)))])
+        #expect(member.run { $0.responses[1002] != nil })
+        #expect(member.responses[1001] == nil)
+        member.post([ClientRequest(callID: 1003, body: .leases)])
+        #expect(member.run { $0.responses[1003] != nil })
+        let lists = try [1001, 1003].map {
+            try Etcdserverpb_LeaseLeasesResponse(serializedBytes: try #require(member.responses[$0]).get()).leases
+        }
+        #expect(lists[0].map(\.id).filter { $0 != 1 } == (2...Int64(Self.keys)).reversed())
+        #expect(lists.map(\.count) == [Self.keys, Self.keys - 1])
+    }
+
     @Test(arguments: Change.allCases) func takesManyIterationsAndIsOneRevision(change: Change) throws {
         let (member, whole) = (try changing(change, slice: 20), try changing(change, slice: 10_000))
         let store = member.core.applier.store
@@ -88,6 +110,7 @@ import Testing
             var batch = EventBatch(from: revision + 1, hasPrevious: false)
             #expect(try store.readEvents(into: &batch) && batch.events.isEmpty)
             #expect(try keyCount(store) == Self.keys && store.hashKV(0) == hash)
+            #expect(member.core.statistics().keys == Self.keys)
             step(member)
             steps += 1
         }

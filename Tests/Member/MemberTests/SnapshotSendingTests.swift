@@ -95,6 +95,17 @@ import Testing
         #expect(!sending.keepsLog(at: at(510_000)) { _ in true })
     }
 
+    @Test("The log waits for a receiver for as long as it moves")
+    func keepsLogForProgress() {
+        var sending = SnapshotSending()
+        #expect(send(to: 1, &sending, at: at(0)))
+        _ = sending.ended(MemberID(1), failed: false, at: at(0))
+        for second in 1...1000 {
+            sending.noteProgress(at: at(1000 * second)) { _ in LogIndex(UInt64(min(second, 900))) }
+            #expect(sending.keepsLog(at: at(1000 * second)) { _ in true } == (second < 930))
+        }
+    }
+
     // MARK: Members
 
     private func put(_ key: String, _ cluster: SimulatedCluster, at i: Int) throws {

@@ -76,6 +76,19 @@ import Testing
         await a.stop()
     }
 
+    @Test func unansweredReportsDoNotKeepOutANewOne() async throws {
+        let (a, b) = try await pair()
+        for number in 1...UInt64(PeerLimits.divergenceReports + 1) {
+            send(.reportDivergence(b.id), by: a)
+            try #require(
+                await becomesTrue {
+                    b.host.contains { if case .corruption(.divergenceReported(number)) = $0 { true } else { false } }
+                })
+        }
+        await a.stop()
+        await b.stop()
+    }
+
     @Test func aDatabaseIsFetchedFromTheFirstThatGivesIt() async throws {
         let (a, b) = try await pair()
         let file = try BackendFile.open("\(b.directory)/db", on: LinuxDisk())

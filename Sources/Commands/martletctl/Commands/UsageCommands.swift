@@ -42,8 +42,9 @@ struct Du: ClientCommand {
 
         It counts keys and their current values, not their history. Martlet adds them up itself; etcd sends them all.
         """)
-    /// For a member to read all values, unless `--command-timeout` is given.
+    /// For a member to read all values, unless `--command-timeout` is given; plus a second for each `slowBytes`.
     private static let patience: Duration = .seconds(120)
+    private static let slowBytes: Int64 = 16 << 20
 
     @OptionGroup(visibility: .hidden) var globals: Globals
     @Argument(help: .private) var operands: [Bytes] = []
@@ -79,16 +80,19 @@ struct Du: ClientCommand {
     /// Where no member adds up, the keys are read; that also gives the usual errors.
     private func usage(_ query: KeyUsage.Query, _ session: Session) async throws -> KeyUsage {
         let inspector: Inspector = try session.inspector()
-        let timeout: Duration = session.hasCommandTimeout ? globals.commandTimeout.duration : Self.patience
         let endpoints: [(endpoint: String, client: EtcdClient)] = try session.client.eachEndpoint
         for (endpoint, client) in endpoints {
+            var patience: Duration = Self.patience
             // A member that is down or paused must not get all that time.
-            do { _ = try await client.status() } catch let error as ClientError where error.isPassing {
+            do { patience += .seconds(try await client.status().databaseBytes / Self.slowBytes) } catch let error
+                as ClientError where error.isPassing
+            {
                 if endpoints.count == 1 { throw error }
                 continue
             } catch {
                 // It answers, though it refuses this user its status.
             }
+            let timeout: Duration = session.hasCommandTimeout ? globals.commandTimeout.duration : patience
             do { return try await inspector.usage(query, at: endpoint, within: timeout) } catch {
                 // Reading the keys would load a busy member still more.
                 if (error as? ClientError)?.message.contains("too many requests") == true { throw error }

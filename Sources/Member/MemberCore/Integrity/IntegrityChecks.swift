@@ -48,7 +48,7 @@ struct IntegrityChecks {
         var step = IntegrityStep(
             localID: context.localID, now: context.now, requestLimit: context.requestLimit,
             quarantine: context.quarantine)
-        step.reading = StoreHashes.longestReading(of: context.applier.store)
+        step.reading = context.applier.store.longestReading
         step.isLeader = context.node.isLeader
         step.hasLeader = context.hasLeader
         step.memberCount = context.applier.cluster.members.count

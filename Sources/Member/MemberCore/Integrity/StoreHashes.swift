@@ -47,11 +47,6 @@ struct StoreHashes {
         nextSlice = now
     }
 
-    /// How long a hash may take on a slow disk, behind those for the other members. Zero for a small store.
-    static func longestReading(of store: KeyValueStore) -> Duration {
-        .seconds(store.backend.sizeInUse / (16 << 20) + store.keyCount / 50_000)
-    }
-
     /// When the next slice is due; nil while no hash is requested.
     var due: Instant? { waiting.isEmpty ? nil : nextSlice }
 

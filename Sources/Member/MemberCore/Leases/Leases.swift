@@ -13,6 +13,7 @@ struct Leases {
     private var lessor: Lessor
     private var renewalsOfExpired = RenewalsOfExpiredLeases()
     private var forwarded = ForwardedLeaseRequests()
+    var lists: LeaseLists = LeaseLists()
 
     init(_ configuration: MemberConfiguration) {
         lessor = Lessor(
@@ -116,17 +117,8 @@ struct Leases {
         return InternalRequestEncoder.leaseGrant(id, timeToLive: timeToLive)
     }
 
-    /// `LeaseLeasesResponse`, ordered by expiry according to this member's state.
-    func answerList(to address: RequestToken, _ context: MemberContext) {
-        var message: [UInt8] = []
-        context.currentHeader.append(to: &message)
-        for id in lessor.ordered(context.applier.store.leaseRecords.map(\.id), at: context.now) {
-            var status: [UInt8] = []
-            Wire.appendVarintField(1, UInt64(bitPattern: id.rawValue), to: &status)
-            Wire.appendBytesField(2, status, to: &message)
-        }
-        context.responses.answer(address, with: message[...])
-    }
+    /// Makes the next step of a `LeaseLeasesResponse`.
+    mutating func continueList(_ context: MemberContext) { lists.step(lessor, context) }
 
     var forwardedCount: Int { forwarded.count }
 

@@ -86,7 +86,7 @@ extension Member {
         }
         if let reads = applied.reads {
             // The request's limit is one for the quorum's answer. A client that gives up cancels the reads.
-            finish(reads, for: waiter, until: context.now + MemberLimits.longestRead)
+            finish(reads, for: waiter, until: context.latestEndOfRead)
         } else if case .client(let address) = waiter {
             answer(applied, address)
             // The response of a physical compaction comes later, without them.

@@ -5,6 +5,11 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
 
+extension MemberContext {
+    /// When a read that begins now is given up, although its client still waits. It may have to visit the whole store.
+    var latestEndOfRead: Instant { now + MemberLimits.longestRead + applier.store.longestReading }
+}
+
 /// Ranges and read-only transactions. One that reads many keys is answered in slices, one slice in an iteration, so
 /// that it delays no other request. A response beyond its window is measured, and read in parts as the sink asks.
 struct RangeReads {

@@ -69,8 +69,11 @@ extension MemberContext {
     /// change of other users does not fail it, not even with a signed token.
     func authorizeAgain(_ body: ClientRequest.Body, for caller: Caller?) throws(EtcdError) {
         guard applier.auth.isEnabled, let caller else { return }
-        let isIdentified: Bool = caller.identity != .anonymous
-        try authorize(body, isIdentified ? applier.auth.renewed(caller.identity) : try identify(caller))
+        try authorize(body, try renewedIdentity(of: caller))
+    }
+
+    func renewedIdentity(of caller: Caller) throws(EtcdError) -> ClientIdentity {
+        caller.identity != .anonymous ? applier.auth.renewed(caller.identity) : try identify(caller)
     }
 
     /// The read that holds back the leader's list of a lease's keys; nil if the response may be sent now. The leader
@@ -93,6 +96,11 @@ extension MemberContext {
             try applier.auth.checkRead(ofKeys: keys, identity)
             try response.append(to: &out, for: request, header: currentHeader)
         }
+    }
+
+    func checkKeys(of lease: LeaseID, onlyReads: Bool = false, _ identity: ClientIdentity) throws(EtcdError) {
+        try applier.auth.check(
+            keysOf: lease, onlyReads: onlyReads, identity, leased: applier.store.areKeys(ofLease:within:))
     }
 
     /// Checks a request against the rights as they are now. What goes through raft is checked once more at its place in
@@ -124,20 +132,16 @@ extension MemberContext {
         case .leaseGrant: try applier.auth.checkUser(identity)
         case .leaseRevoke(let id):
             try applier.auth.checkUser(identity)
-            try applier.auth.check(applier.store.keys(ofLease: id), identity)
-        case .leases:
-            try applier.auth.checkUser(identity)
-            for lease in applier.store.leaseRecords {
-                try applier.auth.checkRead(ofKeys: applier.store.keys(ofLease: lease.id), identity)
-            }
+            try checkKeys(of: id, identity)
+        // `LeaseLists` checks the keys.
+        case .leases: try applier.auth.checkUser(identity)
         case .lease(let lease):
             // The member that received the client's request has checked it.
             if lease.isForwarded { return }
             try applier.auth.checkUser(identity)
-            let store = applier.store
             switch lease.kind {
-            case .keepAlive: try applier.auth.check(store.keys(ofLease: lease.lease), identity)
-            case .timeToLive(keys: true): try applier.auth.checkRead(ofKeys: store.keys(ofLease: lease.lease), identity)
+            case .keepAlive: try checkKeys(of: lease.lease, identity)
+            case .timeToLive(keys: true): try checkKeys(of: lease.lease, onlyReads: true, identity)
             case .timeToLive(keys: false): break
             }
         case .status, .memberList: try applier.auth.checkUser(identity)

@@ -95,9 +95,8 @@ extension Member {
         case .defragment: try defragmentation.accept(address, context)
         case .hashKV(let bytes):
             if request.isFromPeer { context.applier.store.noteCheck(bytes) }
-            let limit: Instant = request.isFromPeer ? deadline : context.now + MemberLimits.longestRead
-            let reading: Duration = StoreHashes.longestReading(of: context.applier.store)
-            let end: Instant = min(request.deadline ?? limit + reading, limit + reading)
+            let limit: Instant = deadline + context.applier.store.longestReading
+            let end: Instant = request.isFromPeer ? min(request.deadline ?? limit, limit) : readLimit(request)
             try integrity.acceptHash(bytes, for: address, of: request.caller, until: end, context)
         case .downgrade(let message):
             try VersionAgreement.checkDowngrade(message, context)
@@ -128,7 +127,7 @@ extension Member {
 
     /// Until when the keys of a read may be read. The member's limit for a request is one for the quorum's answer.
     private func readLimit(_ request: ClientRequest) -> Instant {
-        let limit = context.now + MemberLimits.longestRead
+        let limit: Instant = context.latestEndOfRead
         return request.deadline.map { min($0, limit) } ?? limit
     }
 
@@ -234,7 +233,7 @@ extension Member {
             ranges.answer(body, to: address, of: caller, until: deadline, age, context)
         case .status: answerStatus(to: address)
         case .memberList: answerMemberList(to: address)
-        case .leases: leases.answerList(to: address, context)
+        case .leases: leases.lists.accept(address, of: caller, until: deadline)
         case .alarm(let bytes): answerAlarms(bytes, to: address)
         case .probe: context.responses.answer(address, with: [])
         case .auth(let operation): context.answer(operation, to: address)

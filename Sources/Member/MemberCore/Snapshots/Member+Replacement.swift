@@ -12,7 +12,7 @@ internal import RaftCore
 /// The state of another member's database, opened and read on the backend thread.
 package struct InstalledSnapshot: @unchecked Sendable {
     // SAFETY: made on the backend thread, which keeps no reference, and used in the member's iterations from then on.
-    let applier: Applier
+    package let applier: Applier
     let index: LogIndex
 
     package init(applier: Applier, index: LogIndex) {

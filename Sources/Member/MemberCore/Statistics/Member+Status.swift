@@ -102,7 +102,7 @@ extension Member {
         metrics.divergences = integrity.state.divergences
         metrics.revision = store.currentRevision
         metrics.compactRevision = store.compactRevision
-        metrics.keys = store.liveKeyCount
+        metrics.keys = store.publishedKeyCount
         metrics.databaseSize = Int64(backend.expectedSizes.size)
         metrics.databaseSizeInUse = Int64(backend.expectedSizes.inUse)
         metrics.quota = context.configuration.quotaBytes ?? 0

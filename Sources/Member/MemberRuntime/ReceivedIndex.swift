@@ -1,0 +1,33 @@
+internal import Base
+internal import MartletBackend
+internal import MartletMVCC
+internal import Synchronization
+
+/// The key index that the check of a received snapshot has built, kept for its installation.
+public final class ReceivedIndex: Sendable {
+    /// Tells one received file from another: two leaders' snapshots of one entry may differ in compacted rows.
+    struct Origin: Equatable {
+        let applied: UInt64
+        let version: [UInt64]
+
+        init(_ file: BackendFile) throws(BackendError) {
+            (applied, version) = (try file.schema().consistentIndex, try file.signature())
+        }
+    }
+
+    private let kept: Mutex<(origin: Origin, rows: RestoredRows)?> = Mutex(nil)
+
+    public init() {}
+
+    package var isEmpty: Bool { kept.withLock { $0 == nil } }
+
+    func keep(_ rows: RestoredRows?, of origin: Origin) { kept.withLock { $0 = rows.map { (origin, $0) } } }
+
+    func take() -> (origin: Origin, rows: RestoredRows)? { kept.withLock { $0.take() } }
+
+    /// Frees the index of a snapshot that raft has ignored, once the member's own file is as new.
+    func release(behind file: BackendFile) {
+        guard !isEmpty, let applied = try? file.schema().consistentIndex else { return }
+        kept.withLock { if let origin = $0?.origin, origin.applied <= applied { $0 = nil } }
+    }
+}

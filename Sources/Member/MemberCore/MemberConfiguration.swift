@@ -284,7 +284,7 @@ public enum MemberLimits {
     /// How long a sink has to begin taking a recalled response into memory, and to ask for each further part.
     package static let recallDuration: Duration = .seconds(2)
     /// Ranges that other threads read at a time. The member reads the others itself.
-    package static let rangePlans: Int = 16
+    package static let rangePlans: Int = 64
 }
 
 /// The versions that this server implements.

@@ -31,6 +31,12 @@ public struct StoredVersion: Sendable {
         }
     }
 
+    /// Bucket `key`.
+    var rows: Bucket {
+        guard let bucket = buckets[BackendBucket.key.rawValue] else { preconditionFailure("`init` has found it") }
+        return bucket
+    }
+
     func get(_ key: [UInt8], in bucket: BackendBucket) throws(BackendError) -> [UInt8]? {
         do throws(BoltError) { return try buckets[bucket.rawValue]?.get(key) } catch { throw BackendError(error) }
     }

@@ -9,10 +9,13 @@ struct DatabaseVersion: Sendable {
     }
 
     /// The leaf page and element that hold `key`, or nil.
-    func find(_ key: PageBytes, from root: Page) throws(BoltError) -> (page: Page, element: LeafElement)? {
+    /// - Parameter span: of `root`, if that is known.
+    func find(_ key: PageBytes, from root: Page, in span: KeySpan? = nil) throws(BoltError) -> (
+        page: Page, element: LeafElement
+    )? {
         var page = root
         var depth = 0
-        var span: KeySpan?
+        var span: KeySpan? = span
         while !page.isLeaf {
             depth += 1
             guard depth < Layout.maxDepth else { throw page.corrupted("deeper than \(Layout.maxDepth) levels") }

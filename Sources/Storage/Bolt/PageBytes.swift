@@ -76,6 +76,12 @@ struct PageBytes: @unchecked Sendable {
         return word
     }
 
+    /// Prefetches the first cache lines; the processor goes on by itself once they are read.
+    @inline(__always) func prefetch() {
+        // SAFETY: nothing is read.
+        for offset in stride(from: 0, to: min(count, 256), by: 64) { martlet_prefetch(base + offset) }
+    }
+
     /// A copy of the bytes.
     var array: [UInt8] {
         // SAFETY: the buffer has exactly the view's extent and is copied at once.

@@ -21,8 +21,6 @@ struct RangeWalk: Sendable {
     var measured: Int?
     /// The mean size of the last part's results, by which the next part is planned; 0 if it is not to be planned.
     var rowBytes: Int = 0
-    /// Unless nil, the rows that are in the backend's file are left out, and listed here.
-    var gaps: [RangePlan.Gap]?
 
     init(_ command: RangeCommand, at revision: Revision) {
         self.revision = revision
@@ -182,9 +180,7 @@ extension KeyValueStore {
         let limit = command.resultLimit
         let hasFilter = command.hasFilter
         var (admitted, measured): (Int, Int?) = (walk.admitted, walk.measured)
-        var gaps: [RangePlan.Gap]? = walk.gaps.take()
-        let (firstBuffered, rowBytes): (Revision, Int) = (backend.firstBufferedRow ?? .end(of: .max), walk.rowBytes)
-        defer { (walk.admitted, walk.measured, walk.gaps) = (admitted, measured, gaps) }
+        defer { (walk.admitted, walk.measured) = (admitted, measured) }
         return try visitNext(&walk, command, in: request, &budget) {
             (visible, position, _, budget) throws(StoreError) in
             if hasFilter {
@@ -195,11 +191,6 @@ extension KeyValueStore {
             // One more than the limit: it sets `more`.
             guard admitted <= limit else { return false }
             let start = out.count
-            if gaps != nil, visible.modified < firstBuffered {
-                gaps?.append(RangePlan.Gap(row: visible.modified, offset: start, ordinal: admitted))
-                if rowBytes > 0 { budget.read(rowBytes) }
-                return true
-            }
             if measured != nil, !command.keysOnly {
                 let bytes: Int = try size(ofRow: visible.modified)
                 Wire.appendBytesHeader(field, count: bytes, to: &out)
@@ -261,14 +252,6 @@ extension KeyValueStore {
         return goesOn ? false : countNext(&walk, command, in: request, &budget)
     }
 
-    /// How many results a range without filters has at least, as far as one slice can count them.
-    func fewestResults(of walk: RangeWalk, _ command: RangeCommand, in request: [UInt8]) -> Int {
-        var (walk, budget): (RangeWalk, ReadBudget) = (walk, ReadBudget(units: Self.readSlice))
-        walk.onlyCounts = true
-        _ = countNext(&walk, command, in: request, &budget)
-        return min(walk.count, command.resultLimit)
-    }
-
     /// Counts the next keys of a range.
     /// - Returns: whether that were all.
     private func countNext(
@@ -312,7 +295,7 @@ extension KeyValueStore {
     }
 
     /// Appends one result without its value, from its row.
-    private func appendKey(
+    func appendKey(
         _ revision: Revision, _ command: RangeCommand, field: Int, to out: inout [UInt8]
     ) throws(StoreError) {
         var row = try readRow(revision)
@@ -334,7 +317,7 @@ extension KeyValueStore {
         }
     }
 
-    private func size(ofRow revision: Revision) throws(StoreError) -> Int {
+    func size(ofRow revision: Revision) throws(StoreError) -> Int {
         do throws(BackendError) {
             guard let bytes = try backend.size(ofRow: revision) else { throw .missingRow(revision) }
             return bytes

@@ -58,6 +58,14 @@ extension KeyValueStore {
         _ request: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> ReadRun? {
         let command = try decoding { () throws(WireError) in try TxnCommand(request) }
+        return try beginReadOnlyTxn(command, in: request, header: header, &budget, into: &out)
+    }
+
+    /// The same for a request that has been decoded.
+    public func beginReadOnlyTxn(
+        _ command: TxnCommand, in request: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget,
+        into out: inout [UInt8]
+    ) throws(StoreError) -> ReadRun? {
         guard command.isReadOnly else { throw .malformed(.outOfRange(field: 2)) }
         if command.txns[0].success.count + command.txns[0].failure.count > 1 { counters.txns += 1 }
         return try finish(ReadRun(request, header, command, at: currentRevision, in: self), &budget, into: &out)

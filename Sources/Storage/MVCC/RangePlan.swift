@@ -2,179 +2,187 @@ internal import Base
 internal import MartletBackend
 public import MartletEtcdProto
 
-/// A page, or a part of a stream or of a long response, without the rows that are in the backend's file. Any thread can
-/// complete it from the version of the file that it holds, so that page faults and copies delay nothing else.
+/// The response to a range or to a transaction of ranges, or a part of a stream or of a long response, without the rows
+/// that are in the backend's file. Any thread can complete it from the version of the file that it holds, so that page
+/// faults, copies and encoding delay nothing else.
 public final class RangePlan: Sendable {
-    /// A row, and where it belongs in `rest`.
-    struct Gap {
-        let row: Revision
-        let offset: Int
-        /// The results up to and with this one.
-        let ordinal: Int
-    }
-
-    /// After this many rows their size predicts that of the response.
-    private static let sampledRows: Int = 16
-
     private let version: StoredVersion
     private let header: ResponseHeader
-    /// The rows that have not reached the file, and the fields after the results.
-    private let rest: [UInt8]
-    fileprivate let gaps: [Gap]
-    private let end: RangeWalk
-    fileprivate let isLast: Bool
+    /// One for each range.
+    private let sections: [PlannedResults]
     /// Where the store reads the same itself, if ``read(limit:)`` gives nothing.
     public let beginning: RangeCursor
     /// Lets the member count its plans. The pin that keeps a response's history is that of ``beginning``.
     public let pin: RevisionPin
 
-    /// Finds the next results in the index. Nil if a row cannot be read.
-    fileprivate init?(
-        from cursor: RangeCursor, in store: KeyValueStore, header: ResponseHeader, _ budget: inout ReadBudget
+    fileprivate init(
+        _ sections: [PlannedResults], from cursor: RangeCursor, _ header: ResponseHeader, _ version: StoredVersion
     ) {
-        guard let (command, start) = cursor.range else { return nil }
-        var (walk, rest): (RangeWalk, [UInt8]) = (start, [])
-        walk.gaps = []
-        guard let isLast = try? store.appendNext(&walk, command, in: cursor.request, &budget, into: &rest) else {
-            return nil
-        }
-        gaps = walk.gaps.take() ?? []
-        (version, self.header, self.rest, end, self.isLast) = (
-            store.backend.committedVersion, header, rest, walk, isLast
-        )
-        var unplanned: ResponseParts.Position = cursor.position
-        unplanned.walk?.rowBytes = 0
-        beginning =
-            start.rowBytes == 0 ? cursor : cursor.moved(to: unplanned, partBytes: cursor.partBytes, left: cursor.left)
+        (self.sections, beginning, self.header, self.version) = (sections, cursor, header, version)
         pin = RevisionPin(cursor.revision)
     }
 
+    /// Whether it is a transaction with no more rows than the member would read in a slice. Waking a thread for it
+    /// costs more than reading them.
+    public var isBrief: Bool {
+        beginning.range == nil && sections.reduce(0) { $0 + $1.work } <= KeyValueStore.readSlice / 2
+    }
+
     /// The encoded response or part, and what follows it. May block.
-    /// - Parameter limit: the most bytes that it returns. A longer response continues in parts.
-    /// - Returns: nil if a part has more bytes, because its rows are larger than those before, or if a row cannot be
-    ///   read. The store reads such a part itself, and reports damage.
+    /// - Parameter limit: the most bytes of results that it returns. What is left continues in parts.
+    /// - Returns: nil if a part's first row has more bytes, or if a row cannot be read. The store reads such a part
+    ///   itself, and reports damage.
     public func read(limit: Int) -> (bytes: [UInt8], next: RangeCursor?)? {
-        if beginning.isBeginning { return try? readBeginning(limit: limit) }
-        var out: [UInt8] = []
+        var (rows, room, out): (StoredRows, Int, [UInt8]) = (StoredRows(in: version), limit, [])
         do {
-            let next: RangeCursor? = try beginning.appendPart(header: header, window: .max, into: &out) {
-                (position, out) throws(StoreError) in
-                guard try fill(&out, limit: limit).rows == gaps.count else {
-                    throw .rejected(.responseTooLarge(limit))
-                }
-                out.append(contentsOf: rest[(gaps.last?.offset ?? 0)...])
-                position = isLast ? .init(part: position.part + 1) : .init(part: position.part, walk: end)
-            }
-            return out.count <= limit ? (out, next) : nil
+            let sizes: [Int] = try sections.map { try $0.measure(&rows, room: &room) }
+            let next: RangeCursor? =
+                beginning.isBeginning
+                ? try appendBeginning(rows, sizes, limit: limit, to: &out)
+                : try appendPart(rows, sizes[0], limit: limit, to: &out)
+            try rows.confirm()
+            return (out, next)
         } catch {
             return nil
         }
     }
 
-    /// The whole response if it fits. Otherwise its first rows; the others are measured.
-    private func readBeginning(limit: Int) throws -> (bytes: [UInt8], next: RangeCursor?) {
-        var out: [UInt8] = []
-        beginning.header.append(to: &out)
-        let (rows, lastRow): (Int, Int) = try fill(&out, limit: limit)
-        let copied: Int = rows == 0 ? 0 : gaps[rows - 1].offset
-        var left: Int = rest.count - copied
-        if rows == gaps.count, out.count + left <= limit {
-            out.append(contentsOf: rest[copied...])
-            return (out, nil)
+    private func appendPart(_ rows: StoredRows, _ size: Int, limit: Int, to out: inout [UInt8]) throws -> RangeCursor? {
+        let (section, margin): (PlannedResults, Int) = (sections[0], header.fieldSize + 32)
+        out.reserveCapacity(min(size, limit) + margin)
+        return try beginning.appendPart(header: header, window: .max, into: &out) { (next, out) throws(StoreError) in
+            var row: Int = 0
+            guard let cut = section.append(rows, from: &row, limit: limit - section.tail.count, to: &out) else {
+                return next = section.isLast ? .init(part: next.part + 1) : .init(part: next.part, walk: section.end)
+            }
+            guard cut.admitted > section.start.admitted else { throw .rejected(.responseTooLarge(limit)) }
+            next.walk = cut
         }
-        for gap in gaps[rows...] {
-            guard let bytes = try version.size(ofRow: gap.row) else { throw BackendError.missingRow(gap.row) }
-            left += Wire.bytesFieldSize(2, bytes)
-        }
-        guard out.count + left <= ReadRun.responseLimit else { throw EtcdError.responseTooLarge(out.count + left) }
-        var position: ResponseParts.Position = beginning.position
-        position.walk?.rowBytes = (out.count + left) / end.admitted
-        if rows > 0 {
-            var field: WireCursor = WireCursor(lastRow..<out.count)
-            guard let row = try field.next(in: out.span)?.value.bytes(2) else { preconditionFailure("no row") }
-            let key: Range<Int> = try StoredKeyValue(decoding: out.span.extracting(row)).key
-            position.walk?.next = Array(out[(row.lowerBound + key.lowerBound)...].prefix(key.count)) + [0]
-            position.walk?.count = gaps[rows - 1].ordinal
-            position.walk?.admitted = gaps[rows - 1].ordinal
-        }
-        return (out, beginning.moved(to: position, partBytes: out.count, left: left))
     }
 
-    /// Appends the results up to the last row of the file that stays within `limit`.
-    /// - Returns: how many gaps it has filled, and where in `out` the last of their rows begins.
-    private func fill(_ out: inout [UInt8], limit: Int) throws(StoreError) -> (rows: Int, lastRow: Int) {
-        var (copied, lastRow): (Int, Int) = (0, 0)
-        for (number, gap) in gaps.enumerated() {
-            if number == Self.sampledRows, beginning.isBeginning {
-                let expected: Int = min(limit, rest.count + (out.count - copied) / number * gaps.count)
-                out.reserveCapacity(expected + expected / 8)
-            }
-            let before: Int = out.count
-            if copied < gap.offset { out.append(contentsOf: rest[copied..<gap.offset]) }
-            let row: Int = out.count
-            do throws(BackendError) {
-                guard try version.appendRow(gap.row, field: 2, to: &out) else { throw .missingRow(gap.row) }
-            } catch {
-                throw .backend(error)
-            }
-            guard out.count <= limit else {
-                out.removeSubrange(before...)
-                return (number, lastRow)
-            }
-            (copied, lastRow) = (gap.offset, row)
+    /// The whole response if it fits. Otherwise its first results.
+    private func appendBeginning(_ rows: StoredRows, _ sizes: [Int], limit: Int, to out: inout [UInt8]) throws
+        -> RangeCursor?
+    {
+        var response: ResponseParts = beginning.response
+        // In a transaction the first part is the transaction itself, whose header is the whole response's.
+        let first: Int = response.parts.count - sections.count
+        let inner: ResponseHeader = first == 0 ? header : ResponseHeader(revision: header.revision)
+        if first > 0 { response.endPart(at: 0, nil) }
+        for size in sizes { response.endPart(at: (response.ends.last ?? 0) + inner.fieldSize + size, nil) }
+        let total: Int = try response.measure(header)
+        let tails: Int = sections.reduce(0) { $0 + $1.tail.count }
+        out.reserveCapacity(min(total, limit))
+        if first > 0 { response.appendBeginning(of: 0, header, to: &out) }
+        var row: Int = 0
+        for (number, section) in sections.enumerated() {
+            response.appendBeginning(of: first + number, header, to: &out)
+            inner.append(to: &out)
+            guard var cut = section.append(rows, from: &row, limit: total <= limit ? limit : limit - tails, to: &out)
+            else { continue }
+            cut.rowBytes = sizes[number] / section.end.admitted
+            return RangeCursor(
+                beginning.request, header, response, at: .init(part: first + number, walk: cut), partBytes: out.count,
+                left: total - out.count, pin: beginning.pin)
         }
-        return (gaps.count, lastRow)
+        precondition(out.count == total, "a response of \(total) bytes has got \(out.count)")
+        return nil
     }
+}
+
+extension RangeCommand {
+    /// Keys without values have their leases if the target is the value, and the index lacks those.
+    fileprivate var isInKeyOrder: Bool { !hasFilter && !needsSort && sortTarget != .value }
+
+    fileprivate func mayReturn(_ rows: Int) -> Bool { !rangeEnd.isEmpty && !countOnly && resultLimit >= rows }
 }
 
 extension KeyValueStore {
     /// Plans the whole response to a range.
     /// - Parameter rows: the fewest rows in the file that are worth a plan.
-    /// - Returns: nil if there are fewer, if the budget does not suffice, if the range is sorted or filtered or has no
-    ///   values, or if it is to be refused.
+    /// - Returns: nil if there are fewer, if the budget does not suffice, if the range is sorted or filtered, or if it
+    ///   is to be refused.
     public func planRange(
         _ command: RangeCommand, in request: [UInt8], header: ResponseHeader, rows: Int, _ budget: inout ReadBudget
     ) -> RangePlan? {
-        guard !command.rangeEnd.isEmpty, !command.hasFilter, !command.needsSort, !command.keysOnly, !command.countOnly,
-            command.resultLimit >= rows, let revision = try? resolve(command.revision)
-        else { return nil }
+        guard command.isInKeyOrder, command.mayReturn(rows), let revision = try? resolve(command.revision) else {
+            return nil
+        }
         var header: ResponseHeader = header
         header.revision = currentRevision
         let beginning: RangeCursor = RangeCursor(
             request, header, command, at: revision, pin: RevisionPin(revision.main))
-        guard
-            budget.allowsVisits(command.resultLimit)
-                || budget.allowsVisits(fewestResults(of: RangeWalk(command, at: revision), command, in: request)),
-            let plan = RangePlan(from: beginning, in: self, header: header, &budget), plan.isLast,
-            plan.gaps.count >= rows
-        else { return nil }
+        guard let plan = plan(beginning, rows: rows, &budget) else { return nil }
         counters.ranges += 1
         return plan
     }
 
+    /// The same for a transaction without changes. Nil also if it compares a range of keys.
+    public func planTxn(
+        _ command: TxnCommand, in request: [UInt8], header: ResponseHeader, rows: Int, _ budget: inout ReadBudget
+    ) -> RangePlan? {
+        var mayBeLarge: Bool = false
+        for operation in command.operations {
+            guard case .range(let range) = operation, range.isInKeyOrder else { return nil }
+            if range.mayReturn(rows) { mayBeLarge = true }
+        }
+        guard mayBeLarge, command.isReadOnly, command.compares.allSatisfy(\.rangeEnd.isEmpty) else { return nil }
+        let before: StoreCounters = counters
+        var header: ResponseHeader = header
+        header.revision = currentRevision
+        if let response = try? readOnlyResponse(command, in: request, at: currentRevision, nil),
+            case let oldest = response.parts.compactMap(\.walkedRange?.sees.main).min() ?? currentRevision,
+            case let beginning = RangeCursor(request, header, response, at: .init(), pin: RevisionPin(oldest)),
+            let plan = plan(beginning, rows: rows, &budget)
+        {
+            if command.operations.count > 1 { counters.txns += 1 }
+            return plan
+        }
+        counters = before
+        return nil
+    }
+
+    private func plan(_ beginning: RangeCursor, rows: Int, _ budget: inout ReadBudget) -> RangePlan? {
+        var (sections, room): ([PlannedResults], Int) = ([], budget.window)
+        for case .range(let command, let sees, _) in beginning.response.parts {
+            let walk: RangeWalk = RangeWalk(command, at: sees)
+            guard let section = try? planResults(command, in: beginning.request, from: walk, room: room, &budget),
+                // A tail is not divided into parts.
+                section.isLast, section.tail.count <= max(room, 0) || !command.rangeEnd.isEmpty
+            else { return nil }
+            room -= section.prepared.count + section.tail.count
+            sections.append(section)
+        }
+        // A brief transaction wakes no thread, and its plan saves the copy that nests the results.
+        let isTxn: Bool = beginning.range == nil
+        guard !sections.isEmpty, sections.reduce(0, { $0 + (isTxn ? $1.end.admitted : $1.work) }) >= rows else {
+            return nil
+        }
+        return RangePlan(sections, from: beginning, beginning.header, backend.committedVersion)
+    }
+
     /// Plans what ``appendPart(from:isHeld:header:_:into:)`` reads.
-    /// - Returns: nil for a first part, whose rows may have any size, for sorted results, without values, or if it is
-    ///   to be refused.
+    /// - Returns: nil for a first part, whose rows may have any size, for sorted or filtered results, or if it is to be
+    ///   refused.
     public func planPart(
         from cursor: RangeCursor, isHeld: Bool, header: ResponseHeader, _ budget: inout ReadBudget
     ) -> RangePlan? {
-        guard let (command, walk) = cursor.range, walk.rowBytes > 0, walk.sorter == nil, !command.keysOnly,
-            isHeld || (try? resolve(cursor.revision)) != nil
+        guard let (command, walk) = cursor.range, walk.rowBytes > 0, command.isInKeyOrder,
+            isHeld || (try? resolve(cursor.revision)) != nil, case let bytes = budget.partBytes,
+            let section = try? planResults(
+                command, in: cursor.request, from: walk, most: bytes / walk.rowBytes + 1, room: bytes, &budget)
         else { return nil }
-        budget.room = budget.window
-        defer { budget.room = .max }
-        return RangePlan(from: cursor, in: self, header: header, &budget)
+        var unplanned: ResponseParts.Position = cursor.position
+        unplanned.walk?.rowBytes = 0
+        let beginning: RangeCursor = cursor.moved(to: unplanned, partBytes: cursor.partBytes, left: cursor.left)
+        return RangePlan([section], from: beginning, header, backend.committedVersion)
     }
 
     /// Begins the read of a plan anew, in slices.
     /// - Parameter isHeld: whether the required history was kept, regardless of later compactions.
     public func beginRange(at cursor: RangeCursor, isHeld: Bool) throws(StoreError) -> ReadRun {
-        guard cursor.isBeginning, let (command, walk) = cursor.range else {
-            preconditionFailure("a part of the response has been sent")
-        }
+        precondition(cursor.isBeginning, "a part of the response has been sent")
         if !isHeld { _ = try resolve(cursor.revision) }
-        var response: [UInt8] = []
-        cursor.header.append(to: &response)
-        return ReadRun(cursor.request, cursor.header, command, walk, response: response)
+        return ReadRun(cursor.request, cursor.header, keeping: cursor.revision, cursor.response)
     }
 }

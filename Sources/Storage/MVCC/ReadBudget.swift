@@ -26,7 +26,11 @@ public struct ReadBudget: Sendable {
     /// Whether so many bytes are too long for a window, even with the row that has crossed it.
     static func overflows(_ bytes: Int, window: Int) -> Bool { bytes / 2 > window }
 
-    func allowsVisits(_ keys: Int) -> Bool { keys <= left }
+    /// The bytes of results that a part gets: the window, or as much as a slice would read.
+    var partBytes: Int { min(window, min(max(left, 0) / ReadBudget.keysPerUnit, 1 << 20) << 10) }
+
+    /// Deducts a leaf of the index that a plan shares, and of whose keys it has checked `keys`.
+    mutating func share(keys: Int) { left &-= 4 &+ keys / 8 }
 
     /// Deducts what was used of another budget.
     public mutating func use(_ other: ReadBudget) {

@@ -72,14 +72,36 @@ import Testing
         #expect(whole.kvs.allSatisfy { $0.value == Data("old".utf8) })
     }
 
+    @Test("A plan that does not fit into its slice counts against the iteration")
+    func failedPlans() throws {
+        let member = try filled(slice: 20)
+        let puts = Etcdserverpb_TxnRequest.with { txn in
+            txn.success = (0..<100).map { n in .with { $0.requestPut.key = Data("new \(n)".utf8) } }
+        }
+        _ = try call(.txn(try puts.serializedBytes(), .write), member)
+        let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.rangeEnd) = (Data([0]), Data([0])) }
+        var request = ClientRequest(callID: 0, body: .range(try range.serializedBytes() + [7 << 3, 1]))
+        request.window = 1
+        let before = member.core.applier.store.counters.ranges
+        member.post(
+            (UInt64(0)..<1000).map { number in
+                request.callID = number
+                return request
+            })
+        member.iterate()
+        #expect(member.plans.isEmpty)
+        #expect(
+            (1...MemberLimits.readsPerIteration / 20 + 20).contains(member.core.applier.store.counters.ranges - before))
+    }
+
     @Test("Beyond the limit of plans the member answers itself")
     func limit() throws {
         let member = try filled()
-        member.post(try (0..<40).map { ClientRequest(callID: $0, body: try KV.all()) })
-        #expect(member.run { $0.responses.count == 40 - MemberLimits.rangePlans })
+        member.post(try (0..<100).map { ClientRequest(callID: $0, body: try KV.all()) })
+        #expect(member.run { $0.responses.count == 100 - MemberLimits.rangePlans })
         #expect(member.plans.count == MemberLimits.rangePlans)
         member.readPlans()
-        member.post([ClientRequest(callID: 40, body: try KV.all())])
+        member.post([ClientRequest(callID: 100, body: try KV.all())])
         #expect(member.run { $0.plans.count == 1 })
     }
 }

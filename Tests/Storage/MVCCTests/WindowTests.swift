@@ -71,6 +71,42 @@ import Testing
         return pieces
     }
 
+    @Test(arguments: UInt64(0)..<4) func aPlannedTransactionShowsItsRevision(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        var (planned, divided) = (0, 0)
+        for _ in 0..<60 {
+            let real = try filled()
+            var txn = Etcdserverpb_TxnRequest()
+            txn.compare = [.with { ($0.key, $0.version) = (Data("key/1".utf8), Int64(random.next(below: 4))) }]
+            for branch in [\Etcdserverpb_TxnRequest.success, \.failure] {
+                for _ in 0...random.next(below: 3) {
+                    var range = range(&random)
+                    (range.sortTarget, range.sortOrder, range.minModRevision) = (.key, .none, 0)
+                    txn[keyPath: branch].append(.with { $0.requestRange = range })
+                }
+            }
+            let (request, header): ([UInt8], _) = (try txn.serializedBytes(), TestStore.header)
+            var expected: [UInt8] = []
+            try real.store.txn(TxnCommand(request), in: request, header: header, into: &expected)
+            let window = [30, 2500, 1 << 20][random.next(below: 3)]
+            var budget = ReadBudget(units: 1000, window: window)
+            guard let plan = try real.store.planTxn(TxnCommand(request), in: request, header: header, rows: 1, &budget)
+            else { continue }
+            for number in 0..<50 { try real.put("key/\(number)5", "between") }
+            try real.delete("key/20")
+            try real.commit()
+            let (first, next) = try #require(plan.read(limit: window))
+            (planned, divided) = (planned + 1, divided + (next == nil ? 0 : 1))
+            #expect(first.count <= window + 100, "seed \(seed)")
+            #expect(try first + rest(from: next, in: real, window: window).joined() == expected, "seed \(seed)")
+
+            let again = try real.store.beginRange(at: plan.beginning, isHeld: true)
+            repeat { budget = ReadBudget(units: 20) } while try !again.step(in: real.store, &budget)
+            #expect(again.takeResponse() == expected, "seed \(seed)")
+        }
+        #expect(planned > 20 && divided > 5 && divided < planned)
+    }
+
     @Test(arguments: UInt64(0)..<4) func piecesMakeTheWhole(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         var divided = 0

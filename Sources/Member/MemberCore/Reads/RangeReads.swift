@@ -108,10 +108,24 @@ struct RangeReads {
             }
         case .rangePart(let cursor)?: answerPart(read, from: cursor, context)
         case .txn(let bytes, _)?:
-            begin(read, context) { store, header, budget, out throws(StoreError) in
-                try store.beginReadOnlyTxn(bytes, header: header, &budget, into: &out)
+            do throws(EtcdError) {
+                beginTxn(read, try context.decode { () throws(WireError) in try TxnCommand(bytes) }, in: bytes, context)
+            } catch {
+                context.responses.refuse(read.address, error)
             }
         default: preconditionFailure("a read of no keys")
+        }
+    }
+
+    private mutating func beginTxn(
+        _ read: AwaitedRead, _ command: TxnCommand, in request: [UInt8], _ context: MemberContext
+    ) {
+        let isPlanned: Bool = answer(read, context) { rows, slice in
+            context.applier.store.planTxn(command, in: request, header: context.header, rows: rows, &slice)
+        }
+        if isPlanned { return }
+        begin(read, context) { store, header, budget, out throws(StoreError) in
+            try store.beginReadOnlyTxn(command, in: request, header: header, &budget, into: &out)
         }
     }
 
@@ -154,9 +168,10 @@ struct RangeReads {
         // The wait for a thread would count against a bound on the age.
         guard let plannedRows, read.age == nil, plans.count < MemberLimits.rangePlans,
             // No fetch reads the replaced store's file.
-            !cold.isCold(at: context.now) || read.replacedStore != nil, let plan = plan(plannedRows, &slice)
+            !cold.isCold(at: context.now) || read.replacedStore != nil
         else { return false }
-        budget.use(slice)
+        defer { budget.use(slice) }
+        guard let plan = plan(plannedRows, &slice) else { return false }
         plans.insert(plan.pin, of: read.address.sink, at: context.now)
         if plan.beginning.isBeginning {
             pinnedRevisions.insert(plan.beginning.pin, of: read.address.sink, at: context.now)
@@ -199,7 +214,6 @@ struct RangeReads {
         _ read: AwaitedRead, _ context: MemberContext,
         _ first: (KeyValueStore, ResponseHeader, inout ReadBudget, inout [UInt8]) throws(StoreError) -> ReadRun?
     ) {
-        assert(!budget.isSpent, "a read begins beyond the budget of the iteration")
         var slice = self.slice(of: read, at: context.now)
         var run: ReadRun?
         context.responses.offer(read.address) { out throws(EtcdError) in

@@ -89,7 +89,7 @@ final class ReadCalls<Connection: CallConnection> {
     // MARK: Plans
 
     /// Reads rows from the backend's file on a thread of its own, so that a page fault delays only their range. The
-    /// call remains pending meanwhile.
+    /// call remains pending meanwhile. A brief plan is read on this loop, beside the member and the other loops.
     func read(_ plan: RangePlan, for callID: UInt64) {
         var request: ClientRequest = ClientRequest(callID: callID, body: .rangePart(plan.beginning))
         var limit: Int = service.limits.memory.parts.keptRange
@@ -100,6 +100,9 @@ final class ReadCalls<Connection: CallConnection> {
             request = self.request(callID, reader.call, plan.beginning, window: reader.window)
             limit = 2 * max(min(reader.window, ClientLimits.largestWindow), plan.beginning.partBytes)
         default: break
+        }
+        if plan.isBrief, let (message, next) = plan.read(limit: limit) {
+            return service.pass(.init(callID: callID, range: message.indices, next: next), message, nil, .now())
         }
         let result = rangeReaders.runIfActive(eventLoop: service.eventLoop) { [limit] in plan.read(limit: limit) }
         result.assumeIsolated().whenComplete { [service, request] result in

@@ -1,0 +1,259 @@
+internal import Base
+internal import MartletBackend
+internal import MartletEtcdProto
+
+/// Results of a range in key order, as the index had them. The index copies a leaf before it changes one that is
+/// shared, so this takes a few references for each leaf, and any thread can read it.
+struct PlannedResults: Sendable {
+    fileprivate enum Source {
+        /// The run's records are the newest revisions, or tombstones. Their rows are in the file, or not needed.
+        case records
+        /// One result, whose row is in the file.
+        case file(Revision)
+        /// One result that is in `prepared`.
+        case prepared(Range<Int>)
+        /// One result of so many bytes, which comes too late for the first part.
+        case measured(Int)
+    }
+
+    fileprivate struct Run {
+        let leaf: Int
+        let slots: Range<Int>
+        let source: Source
+    }
+
+    /// Rows that are searched at a time.
+    private static let batch: Int = 256
+    /// Keys without values that are as much work as a row.
+    private static let namesPerRow: Int = 16
+
+    fileprivate var leaves: [(keys: KeyBlock, records: [KeyRecord])] = []
+    fileprivate var runs: [Run] = []
+    /// Results that only the member can read, encoded.
+    fileprivate(set) var prepared: [UInt8] = []
+    /// What follows the results: `more` and `count`, or all of a range that needs no plan.
+    fileprivate(set) var tail: [UInt8] = []
+    fileprivate let keysOnly: Bool
+    fileprivate var plainCount: Int = 0
+    let start: RangeWalk
+    fileprivate(set) var end: RangeWalk
+    fileprivate(set) var isLast: Bool = false
+
+    fileprivate init(_ command: RangeCommand, from walk: RangeWalk) {
+        (keysOnly, start, end) = (command.keysOnly, walk, walk)
+    }
+
+    /// The work that is left to the reader, in rows.
+    var work: Int { keysOnly ? (plainCount + Self.namesPerRow - 1) / Self.namesPerRow : plainCount }
+
+    /// Finds the rows in the file. May block.
+    /// - Parameter room: the bytes of rows that stay in `rows`; it is reduced by them.
+    /// - Returns: the bytes of the results and the tail.
+    func measure(_ rows: inout StoredRows, room: inout Int) throws(BackendError) -> Int {
+        var (bytes, batch): (Int, [Revision]) = (tail.count, [])
+        func find() throws(BackendError) {
+            let found: Int = try rows.find(batch, field: 2)
+            if room < 0 { rows.removeLast(batch.count) } else { room -= found }
+            bytes += found
+            batch.removeAll(keepingCapacity: true)
+        }
+        for run in runs {
+            switch run.source {
+            case .records where keysOnly:
+                let (keys, records) = leaves[run.leaf]
+                for slot in run.slots where !records[slot].isTombstone {
+                    bytes += Wire.bytesFieldSize(2, records[slot].nameSize(keyCount: keys.range(at: slot).count))
+                }
+            case .records:
+                for record in leaves[run.leaf].records[run.slots] where !record.isTombstone {
+                    batch.append(record.modified)
+                }
+            case .file(let row): batch.append(row)
+            case .prepared(let range): bytes += range.count
+            case .measured(let count): bytes += count
+            }
+            if batch.count >= Self.batch { try find() }
+        }
+        if !batch.isEmpty { try find() }
+        return bytes
+    }
+
+    /// Appends the results as far as `out` stays within `limit`, and the tail if that are all.
+    /// - Parameter row: the place in `rows` of the first row; it is advanced.
+    /// - Returns: the walk before the first result that is left out; nil if none is.
+    func append(_ rows: StoredRows, from row: inout Int, limit: Int, to out: inout [UInt8]) -> RangeWalk? {
+        var sent: Int = 0
+        func appendRow() -> Bool {
+            guard rows.append(at: row, field: 2, limit: limit, to: &out) else { return false }
+            (row, sent) = (row + 1, sent + 1)
+            return true
+        }
+        for run in runs {
+            var stop: Int?
+            switch run.source {
+            case .records where keysOnly: stop = appendNames(run, limit: limit, &sent, to: &out)
+            case .records:
+                let records: [KeyRecord] = leaves[run.leaf].records
+                stop = run.slots.first { !records[$0].isTombstone && !appendRow() }
+            case .file: if !appendRow() { stop = run.slots.lowerBound }
+            case .prepared(let range) where range.count <= limit - out.count:
+                out.append(contentsOf: prepared[range])
+                sent += 1
+            case .prepared, .measured: stop = run.slots.lowerBound
+            }
+            guard let stop else { continue }
+            var walk: RangeWalk = start
+            walk.next = Array(leaves[run.leaf].keys.key(at: stop))
+            (walk.count, walk.admitted) = (start.count + sent, start.admitted + sent)
+            return walk
+        }
+        out.append(contentsOf: tail)
+        return nil
+    }
+
+    /// - Returns: the first slot that is left out.
+    private func appendNames(_ run: Run, limit: Int, _ sent: inout Int, to out: inout [UInt8]) -> Int? {
+        let (keys, records) = leaves[run.leaf]
+        let bytes: [UInt8] = keys.bytes
+        var (fields, room): (NumberFields, Int) = (NumberFields(), limit - out.count)
+        defer { fields.flush(to: &out) }
+        for slot in run.slots where !records[slot].isTombstone {
+            let (record, key): (KeyRecord, Range<Int>) = (records[slot], keys.range(at: slot))
+            let size: Int = record.nameSize(keyCount: key.count)
+            room -= Wire.bytesFieldSize(2, size)
+            if room < 0 { return slot }
+            fields.add(tag: 2 << 3 | 2, Int64(size))
+            fields.add(tag: 1 << 3 | 2, Int64(key.count))
+            fields.flush(to: &out)
+            out.append(copying: bytes.span.bytes.extracting(key))
+            if record.created != 0 { fields.add(tag: 2 << 3, record.created) }
+            fields.add(tag: 3 << 3, record.modifiedMain)
+            fields.add(tag: 4 << 3, record.version)
+            sent += 1
+        }
+        return nil
+    }
+}
+
+/// Up to five fields of protobuf that are appended together: each append checks an array's ownership and capacity.
+private struct NumberFields {
+    private var bytes: InlineArray<56, UInt8> = InlineArray(repeating: 0)
+    private var count: Int = 0
+
+    @inline(__always) mutating func add(tag: UInt8, _ value: Int64) {
+        bytes[count] = tag
+        var rest: UInt64 = UInt64(bitPattern: value)
+        while rest >= 0x80 {
+            count &+= 1
+            bytes[count] = UInt8(truncatingIfNeeded: rest) | 0x80
+            rest >>= 7
+        }
+        bytes[count &+ 1] = UInt8(truncatingIfNeeded: rest)
+        count &+= 2
+    }
+
+    @inline(__always) mutating func flush(to out: inout [UInt8]) {
+        out.append(copying: bytes.span.bytes.extracting(0..<count))
+        count = 0
+    }
+}
+
+extension KeyRecord {
+    /// The bytes of its `KeyValue` without value and lease.
+    @inline(__always) fileprivate func nameSize(keyCount: Int) -> Int {
+        let numbers: Int = Wire.varintSize(UInt64(modifiedMain)) + Wire.varintSize(UInt64(version)) + 2
+        let creation: Int = created == 0 ? 0 : 1 + Wire.varintSize(UInt64(bitPattern: created))
+        return Wire.bytesFieldSize(1, keyCount) + creation + numbers
+    }
+}
+
+extension KeyValueStore {
+    /// Plans the next results of a range that is neither sorted nor filtered, as far as the budget allows.
+    /// - Parameters:
+    ///   - most: the most results.
+    ///   - room: the bytes of rows that are not in the file, beyond which they are only measured.
+    func planResults(
+        _ command: RangeCommand, in request: [UInt8], from walk: RangeWalk, most: Int = .max, room: Int,
+        _ budget: inout ReadBudget
+    ) throws(StoreError) -> PlannedResults {
+        var plan: PlannedResults = PlannedResults(command, from: walk)
+        var hasEnded: Bool = true
+        if !command.rangeEnd.isEmpty, !walk.onlyCounts, walk.admitted < command.resultLimit {
+            let start: [UInt8] = walk.next ?? Array(request[command.key])
+            var left: Int = min(most, command.resultLimit - walk.admitted)
+            let wanted: Int = left
+            try index.forEachRun(from: start.span.bytes, to: request.span.bytes.extracting(command.rangeEnd)) {
+                (leaf, slots) throws(StoreError) -> Bool in
+                try add(leaf, slots, to: &plan, command, &left, room: room, &budget)
+                hasEnded = left > 0 && !budget.isSpent
+                return hasEnded
+            }
+            (plan.end.count, plan.end.admitted) = (walk.count + wanted - left, walk.admitted + wanted - left)
+            if let last = plan.runs.last {
+                plan.end.next = Array(plan.leaves[last.leaf].keys.key(at: last.slots.upperBound - 1)) + [0]
+            }
+        }
+        guard hasEnded || plan.end.admitted >= command.resultLimit else { return plan }
+        var (end, tail): (RangeWalk, [UInt8]) = (plan.end, [])
+        plan.isLast = try appendNext(&end, command, in: request, &budget, into: &tail)
+        (plan.end, plan.tail) = (end, tail)
+        return plan
+    }
+
+    /// Adds keys of a leaf until `left` results are found. The last run ends behind the last key that was visited.
+    private func add(
+        _ leaf: Int, _ slots: Range<Int>, to plan: inout PlannedResults, _ command: RangeCommand, _ left: inout Int,
+        room: Int, _ budget: inout ReadBudget
+    ) throws(StoreError) {
+        let (records, revision): ([KeyRecord], Revision) = (index.leaves[leaf].records, plan.start.revision)
+        let firstBuffered: Revision = command.keysOnly ? .end(of: .max) : backend.firstBufferedRow ?? .end(of: .max)
+        let plainBefore: Int64 = min(revision.main, firstBuffered.main)
+        let number: Int = plan.leaves.count
+        plan.leaves.append((index.leaves[leaf].keys, records))
+        budget.share(keys: slots.count)
+        var (first, slot, plain, wanted): (Int, Int, Int, Int) = (slots.lowerBound, slots.lowerBound, 0, left)
+        while slot < slots.upperBound, wanted > 0 {
+            let record: KeyRecord = records[slot]
+            slot += 1
+            if record.modifiedMain < plainBefore {
+                if !record.isTombstone { (plain, wanted) = (plain + 1, wanted - 1) }
+                continue
+            }
+            budget.visit()
+            let visible: VisibleRevision? = index.visible(record, at: revision)
+            if visible != nil { wanted -= 1 }
+            if visible.map({ $0.isNewest && $0.modified < firstBuffered }) ?? record.isTombstone {
+                if visible != nil { plain += 1 }
+                continue
+            }
+            if first < slot - 1 { plan.runs.append(.init(leaf: number, slots: first..<slot - 1, source: .records)) }
+            first = slot
+            guard let visible else { continue }
+            let source: PlannedResults.Source
+            if !command.keysOnly, visible.modified < firstBuffered {
+                (source, plain) = (.file(visible.modified), plain + 1)
+            } else {
+                source = try prepare(visible.modified, command, room: room, &budget, into: &plan.prepared)
+            }
+            plan.runs.append(.init(leaf: number, slots: slot - 1..<slot, source: source))
+        }
+        plan.runs.append(.init(leaf: number, slots: first..<slot, source: .records))
+        (plan.plainCount, left) = (plan.plainCount + plain, wanted)
+    }
+
+    private func prepare(
+        _ row: Revision, _ command: RangeCommand, room: Int, _ budget: inout ReadBudget, into prepared: inout [UInt8]
+    ) throws(StoreError) -> PlannedResults.Source {
+        let start: Int = prepared.count
+        if command.keysOnly {
+            try appendKey(row, command, field: 2, to: &prepared)
+            budget.read(scratch.count)
+        } else {
+            let bytes: Int = Wire.bytesFieldSize(2, try size(ofRow: row))
+            budget.copy(start > room ? 0 : bytes)
+            if start > room { return .measured(bytes) }
+            try appendRow(row, field: 2, to: &prepared)
+        }
+        return .prepared(start..<prepared.count)
+    }
+}

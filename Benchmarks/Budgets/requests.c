@@ -1,4 +1,5 @@
-/* Counts a process's allocations and their bytes in the file that MARTLET_COUNTS names; preloaded by `requests`. */
+/* Counts a process's allocations, their bytes and the bytes that libc copies for it, in the file that MARTLET_COUNTS
+ * names; preloaded by `requests`. */
 #include <fcntl.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -8,8 +9,9 @@
 extern void *__libc_malloc(size_t size);
 extern void *__libc_calloc(size_t count, size_t size);
 extern void *__libc_realloc(void *block, size_t size);
+extern void *__memmove_chk(void *target, const void *source, size_t size, size_t room);
 
-static atomic_ulong before_start[2];
+static atomic_ulong before_start[3];
 static atomic_ulong *counts = before_start;
 
 __attribute__((constructor)) static void start(void) {
@@ -38,3 +40,10 @@ void *realloc(void *block, size_t size) {
     note(size);
     return __libc_realloc(block, size);
 }
+
+void *memmove(void *target, const void *source, size_t size) {
+    atomic_fetch_add_explicit(&counts[2], size, memory_order_relaxed);
+    return __memmove_chk(target, source, size, size);
+}
+
+void *memcpy(void *target, const void *source, size_t size) { return memmove(target, source, size); }

@@ -282,6 +282,13 @@ drill: programs peers testbuild ## Release programs through faults that last (un
 	MARTLET_BINARY=$(CURDIR)/$(PROGRAMS)/martlet DRILL_SECONDS=$(DRILL_SECONDS) \
 	    .build/debug/martletPackageTests.xctest --testing-library swift-testing --filter '^Conformance\.DrillTests/'
 
+# The share of the sizes in docs/operating/sizing.md.
+LARGE_SCALE ?= 0.05
+.PHONY: large
+large: build peers ## Operate large stores under a writer, beside MARTLET_ETCD37 if set; LARGE_SCALE=1 for 30 GB
+	.build/peers/python/bin/python3 -B Benchmarks/Scripts/large .build .build/release/martlet \
+	    $${MARTLET_ETCD37:+"$$MARTLET_ETCD37/etcd"} --scale $(LARGE_SCALE)
+
 .PHONY: powercuts
 powercuts: server peers ## Cut the power of three members on loop devices with ext4 and XFS (needs root)
 	@command -v mkfs.xfs >/dev/null || .ci/deps xfsprogs

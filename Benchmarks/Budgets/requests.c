@@ -43,7 +43,9 @@ void *realloc(void *block, size_t size) {
 
 void *memmove(void *target, const void *source, size_t size) {
     atomic_fetch_add_explicit(&counts[2], size, memory_order_relaxed);
-    return __memmove_chk(target, source, size, size);
+    /* The compiler would turn a check that it can prove back into a call of this function. */
+    volatile size_t room = size;
+    return __memmove_chk(target, source, size, room);
 }
 
 void *memcpy(void *target, const void *source, size_t size) { return memmove(target, source, size); }

@@ -10,9 +10,10 @@ internal import NIOCore
 internal import NIOPosix
 internal import Platform
 
-/// Not NIO's shared pool, in which a hash of the backend may take a thread for seconds.
+/// Not NIO's shared pool, in which a hash of the backend may take a thread for seconds. Its threads mostly copy, so
+/// more than 16 would wait for the memory.
 let rangeReaders: NIOThreadPool = {
-    let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: min(Parallelism.threads, MemberLimits.rangePlans))
+    let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: min(Parallelism.threads, 16))
     pool._start(threadNamePrefix: "range-")
     return pool
 }()

@@ -92,6 +92,7 @@ struct RangeReads {
     }
 
     private mutating func begin(_ read: AwaitedRead, _ context: MemberContext) {
+        assert(!budget.isSpent, "a read begins beyond the budget of the iteration")
         switch read.body {
         case .range(let bytes)?:
             do throws(EtcdError) {
@@ -132,6 +133,7 @@ struct RangeReads {
     private mutating func beginRange(
         _ read: AwaitedRead, _ command: RangeCommand, in request: [UInt8], _ context: MemberContext
     ) {
+        assert(!budget.isSpent, "a range begins beyond the budget of the iteration")
         func plan(_ rows: Int, _ slice: inout ReadBudget) -> RangePlan? {
             context.applier.store.planRange(command, in: request, header: context.header, rows: rows, &slice)
         }
@@ -170,6 +172,7 @@ struct RangeReads {
             // No fetch reads the replaced store's file.
             !cold.isCold(at: context.now) || read.replacedStore != nil
         else { return false }
+        // A plan that fails has cost as much.
         defer { budget.use(slice) }
         guard let plan = plan(plannedRows, &slice) else { return false }
         plans.insert(plan.pin, of: read.address.sink, at: context.now)

@@ -93,7 +93,7 @@ public struct ClientRequest: Sendable {
     public var client: UInt32
     /// The caller's deadline; nil for the member's request timeout (5 s + 2 × election timeout), which is also the
     /// longest; a change of the membership and a leadership transfer may take up to `MemberLimits.membershipWait`, and
-    /// the slices of a read up to `MemberLimits.longestRead`.
+    /// the slices of a read up to `MemberLimits.longestRead`, and longer in a large store.
     public var deadline: Instant?
     /// How many bytes of the response the sink takes at a time. One of more than twice as many comes in parts: see
     /// ``ResponseBatch/Response/next``. With 0 a change's response is whole, and a read has the budget's `keptRange`.

@@ -230,7 +230,7 @@ package final class Member {
         let survey: SurveyFetch? = reserve?.survey(context)
         integrity.computeHashes(context)
         refuseClientsInQuarantine()
-        leases.continueList(context)
+        leases.continueLists(context)
         ranges.readSlice(context)
         output.fetch = ranges.takeFetch(with: survey, context)
         if output.fetch?.survey != nil { reserve?.rows = .requested }
@@ -274,7 +274,7 @@ package final class Member {
     private var nextIteration: Instant {
         let hasWork =
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests || leases.isPromoting
-            || !leases.lists.isEmpty || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
+            || leases.hasUnfinishedLists || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
             || !admission.awaitingWindow.isEmpty && isWindowOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }
         var next = min(ticks.timer, commits.nextCommit(after: context.now) ?? ticks.timer)
@@ -404,7 +404,7 @@ package final class Member {
         refuseChanges(error)
         for address in context.proposals.awaitingApply.removeClients() { context.responses.refuse(address, error) }
         for waiter in leases.removeWaiters() { context.responses.refuse(waiter.address, error) }
-        leases.lists.refuseAll(error, context)
+        leases.refuseLists(error, context)
         rounds.refuseAll(error, context)
         compaction.refuseAll(error, context)
     }

@@ -109,20 +109,6 @@ struct KeyIndex: Sendable {
         return (Position(leaf: leaf, slot: slot), found)
     }
 
-    /// The positions of those `keys` that exist, ascending by key. O(m log n), without copying keys.
-    func positions(of keys: Set<[UInt8]>) -> [Position] {
-        var slots: [Int: [Int]] = [:]
-        for key in keys {
-            let (position, found) = seek(key.span.bytes)
-            guard found, !leaves[position.leaf].records[position.slot].isTombstone else { continue }
-            slots[position.leaf, default: []].append(position.slot)
-        }
-        let inOrder = slots.keys.sorted {
-            compareBytes(leaves[$0].keys.key(at: 0).span.bytes, leaves[$1].keys.key(at: 0).span.bytes) < 0
-        }
-        return inOrder.flatMap { leaf in slots[leaf, default: []].sorted().map { Position(leaf: leaf, slot: $0) } }
-    }
-
     /// The record of `key`, tombstones included. O(log n).
     func record(of key: RawSpan) -> KeyRecord? {
         let (position, found) = seek(key)

@@ -6,7 +6,7 @@ internal import MartletEtcdProto
 enum UnfinishedWrite {
     case deleteRange(RangeDeletion, [UInt8], ResponseHeader)
     case txn(TxnExecution)
-    case revocation(Revocation)
+    case revocation(LeaseID, ResponseHeader)
 }
 
 /// The progress of deleting a range.
@@ -19,24 +19,6 @@ struct RangeDeletion {
     fileprivate var next: [UInt8]?
 
     init(_ command: DeleteRangeCommand, sees: Revision) { (self.command, self.sees) = (command, sees) }
-}
-
-/// The progress of revoking a lease with many keys: they are sorted, and then deleted.
-final class Revocation {
-    fileprivate struct Key: Comparable {
-        let bytes: [UInt8]
-
-        static func < (a: Key, b: Key) -> Bool { precedes(a.bytes, b.bytes) }
-    }
-
-    fileprivate let lease: LeaseID
-    fileprivate let header: ResponseHeader
-    fileprivate var unsorted: Set<[UInt8]>.Iterator?
-    fileprivate var sorted: MinHeap<Key> = MinHeap()
-
-    fileprivate init(_ lease: LeaseID, keys: Set<[UInt8]>, header: ResponseHeader) {
-        (self.lease, self.header, unsorted) = (lease, header, keys.makeIterator())
-    }
 }
 
 // Deletions, which may take many calls. Their revision is published with the last one, so readers see all or none.
@@ -53,8 +35,8 @@ extension KeyValueStore {
         case .deleteRange(let deletion, let bytes, let header):
             return try deleteRange(deletion, in: bytes, header: header, &budget, into: &out)
         case .txn(let execution): return try execute(execution, &budget, into: &out)
-        case .revocation(let revocation):
-            revoke(revocation, &budget, into: &out)
+        case .revocation(let id, let header):
+            revoke(id, header: header, &budget, into: &out)
             return nil
         }
     }
@@ -135,50 +117,32 @@ extension KeyValueStore {
         _ id: LeaseID, header: ResponseHeader, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) {
         guard leases[id] != nil else { throw .rejected(.leaseNotFound) }
-        let count: Int = leases.unsortedKeys(of: id).count
-        guard budget.allowsDeletions(count) else {
-            return revoke(Revocation(id, keys: leases.unsortedKeys(of: id), header: header), &budget, into: &out)
-        }
-        for _ in 0..<count { budget.delete(0) }
-        try revokeLease(id)
-        appendRevoked(header, to: &out)
+        revoke(id, header: header, &budget, into: &out)
     }
 
-    private func revoke(_ revocation: Revocation, _ budget: inout ReadBudget, into out: inout [UInt8]) {
-        repeat {
-            if let key = revocation.unsorted?.next() {
-                revocation.sorted.insert(Revocation.Key(bytes: key))
-                // The keys come in a random order, which must not decide where a slice ends.
-                budget.delete(0)
-                continue
-            }
-            revocation.unsorted = nil
-            guard let key = revocation.sorted.popMin()?.bytes else {
-                removeLease(revocation.lease)
-                return appendRevoked(revocation.header, to: &out)
-            }
+    private func revoke(_ id: LeaseID, header: ResponseHeader, _ budget: inout ReadBudget, into out: inout [UInt8]) {
+        guard removeLease(id, &budget) else { return pause(.revocation(id, header)) }
+        var header = header
+        header.revision = currentRevision
+        header.append(to: &out)
+    }
+
+    /// Deletes the next keys of a lease, one at least. After the last it deletes the lease and ends the transaction.
+    /// - Returns: whether the lease is gone.
+    func removeLease(_ id: LeaseID, _ budget: inout ReadBudget) -> Bool {
+        var isFirst: Bool = true
+        while let key = leases.attached.first(of: id) {
+            guard exchange(&isFirst, with: false) || !budget.endsWrites else { return false }
             budget.delete(key.count)
             leases.detach(key)
             let (position, isFound) = index.seek(key.span.bytes)
             guard isFound, !index.leaves[position.leaf].records[position.slot].isTombstone else { continue }
             deleteRow(at: position)
             counters.deletes += 1
-        } while !budget.endsWrites
-        pause(.revocation(revocation))
-    }
-
-    /// Deletes a lease with the keys that it still has, and ends the transaction.
-    func removeLease(_ id: LeaseID) {
-        let positions = index.positions(of: leases.remove(id))
-        for position in positions { deleteRow(at: position) }
-        counters.deletes += positions.count
+        }
+        leases[id] = nil
         backend.delete(LeaseRecord.key(of: id), in: .lease)
         endTransaction()
-    }
-
-    private func appendRevoked(_ header: ResponseHeader, to out: inout [UInt8]) {
-        var header = header
-        header.revision = currentRevision
-        header.append(to: &out)
+        return true
     }
 }

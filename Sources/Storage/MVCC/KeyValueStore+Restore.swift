@@ -104,7 +104,7 @@ package struct RestoredRows: Sendable {
         else { throw .outOfRange(field: 1) }
         if hasLease {
             leases.attach(key.array, to: LeaseID(keyValue.lease))
-        } else if !leases.isEmptyOfKeys {
+        } else if !leases.attached.isEmpty {
             leases.detach(key.array)
         }
         last = row.revision

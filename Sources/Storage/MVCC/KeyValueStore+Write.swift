@@ -76,8 +76,11 @@ extension KeyValueStore {
 
     private func put(_ key: ArraySlice<UInt8>, _ value: ArraySlice<UInt8>, lease: Int64, at revision: Revision) {
         let (old, new) = index.put(key.span.bytes, at: revision, hasLease: lease != 0)
-        if old?.hasLease == true { leases.detach(Array(key)) }
-        if lease != 0 { leases.attach(Array(key), to: LeaseID(lease)) }
+        if lease != 0 {
+            leases.attach(Array(key), to: LeaseID(lease))
+        } else if old?.hasLease == true {
+            leases.detach(Array(key))
+        }
         assert(new.created <= revision.main, "\(revision) is in a generation that begins at \(new.created)")
         let row = StoredKeyValue(
             createRevision: new.created, modRevision: revision.main, version: new.version, lease: lease)
@@ -103,7 +106,8 @@ extension KeyValueStore {
     public func revokeLease(_ id: LeaseID) throws(StoreError) {
         precondition(changes == 0 && !isWriting, "a revocation inside another transaction")
         guard leases[id] != nil else { throw .rejected(.leaseNotFound) }
-        removeLease(id)
+        var budget = ReadBudget(units: .max)
+        _ = removeLease(id, &budget)
     }
 
     /// Records the remaining seconds of a lease; an unknown lease is ignored.
@@ -123,15 +127,14 @@ extension KeyValueStore {
 
     package var leasesByID: [LeaseID: LeaseRecord] { leases.records }
 
-    /// The keys attached to a lease: ascending, or in any order, as etcd has them, if sorting would take an iteration.
-    public func keys(ofLease id: LeaseID) -> [[UInt8]] {
-        keyCount(ofLease: id) > 50_000 ? Array(leases.unsortedKeys(of: id)) : leases.keys(of: id)
-    }
+    /// The keys attached to a lease, ascending.
+    public func keys(ofLease id: LeaseID) -> [[UInt8]] { Array(leases.attached.keys(of: id)) }
 
-    package func keyCount(ofLease id: LeaseID) -> Int { leases.unsortedKeys(of: id).count }
+    /// The same keys, to be read in steps while the store changes.
+    package func attachedKeys(ofLease id: LeaseID) -> AttachedKeys.Keys { leases.attached.keys(of: id) }
 
-    /// Whether each key of a lease lies in one of the ranges, which are disjoint and ascending. O(keys) the first time,
-    /// and O(ranges) after that as long as the answer is yes.
+    /// Whether each key of a lease lies in one of the ranges, which are disjoint and ascending. O(log n) for each range
+    /// that has one of them.
     public func areKeys(ofLease id: LeaseID, within ranges: [KeyRange]) -> Bool {
         leases.areKeys(of: id, within: ranges)
     }

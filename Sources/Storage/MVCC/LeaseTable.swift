@@ -40,16 +40,14 @@ public struct LeaseRecord: Sendable, Equatable {
 
 /// The leases and the keys attached to them.
 ///
-/// Invariants: a key is attached to at most one lease, and `leaseOfKey[k] == l` exactly when `keysOfLease[l]` has k.
+/// Invariants: a key is attached to at most one lease, and `leaseOfKey` maps k to l exactly when `attached` has k of l.
 struct LeaseTable: Sendable {
-    private(set) var records: [LeaseID: LeaseRecord] = [:]
-    private var keysOfLease: [LeaseID: Set<[UInt8]>] = [:]
-    private var leaseOfKey: [[UInt8]: LeaseID] = [:]
-    /// For leases with many keys: lists of ranges that are known to hold them all, such as users' permissions.
-    private var covers: [LeaseID: [[KeyRange]]] = [:]
+    /// A dictionary grows by rehashing all of its keys, which for millions would stop raft for a second.
+    private static let shards: Int = 256
 
-    private static let manyKeys = 64
-    private static let coversOfLease = 8
+    private(set) var records: [LeaseID: LeaseRecord] = [:]
+    private(set) var attached: AttachedKeys = AttachedKeys()
+    private var leaseOfKey: [[[UInt8]: LeaseID]] = Array(repeating: [:], count: shards)
 
     subscript(id: LeaseID) -> LeaseRecord? {
         get { records[id] }
@@ -59,60 +57,38 @@ struct LeaseTable: Sendable {
         }
     }
 
-    func lease(of key: [UInt8]) -> LeaseID? { leaseOfKey[key] }
-
-    /// Whether no key is attached to any lease.
-    var isEmptyOfKeys: Bool {
-        assert(leaseOfKey.isEmpty == keysOfLease.isEmpty, "\(leaseOfKey.count) keys, \(keysOfLease.count) leases")
-        return leaseOfKey.isEmpty
-    }
-
-    /// The keys attached to a lease, ascending. O(n log n).
-    func keys(of id: LeaseID) -> [[UInt8]] { (keysOfLease[id] ?? []).sorted(by: precedes) }
-
-    func unsortedKeys(of id: LeaseID) -> Set<[UInt8]> { keysOfLease[id] ?? [] }
-
-    mutating func areKeys(of id: LeaseID, within ranges: [KeyRange]) -> Bool {
-        guard let keys = keysOfLease[id], covers[id]?.contains(ranges) != true else { return true }
-        guard keys.allSatisfy({ Self.holds(ranges, $0) }) else { return false }
-        if keys.count >= Self.manyKeys { covers[id] = (covers[id] ?? []).suffix(Self.coversOfLease - 1) + [ranges] }
-        return true
-    }
-
-    private static func holds(_ ranges: [KeyRange], _ key: [UInt8]) -> Bool {
-        var (low, high) = (0, ranges.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if precedes(key, ranges[middle].start) { high = middle } else { low = middle + 1 }
+    /// Visits one key of each range at most.
+    func areKeys(of id: LeaseID, within ranges: [KeyRange]) -> Bool {
+        var start: [UInt8] = []
+        while let key = attached.first(of: id, from: start) {
+            let begun: Int = partitionPoint(of: ranges) { !precedes(key, $0.start) }
+            guard begun > 0, ranges[begun - 1].contains(key[...]) else { return false }
+            guard let end = ranges[begun - 1].end else { break }
+            start = end
         }
-        return low > 0 && ranges[low - 1].contains(key[...])
-    }
-
-    /// Removes a lease and detaches its keys. O(keys).
-    /// - Returns: the keys, in any order.
-    mutating func remove(_ id: LeaseID) -> Set<[UInt8]> {
-        records[id] = nil
-        covers[id] = nil
-        let keys = keysOfLease.removeValue(forKey: id) ?? []
-        assert(keys.allSatisfy { leaseOfKey[$0] == id }, "a key of lease \(id) is attached to another one")
-        for key in keys { leaseOfKey[key] = nil }
-        return keys
+        return true
     }
 
     /// Ascending by ID. O(n log n).
     var sorted: [LeaseRecord] { records.values.sorted { $0.id < $1.id } }
 
     mutating func attach(_ key: [UInt8], to id: LeaseID) {
-        detach(key)
-        leaseOfKey[key] = id
-        keysOfLease[id, default: []].insert(key)
-        if !covers.isEmpty { covers[id]?.removeAll { !Self.holds($0, key) } }
+        let shard: Int = Self.shard(of: key)
+        guard let place = leaseOfKey[shard].index(forKey: key) else {
+            leaseOfKey[shard][key] = id
+            return attached.insert(key, of: id)
+        }
+        // Both tables share the bytes of the key.
+        let (kept, former): ([UInt8], LeaseID) = leaseOfKey[shard][place]
+        if former == id { return }
+        leaseOfKey[shard].values[place] = id
+        attached.remove(kept, of: former)
+        attached.insert(kept, of: id)
     }
 
     mutating func detach(_ key: [UInt8]) {
-        guard let id = leaseOfKey.removeValue(forKey: key) else { return }
-        let removed = keysOfLease[id]?.remove(key)
-        precondition(removed != nil, "a key of lease \(id) is not in its list")
-        if keysOfLease[id]?.isEmpty == true { keysOfLease[id] = nil }
+        if let id = leaseOfKey[Self.shard(of: key)].removeValue(forKey: key) { attached.remove(key, of: id) }
     }
+
+    private static func shard(of key: [UInt8]) -> Int { Int(CRC32C.checksum(key)) % shards }
 }

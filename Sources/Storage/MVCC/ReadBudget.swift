@@ -56,9 +56,6 @@ public struct ReadBudget: Sendable {
 
     var endsWrites: Bool { dividesWrites && left <= 0 }
 
-    /// Whether so many keys are deleted in this slice.
-    func allowsDeletions(_ keys: Int) -> Bool { !dividesWrites || keys <= max(1, left / ReadBudget.keysPerUnit) }
-
     /// Deducts a copy of `bytes` in memory.
     @inline(__always)
     mutating func copy(_ bytes: Int) {

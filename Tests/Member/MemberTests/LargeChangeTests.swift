@@ -101,6 +101,22 @@ import Testing
         #expect(lists.map(\.count) == [Self.keys, Self.keys - 1])
     }
 
+    @Test func theKeysOfALeaseTakeManyIterationsAndAreThoseOfOneMoment() throws {
+        let member = try filled(slice: 10)
+        let list = ClientRequest.Body.lease(LeaseRequest(.timeToLive(keys: true), of: LeaseID(7)))
+        member.post([ClientRequest(callID: 3, body: list), ClientRequest(callID: 4, body: list)])
+        for _ in 0..<5 { step(member) }
+        member.post([ClientRequest(callID: 5, body: try Self.txn([Self.put("k99"), Self.put("z", lease: 7)]))])
+        #expect(member.run { $0.responses[5] != nil })
+        try #require(member.responses[3] == nil)
+        // The first list has begun, and the second has waited too long.
+        member.clock.advance(.seconds(60))
+        #expect(member.run { $0.responses[3] != nil && $0.responses[4] != nil })
+        let response = try Etcdserverpb_LeaseTimeToLiveResponse(serializedBytes: #require(member.responses[3]).get())
+        #expect(response.keys == (0..<Self.keys).map { "k\($0)" }.sorted().map { Data($0.utf8) })
+        #expect(response.grantedTtl == 1000 && member.responses[4] == .failure(.timeout))
+    }
+
     @Test(arguments: Change.allCases) func takesManyIterationsAndIsOneRevision(change: Change) throws {
         let (member, whole) = (try changing(change, slice: 20), try changing(change, slice: 10_000))
         let store = member.core.applier.store

@@ -105,7 +105,7 @@ struct LeaseLists {
                 }
             }
         }
-        return context.applier.store.keyCount(ofLease: id) * users.count
+        return users.count
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {

@@ -1,6 +1,7 @@
 internal import Base
 internal import MartletAdmission
 internal import MartletApply
+internal import MartletAuth
 internal import MartletEtcdProto
 internal import MartletLeasing
 internal import MartletMVCC
@@ -14,6 +15,7 @@ struct Leases {
     private var renewalsOfExpired = RenewalsOfExpiredLeases()
     private var forwarded = ForwardedLeaseRequests()
     var lists: LeaseLists = LeaseLists()
+    private var keyLists: LeaseKeyLists = LeaseKeyLists()
 
     init(_ configuration: MemberConfiguration) {
         lessor = Lessor(
@@ -117,8 +119,18 @@ struct Leases {
         return InternalRequestEncoder.leaseGrant(id, timeToLive: timeToLive)
     }
 
-    /// Makes the next step of a `LeaseLeasesResponse`.
-    mutating func continueList(_ context: MemberContext) { lists.step(lessor, context) }
+    var hasUnfinishedLists: Bool { !lists.isEmpty || !keyLists.isEmpty }
+
+    /// Makes the next step of a list of leases, and of a list of a lease's keys.
+    mutating func continueLists(_ context: MemberContext) {
+        lists.step(lessor, context)
+        if !keyLists.isEmpty { keyLists.step(context) }
+    }
+
+    mutating func refuseLists(_ error: EtcdError, _ context: MemberContext) {
+        lists.refuseAll(error, context)
+        keyLists.refuseAll(error, context)
+    }
 
     var forwardedCount: Int { forwarded.count }
 
@@ -175,15 +187,18 @@ struct Leases {
         }
     }
 
-    private func answerTimeToLive(_ waiter: LeaseWaiter, _ context: MemberContext) {
+    private mutating func answerTimeToLive(_ waiter: LeaseWaiter, _ context: MemberContext) {
         let id = waiter.request.lease
         guard let (granted, left) = lessor.timeToLive(of: id, at: context.now) else {
             return answer(waiter, .notFound, context)
         }
-        let keys = waiter.request.wantsKeys ? context.applier.store.keys(ofLease: id) : []
         // An expired lease that is not revoked yet has 0 seconds left; −1 means that there is no such lease.
-        answer(
-            waiter, .timeToLive(seconds: max(0, left.components.seconds), granted: granted, keys: keys), context)
+        let seconds: Int64 = max(0, left.components.seconds)
+        guard waiter.request.wantsKeys else {
+            return answer(waiter, .timeToLive(seconds: seconds, granted: granted, keys: []), context)
+        }
+        let keys: AttachedKeys.Keys = context.applier.store.attachedKeys(ofLease: id)
+        keyLists.answer(waiter, seconds: seconds, granted: granted, keys: keys, context)
     }
 
     private func answer(_ waiter: LeaseWaiter, _ answer: LeaseResponse, _ context: MemberContext) {
@@ -223,7 +238,17 @@ struct Leases {
         guard let answer else { return forwarded.markFailed(number) }
         guard let waiter = forwarded.remove(number) else { return }
         if let read = context.pendingCheck(of: answer, for: waiter) { return rounds.enqueue(read) }
-        self.answer(waiter, answer, context)
+        pass(answer, to: waiter, context)
+    }
+
+    /// Sends the leader's response to the client, if that may read the keys in it.
+    mutating func pass(_ response: LeaseResponse, to waiter: LeaseWaiter, _ context: MemberContext) {
+        guard case .timeToLive(let seconds, let granted, let keys) = response, !keys.isEmpty else {
+            return answer(waiter, response, context)
+        }
+        keyLists.answer(
+            waiter, seconds: seconds, granted: granted, keys: keys.makeIterator(),
+            checksRights: context.applier.auth.isEnabled, context)
     }
 
     /// Ends expired requests, and sends those again that have not reached a leader.

@@ -86,18 +86,6 @@ extension MemberContext {
         return read
     }
 
-    /// Sends the response that ``pendingCheck(of:for:)`` has held back, if the client may read its keys.
-    func release(_ response: LeaseResponse, of read: LinearizableReads.Read) {
-        guard case .lease(let request) = read.body, case .timeToLive(_, _, let keys) = response else {
-            preconditionFailure("only the keys of a lease are held back")
-        }
-        let identity: ClientIdentity = applier.auth.renewed(read.identity)
-        responses.answer(read.address) { out throws(EtcdError) in
-            try applier.auth.checkRead(ofKeys: keys, identity)
-            try response.append(to: &out, for: request, header: currentHeader)
-        }
-    }
-
     func checkKeys(of lease: LeaseID, onlyReads: Bool = false, _ identity: ClientIdentity) throws(EtcdError) {
         try applier.auth.check(
             keysOf: lease, onlyReads: onlyReads, identity, leased: applier.store.areKeys(ofLease:within:))

@@ -180,8 +180,8 @@ extension Member {
         let readable = rounds.takeReadable(applied: isEarly ? context.node.lastIndex : context.node.applied)
         if rounds.hasAppliedReadIndex { context.startup = .caughtUp }
         for read in readable + rounds.takeEarlyRenewals(context) {
-            if case .leader(let response) = read.origin {
-                context.release(response, of: read)
+            if case .leader(let response) = read.origin, case .lease(let request) = read.body {
+                leases.pass(response, to: LeaseWaiter(request, read), context)
                 continue
             }
             do throws(EtcdError) {

@@ -270,7 +270,7 @@ package struct Bootstrapper {
     mutating func openBackendFile() throws(MemberError) -> BackendFile {
         let start = clock.now()
         let file: BackendFile
-        let rows: IndexedRows = IndexedRows()
+        let rows: IndexedRows = configuration.rowReader(for: configuration.backendPath, on: disk)
         self.rows = rows
         do throws(BackendError) {
             file = try BackendFile.openUntouched(

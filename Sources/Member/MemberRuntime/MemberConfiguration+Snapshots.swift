@@ -24,7 +24,7 @@ extension MemberConfiguration {
         received: ReceivedIndex = ReceivedIndex()
     ) throws {
         _ = received.take()
-        let reader: IndexedRows = IndexedRows()
+        let reader: IndexedRows = rowReader(for: path, on: disk)
         let file = try BackendFile.openUntouched(path, on: disk, options: backendFileOptions, rows: reader)
         defer { try? file.close() }
         let applied = LogIndex(try file.schema().consistentIndex)

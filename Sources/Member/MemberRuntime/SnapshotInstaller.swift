@@ -142,7 +142,7 @@ extension SnapshotInstaller {
             file = try BackendFile.openUntouched(path, on: disk, options: options)
             if try ReceivedIndex.Origin(file) == kept.origin { rows = kept.rows }
         } else {
-            let reader: IndexedRows = IndexedRows()
+            let reader: IndexedRows = configuration.rowReader(for: path, on: disk)
             file = try BackendFile.openUntouched(path, on: disk, options: options, rows: reader)
             rows = reader.take()
         }
@@ -168,6 +168,14 @@ extension MemberConfiguration {
         return options
     }
 
+    /// What collects a file's rows for ``openApplier(_:rows:surveys:_:cluster:)`` while the file is opened.
+    func rowReader(for path: String, on disk: any Disk) -> IndexedRows {
+        // The caller's own attempt reports a file that cannot be opened.
+        guard reserveBytes > 0, let file = try? disk.open(path, .read) else { return IndexedRows() }
+        defer { try? file.close() }
+        return IndexedRows(notesSizes: maySurvey(fileBytes: (try? file.size()) ?? 0))
+    }
+
     /// Reads a member's state out of its backend file. O(rows).
     func openApplier(
         _ version: StoredVersion, rows: RestoredRows? = nil, surveys: Bool = true, _ passwords: any Passwords,
@@ -185,7 +193,7 @@ extension MemberConfiguration {
             applier.fault = fault?.inApplier
         #endif
         if compactionHashCheckInterval != nil { applier.store.hashedCompactions = .max }
-        if surveys { try survey(applier.store) }
+        if surveys { try survey(applier.store, sizes: rows?.sizes) }
         return applier
     }
 }

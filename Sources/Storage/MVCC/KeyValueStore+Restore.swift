@@ -74,7 +74,8 @@ package final class IndexedRows: RowReader {
     /// Nil after a damaged row, and once a store has taken them.
     private var rows: RestoredRows? = RestoredRows()
 
-    package init() {}
+    /// - Parameter notesSizes: whether the store may need a ``SpaceLedger`` at once.
+    package init(notesSizes: Bool = false) { if notesSizes { rows?.sizes = RowSizes() } }
 
     package func read(_ row: RowKey?, _ value: Span<UInt8>) {
         guard let row, rows?.last.map({ $0 < row.revision }) ?? true, (try? rows?.add(row, value)) != nil else {
@@ -90,6 +91,7 @@ package struct RestoredRows: Sendable {
     fileprivate var index: KeyIndex = KeyIndex()
     fileprivate var leases: LeaseTable = LeaseTable()
     fileprivate private(set) var last: Revision?
+    package fileprivate(set) var sizes: RowSizes?
 
     fileprivate mutating func add(_ row: RowKey, _ value: Span<UInt8>) throws(WireError) {
         let keyValue = try StoredKeyValue(decoding: value)
@@ -106,6 +108,11 @@ package struct RestoredRows: Sendable {
             leases.attach(key.array, to: LeaseID(keyValue.lease))
         } else if !leases.attached.isEmpty {
             leases.detach(key.array)
+        }
+        if sizes != nil {
+            let former: RowKey? = index.newest(of: key, through: row.revision.main - 1)
+            let bytes: Int = value.count + KeyValueStore.rowOverhead
+            sizes?.add(row, key: key, bytes: bytes, created: keyValue.createRevision, former: former)
         }
         last = row.revision
     }

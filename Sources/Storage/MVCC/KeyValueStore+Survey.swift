@@ -27,7 +27,7 @@ package struct SurveyFetch: Sendable {
 // The ``SpaceLedger`` reads the rows behind the changes, so that a change itself does nothing for it.
 extension KeyValueStore {
     /// What a row takes in its page besides its contents: its revision and the page's entry for it.
-    private static let rowOverhead: Int = 33
+    static let rowOverhead: Int = 33
 
     /// Whether there is a ledger, and it lacks rows.
     package var hasRowsToSurvey: Bool {
@@ -65,6 +65,26 @@ extension KeyValueStore {
             if revision >= compactRevision { ledger.addRow(at: revision, replacing: replaced, tombstone: tombstone) }
             ledger.unmeasured.removeFirst()
         }
+    }
+
+    /// Adds all rows to a new ledger of a store that has just been opened, and reads none of them.
+    package func surveyRows(_ sizes: RowSizes) {
+        // Without sizes the store has read its rows itself.
+        guard !sizes.rows.isEmpty, var ledger = self.ledger.take() else { return }
+        precondition(ledger.start == nil && backend.firstBufferedRow == nil, "the sizes are those of other rows")
+        ledger.start = currentRevision
+        for row in sizes.rows {
+            let isHistory: Bool = row.main > compactRevision
+            let since: Int64 = isHistory ? row.main : min(row.main, max(0, row.created))
+            ledger.add(Int(row.bytes), to: sizes.prefixes[Int(row.prefix)], since: since)
+            guard row.main >= compactRevision else { continue }
+            ledger.addRow(
+                at: row.main, replacing: isHistory ? Int(row.replaced) : 0,
+                tombstone: row.isTombstone ? Int(row.bytes) : 0)
+        }
+        ledger.next = Revision(main: currentRevision + 1, sub: 0)
+        ledger.complete()
+        self.ledger = ledger
     }
 
     private func isStored(_ row: Revision) -> Bool {

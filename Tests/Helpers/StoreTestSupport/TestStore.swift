@@ -32,16 +32,20 @@ package final class TestStore {
     }
 
     /// Closes and reopens the file; uncommitted changes are lost.
-    package func reopen() throws {
+    /// - Returns: the sizes of its rows.
+    @discardableResult
+    package func reopen() throws -> RowSizes? {
         try file.close()
         // As a member's start does, with a file that is larger than the memory.
-        let rows = IndexedRows()
+        let reader = IndexedRows(notesSizes: true)
         var options = BackendFile.Options()
         options.cacheBytes = 0
-        file = try BackendFile.openUntouched(path, on: disk, options: options, rows: rows)
+        file = try BackendFile.openUntouched(path, on: disk, options: options, rows: reader)
         try file.createBuckets()
-        store = try KeyValueStore(BufferedBackend(try file.read()), rows: rows.take())
+        let rows = reader.take()
+        store = try KeyValueStore(BufferedBackend(try file.read()), rows: rows)
         index = store.backend.consistentIndex.rawValue
+        return rows?.sizes
     }
 
     /// Removes all compacted history.

@@ -58,6 +58,39 @@ import Testing
         #expect(before.bytes - (try surveyed(real.store).bytes) == promised.bytes)
     }
 
+    @Test(arguments: 1...20 as ClosedRange<UInt64>) func aStartNeedsNoSecondPassOverTheRows(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let real = try TestStore()
+        for _ in 0..<300 {
+            let key = "/r/\(random.next(below: 4))/\(random.next(below: 6))"
+            switch random.next(below: 12) {
+            case 0: _ = try real.delete(key, to: random.chance(1, in: 4) ? "/s" : "")
+            case 1 where real.store.currentRevision - 40 > max(0, real.store.compactRevision):
+                try real.store.compact(real.store.currentRevision - 40)
+            case 2, 3, 4: _ = try real.store.compactStep(limit: 5)
+            default: try real.put(key, String(repeating: "v", count: random.next(below: 3000)))
+            }
+        }
+        try real.commit()
+        let sizes = try #require(try real.reopen())
+        real.store.ledger = SpaceLedger(stepBytes: 0)
+        real.store.surveyRows(sizes)
+        #expect(!real.store.hasRowsToSurvey)
+        var noted = try #require(real.store.ledger)
+        real.store.ledger = SpaceLedger(stepBytes: 0)
+        var read = try surveyed(real.store)
+        #expect(noted.bytes == read.bytes && noted.filling == read.filling)
+        for revision in 1...real.store.currentRevision {
+            let steps = [noted, read].map { $0.compaction(freeing: .max, through: revision) }
+            #expect(
+                steps[0]?.revision == steps[1]?.revision && steps[0]?.bytes == steps[1]?.bytes,
+                "seed \(seed), revision \(revision)")
+        }
+        noted.mark(above: 1, of: 2)
+        read.mark(above: 1, of: 2)
+        #expect(noted.encodedMarks == read.encodedMarks, "seed \(seed)")
+    }
+
     @Test func historyIsCompactedOldestFirstAndNoFurtherThanAllowed() throws {
         let real = try TestStore()
         real.store.ledger = SpaceLedger(stepBytes: 0)

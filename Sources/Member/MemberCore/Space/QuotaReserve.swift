@@ -223,10 +223,17 @@ struct QuotaReserve {
 }
 
 extension MemberConfiguration {
+    /// Whether the store in a file of this length may be so full that ``survey(_:sizes:)`` adds it up.
+    package func maySurvey(fileBytes: Int64) -> Bool {
+        reserveBytes > 0 && quotaBytes.map { fileBytes >= $0 / 100 * Int64(MemberLimits.scarceQuotaPercent) } ?? false
+    }
+
     /// Adds up a store that is nearly full before the member uses it, so that its first decision is as good as its
     /// later ones. Blocks.
-    package func survey(_ store: KeyValueStore) throws(StoreError) {
+    /// - Parameter sizes: of the store's rows, which otherwise are read again.
+    package func survey(_ store: KeyValueStore, sizes: RowSizes?) throws(StoreError) {
         QuotaReserve(self, now: Instant(nanoseconds: 0))?.beginLedger(of: store)
+        if let sizes { store.surveyRows(sizes) }
         while store.hasRowsToSurvey { try store.surveyRows(limit: MemberLimits.readsPerIteration) }
     }
 }

@@ -1,0 +1,44 @@
+internal import Base
+internal import MartletBackend
+
+/// What the ``SpaceLedger`` needs of each row, noted while the file is opened, so that the file is read only once. The
+/// ledger cannot be built in that pass, because the revision of the last compaction is stored behind the rows.
+package struct RowSizes: Sendable {
+    struct Row {
+        let main: Int64
+        /// `create_revision`; negative for a tombstone.
+        let created: Int64
+        let sub: UInt32
+        let bytes: UInt32
+        /// The bytes of the row that this one has replaced, unless that is a tombstone.
+        let replaced: UInt32
+        /// A position in `prefixes`.
+        let prefix: UInt32
+
+        var isTombstone: Bool { created < 0 }
+    }
+
+    /// Ascending by revision.
+    private(set) var rows: [Row] = []
+    private(set) var prefixes: [[UInt8]] = []
+    private var prefixNumbers: [[UInt8]: UInt32] = [:]
+
+    /// - Parameter former: the key's newest row of an earlier main revision.
+    mutating func add(_ row: RowKey, key: RawSpan, bytes: Int, created: Int64, former: RowKey?) {
+        let prefix: [UInt8] = SpaceLedger.prefix(of: key)
+        let number: UInt32 = prefixNumbers[prefix] ?? UInt32(prefixes.count)
+        if number == prefixes.count {
+            prefixNumbers[prefix] = number
+            prefixes.append(prefix)
+        }
+        rows.append(
+            Row(
+                main: row.revision.main, created: row.isTombstone ? -1 : max(0, created),
+                sub: UInt32(clamping: row.revision.sub), bytes: UInt32(clamping: bytes),
+                replaced: former.map { $0.isTombstone ? 0 : self.bytes(at: $0.revision) } ?? 0, prefix: number))
+    }
+
+    private func bytes(at revision: Revision) -> UInt32 {
+        rows[partitionPoint(of: rows) { ($0.main, $0.sub) < (revision.main, UInt32(clamping: revision.sub)) }].bytes
+    }
+}

@@ -39,12 +39,10 @@ package struct AttachedKeys: Sendable {
         return chunks[chunk][slot].key
     }
 
-    /// O(log n + the lease's chunks).
+    /// O(log n). While they are kept, the next change copies the list of chunks.
     package func keys(of lease: LeaseID) -> Keys {
         guard let (chunk, slot) = seek([], of: lease) else { return Keys(lease: lease, chunk: [], following: []) }
-        // A slice would share the list of all chunks, which the next change then has to copy.
-        let following: [[Entry]] = Array(chunks[(chunk + 1)...].prefix { $0[0].lease == lease })
-        return Keys(lease: lease, chunk: chunks[chunk][slot...], following: following[...])
+        return Keys(lease: lease, chunk: chunks[chunk][slot...], following: chunks[(chunk + 1)...])
     }
 
     /// Adds a key that the lease does not have.

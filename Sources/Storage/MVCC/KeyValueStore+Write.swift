@@ -138,4 +138,7 @@ extension KeyValueStore {
     public func areKeys(ofLease id: LeaseID, within ranges: [KeyRange]) -> Bool {
         leases.areKeys(of: id, within: ranges)
     }
+
+    /// The keys that all calls of ``areKeys(ofLease:within:)`` have looked at.
+    package var checkedLeaseKeys: Int { leases.visitedKeys }
 }

@@ -44,35 +44,52 @@ public struct LeaseRecord: Sendable, Equatable {
 struct LeaseTable: Sendable {
     /// A dictionary grows by rehashing all of its keys, which for millions would stop raft for a second.
     private static let shards: Int = 256
+    private static let manyVisits: Int = 64
+    private static let coversOfLease: Int = 8
 
     private(set) var records: [LeaseID: LeaseRecord] = [:]
     private(set) var attached: AttachedKeys = AttachedKeys()
     private var leaseOfKey: [[[UInt8]: LeaseID]] = Array(repeating: [:], count: shards)
+    /// For leases with keys in many ranges: lists of ranges that are known to hold them all, such as users' permissions.
+    private var covers: [LeaseID: [[KeyRange]]] = [:]
+    /// The keys that `areKeys` has looked at so far.
+    private(set) var visitedKeys: Int = 0
 
     subscript(id: LeaseID) -> LeaseRecord? {
         get { records[id] }
         set {
             precondition(newValue.map { $0.id == id } ?? true, "the record of another lease is stored for \(id)")
             records[id] = newValue
+            if newValue == nil { covers[id] = nil }
         }
     }
 
     /// Visits one key of each range at most.
-    func areKeys(of id: LeaseID, within ranges: [KeyRange]) -> Bool {
-        var start: [UInt8] = []
-        while let key = attached.first(of: id, from: start) {
-            let begun: Int = partitionPoint(of: ranges) { !precedes(key, $0.start) }
-            guard begun > 0, ranges[begun - 1].contains(key[...]) else { return false }
-            guard let end = ranges[begun - 1].end else { break }
-            start = end
+    mutating func areKeys(of id: LeaseID, within ranges: [KeyRange]) -> Bool {
+        if covers[id]?.contains(ranges) == true { return true }
+        var start: [UInt8]? = []
+        let before: Int = visitedKeys
+        while let from = start, let key = attached.first(of: id, from: from) {
+            visitedKeys += 1
+            guard let range = Self.range(holding: key, in: ranges) else { return false }
+            start = range.end
+        }
+        if visitedKeys - before >= Self.manyVisits {
+            covers[id] = (covers[id] ?? []).suffix(Self.coversOfLease - 1) + [ranges]
         }
         return true
+    }
+
+    private static func range(holding key: [UInt8], in ranges: [KeyRange]) -> KeyRange? {
+        let begun: Int = partitionPoint(of: ranges) { !precedes(key, $0.start) }
+        return begun > 0 && ranges[begun - 1].contains(key[...]) ? ranges[begun - 1] : nil
     }
 
     /// Ascending by ID. O(n log n).
     var sorted: [LeaseRecord] { records.values.sorted { $0.id < $1.id } }
 
     mutating func attach(_ key: [UInt8], to id: LeaseID) {
+        if !covers.isEmpty { covers[id]?.removeAll { Self.range(holding: key, in: $0) == nil } }
         let shard: Int = Self.shard(of: key)
         guard let place = leaseOfKey[shard].index(forKey: key) else {
             leaseOfKey[shard][key] = id

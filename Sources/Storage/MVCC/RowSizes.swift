@@ -26,7 +26,8 @@ package struct RowSizes: Sendable {
     /// - Parameter former: the key's newest row of an earlier main revision.
     mutating func add(_ row: RowKey, key: RawSpan, bytes: Int, created: Int64, former: RowKey?) {
         let prefix: [UInt8] = SpaceLedger.prefix(of: key)
-        let number: UInt32 = prefixNumbers[prefix] ?? UInt32(prefixes.count)
+        // The first prefix without an account of its own stands for all further ones.
+        let number: UInt32 = prefixNumbers[prefix] ?? UInt32(min(prefixes.count, SpaceLedger.accountLimit))
         if number == prefixes.count {
             prefixNumbers[prefix] = number
             prefixes.append(prefix)

@@ -44,6 +44,26 @@ import Testing
         #expect(table.chunkCount <= 25)
     }
 
+    @Test func aCheckVisitsOneKeyOfEachRangeAndManyRangesOnlyOnce() throws {
+        let (real, lease) = (try TestStore(), LeaseID(1))
+        real.store.grantLease(LeaseRecord(id: lease, timeToLive: 60))
+        func attach(_ key: [UInt8]) throws { try real.put(.with { ($0.key, $0.lease) = (Data(key), 1) }) }
+        func visits(_ ranges: [KeyRange], isCovered: Bool = true) -> Int {
+            let before = real.store.checkedLeaseKeys
+            #expect(real.store.areKeys(ofLease: lease, within: ranges) == isCovered)
+            return real.store.checkedLeaseKeys - before
+        }
+        for number in 0..<300 { try attach([UInt8(1 + number / 3), UInt8(number % 3)]) }
+        let many = (1...UInt8(100)).map { KeyRange(key: [$0], rangeEnd: [$0, 9]) }
+        #expect(visits([KeyRange(key: [1], rangeEnd: [200])]) == 1)
+        #expect(visits([KeyRange(key: [1], rangeEnd: [100])], isCovered: false) == 2)
+        #expect(visits(many) == 100)
+        try attach([5, 5])
+        #expect(visits(many) == 0)
+        try attach([5, 9])
+        #expect(visits(many, isCovered: false) == 6)
+    }
+
     @Test(arguments: seeds) func rightsCoverALeaseExactlyIfTheyCoverEachKey(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)
         let real = try TestStore()

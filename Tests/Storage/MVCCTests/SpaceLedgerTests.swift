@@ -106,7 +106,12 @@ import Testing
         real.store.ledger = SpaceLedger(stepBytes: 0)
         try real.put("old/k", "v")
         for number in 0..<SpaceLedger.accountLimit + 10 { try real.put("new\(number)/k", "v") }
-        #expect(try surveyed(real.store).filling.prefix == nil)
+        let filling = try surveyed(real.store).filling
+        try real.commit()
+        let sizes = try #require(try real.reopen())
+        real.store.ledger = SpaceLedger(stepBytes: 0)
+        real.store.surveyRows(sizes)
+        #expect(try filling.prefix == nil && surveyed(real.store).filling == filling)
         try real.compact(try real.delete("new", to: "nex"))
         try real.compact(try real.put("old/k", "w"))
         try real.finishCompaction()

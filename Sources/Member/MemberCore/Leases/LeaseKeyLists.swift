@@ -12,6 +12,8 @@ struct LeaseKeyLists {
     private struct List {
         let waiter: LeaseWaiter
         let checksRights: Bool
+        /// For its turn. The waiter's own deadline, a second for another member, is for the read index.
+        let deadline: Instant
         var keys: any IteratorProtocol<[UInt8]>
         var message: [UInt8] = []
     }
@@ -26,7 +28,8 @@ struct LeaseKeyLists {
         _ waiter: LeaseWaiter, seconds: Int64, granted: Int64, keys: some IteratorProtocol<[UInt8]>,
         checksRights: Bool = false, _ context: MemberContext
     ) {
-        var list: List = List(waiter: waiter, checksRights: checksRights, keys: keys)
+        let deadline: Instant = max(waiter.deadline, context.now + context.configuration.requestTimeout)
+        var list: List = List(waiter: waiter, checksRights: checksRights, deadline: deadline, keys: keys)
         var left: Int = min(Self.firstStep, context.configuration.applySlice)
         do throws(EtcdError) {
             try LeaseResponse.timeToLive(seconds: seconds, granted: granted, keys: []).append(
@@ -54,8 +57,8 @@ struct LeaseKeyLists {
     /// Only a list that has waited too long for its turn times out; one that makes progress is finished.
     private mutating func takeWaiting(_ context: MemberContext) -> List? {
         waiting.removeAll { list in
-            if list.waiter.deadline <= context.now { context.responses.refuse(list.waiter.address, .timeout) }
-            return list.waiter.deadline <= context.now
+            if list.deadline <= context.now { context.responses.refuse(list.waiter.address, .timeout) }
+            return list.deadline <= context.now
         }
         return waiting.isEmpty ? nil : waiting.removeFirst()
     }

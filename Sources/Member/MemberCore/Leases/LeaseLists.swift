@@ -94,6 +94,7 @@ struct LeaseLists {
     private func checkKeys(of id: LeaseID, for list: inout List, _ context: MemberContext) -> Int {
         if list.users.isEmpty { return 0 }
         let users: [ClientIdentity] = list.users
+        let before: Int = context.applier.store.checkedLeaseKeys
         for user in users {
             do throws(EtcdError) {
                 try context.checkKeys(of: id, onlyReads: true, context.applier.auth.renewed(user))
@@ -105,7 +106,7 @@ struct LeaseLists {
                 }
             }
         }
-        return users.count
+        return users.count + context.applier.store.checkedLeaseKeys - before
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {

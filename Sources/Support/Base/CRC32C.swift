@@ -3,7 +3,7 @@ internal import CMartletCRC32C
 /// CRC-32C (Castagnoli): reflected polynomial 0x82F63B78, initial value and final xor 0xFFFFFFFF.
 /// The check value of the nine bytes `123456789` is 0xE3069283.
 ///
-/// Uses the processor's CRC instructions if it has them (about 8 GB/s), otherwise slicing-by-8 in Swift (1.7 GB/s).
+/// Uses the processor's CRC instructions if it has them (8 to 20 GB/s), otherwise slicing-by-8 in Swift (1.7 GB/s).
 @frozen public struct CRC32C: Sendable, Equatable {
     /// The checksum of all bytes so far; 0 for none. A chained checksum continues from it.
     public private(set) var value: UInt32

@@ -30,8 +30,11 @@ import Testing
         "The processor's instructions agree with the software at every length and alignment",
         .enabled(if: CRC32C.hasInstructions, "not on this processor"))
     func agreement() {
-        let span = Self.bytes.span.bytes
-        for count in 0...300 {
+        var random = SeededGenerator(seed: 2)
+        let long = (0..<2400).map { _ in UInt8(truncatingIfNeeded: random.next()) }
+        let span = long.span.bytes
+        // From 768 bytes on, blocks are computed in three lanes.
+        for count in [0...300, 760...780, 1530...1545, 2300...2390].joined() {
             for start in 0..<9 {
                 let part = span.extracting(start..<start + count)
                 var crc = CRC32C(0x1234_5678)

@@ -15,10 +15,12 @@ public struct HashRun: Sendable {
     /// The next row to visit.
     fileprivate var next = Revision.zero
     fileprivate var hash = KeyValueHash.Accumulator()
+    /// Later changes do not outdate it, since they come after `last`.
+    fileprivate var filter: HistoryFilter?
 }
 
 extension KeyValueStore {
-    /// Default size of a slice: about 0.3 ms of work.
+    /// Default size of a slice: about 1 ms of work.
     public static let hashSlice = 2000
 
     /// Begins to hash the rows up to `revision`, 0 for the current one. O(1), O(keys) if none of them exists there.
@@ -33,7 +35,7 @@ extension KeyValueStore {
     }
 
     /// Hashes the next rows.
-    /// - Parameter limit: size of the slice. A row counts 1 plus 1 for each KiB; the slice ends with the row that
+    /// - Parameter limit: size of the slice. A row counts 1 plus 1 for each 4 KiB; the slice ends with the row that
     ///   reaches the limit.
     /// - Returns: the hash when all rows are included; for the revision of a recent compaction the recorded hash.
     /// - Throws: also when the revision has been compacted since the run began.
@@ -50,6 +52,9 @@ extension KeyValueStore {
                 revision: run.revision, last: run.last, compactRevision: compactRevision,
                 keepsAny: index.hasAny(at: run.last))
         }
+        // While a compaction runs, the file has rows that the index lacks.
+        if run.next == .zero, compactRevision > 0, !isCompacting { run.filter = HistoryFilter(index) }
+        let filter: HistoryFilter? = run.filter
         var next: Revision?
         var left = limit
         var hash = run.hash
@@ -60,12 +65,12 @@ extension KeyValueStore {
                     next = row.revision
                     return false
                 }
-                left -= 1 + value.count >> 10
+                left -= 1 + value.count >> 12
                 var isKept = true
                 if row.revision.main <= compactRevision, !keepsAny {
                     // All rows count, so those that a compaction has still to remove must not.
                     guard try index.keeps(row, value, compactedAt: compactRevision) else { return true }
-                } else if row.revision.main <= compactRevision {
+                } else if row.revision.main <= compactRevision, Self.mayHaveHistory(value, filter) {
                     // Unlike in a compaction, a tombstone is never kept here.
                     let newest = try index.newest(of: row, value, through: last)
                     isKept = !row.isTombstone && newest == row
@@ -85,6 +90,11 @@ extension KeyValueStore {
             return nil
         }
         return KeyValueHash(hash: hash.value, compactRevision: compactRevision, revision: last)
+    }
+
+    private static func mayHaveHistory(_ row: Span<UInt8>, _ filter: HistoryFilter?) -> Bool {
+        guard let filter, let key = try? StoredKeyValue.keyRange(in: row) else { return true }
+        return filter.mayHaveHistory(row.bytes.extracting(key))
     }
 
     /// Computes a complete hash in one call. O(rows).

@@ -115,6 +115,20 @@ import Testing
         }
     }
 
+    /// While a compaction runs, every old row is looked up in the index; after it, only those of keys with history.
+    @Test func aHashIsTheSameDuringAndAfterACompaction() throws {
+        let real = try TestStore()
+        for i in 0..<600 { try real.put("key/\(i % 400)", "\(i)") }
+        let compacted = try real.delete("key/7")
+        for i in 0..<30 { _ = i % 3 == 0 ? try real.delete("key/\(i * 13)") : try real.put("key/\(i * 13)", "new") }
+        try real.compact(compacted)
+        let revisions = compacted...real.store.currentRevision
+        try #require(real.store.isCompacting)
+        let during = try revisions.dropFirst().map { try real.store.hashKV($0) }
+        try real.finishCompaction()
+        #expect(try revisions.dropFirst().map { try real.store.hashKV($0) } == during)
+    }
+
     @Test func aHashBeginsAgainBehindACompaction() throws {
         let real = try TestStore()
         for i in 0..<20 { try real.put("key/\(i % 3)", "\(i)") }

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletBolt
 
 /// Writes to a bucket other than `key` that are not in the file yet.
 struct PendingTable: Sendable {

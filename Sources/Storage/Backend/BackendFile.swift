@@ -231,15 +231,13 @@ extension RowBuffer {
         var items: [SortedRun.Item] = []
         items.reserveCapacity(rows.count)
         for position in rows.indices where !rows[position].isRemoved {
-            let key = keyRange(at: position)
-            let value = valueRange(at: position)
-            assert(RowKey(bytes.span.bytes.extracting(key)) == rows[position].key, "row key at \(key.lowerBound)")
+            let (key, value) = (keyRange(at: position), valueRange(at: position))
             items.append(
                 SortedRun.Item(
                     keyStart: key.lowerBound, keyCount: key.count, valueStart: value.lowerBound,
                     valueCount: value.count))
         }
-        return SortedRun(bytes: bytes, items: items)
+        return SortedRun(gathering: bytes, items: items)
     }
 }
 

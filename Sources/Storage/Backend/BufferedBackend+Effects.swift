@@ -1,4 +1,5 @@
 public import Base
+internal import MartletBolt
 
 // The apply checksum. The applier marks the beginning and end of each entry.
 extension BufferedBackend {
@@ -18,8 +19,6 @@ extension BufferedBackend {
         recordsEffects = false
         let bytes = pending.rows.bytes
         precondition(bytes.count >= effectsStart, "rows of the entry were committed before it ended")
-        guard bytes.count > effectsStart else { return }
-        let span = bytes.span
-        effects.add(span.extracting(effectsStart..<bytes.count).bytes)
+        bytes.forEachPiece(of: effectsStart..<bytes.count) { effects.add($0) }
     }
 }

@@ -1,13 +1,18 @@
 package import Base
+internal import MartletBolt
 internal import MartletEtcdProto
 
 // Bucket `key`: rows are only ever appended at the end and removed by compaction.
 extension BufferedBackend {
-    package func putRow(_ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>) {
+    /// - Parameter sharesValue: whether to keep the value's array until the commit, instead of a copy of the value.
+    package func putRow(
+        _ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>,
+        sharesValue: Bool = false
+    ) {
         precondition(row.modRevision == revision.main, "row \(revision) says revision \(row.modRevision)")
         assert(row.version > 0, "row \(revision) has version \(row.version), as a tombstone has")
         precondition(followsFrozenRows(revision), "row \(revision) is before a row that is being written")
-        pending.rows.append(revision, row, key: key, value: value)
+        pending.rows.append(revision, row, key: key, value: value, sharesValue: sharesValue)
         pending.operations += 1
     }
 
@@ -54,11 +59,11 @@ extension BufferedBackend {
         switch buffered(revision) {
         case .pending(let range):
             if let field { Wire.appendBytesHeader(field, count: range.count, to: &out) }
-            out.append(contentsOf: pending.rows.bytes[range])
+            pending.rows.bytes.copy(range, to: &out)
             return true
         case .frozen(let range):
             if let field { Wire.appendBytesHeader(field, count: range.count, to: &out) }
-            out.append(contentsOf: frozen.rows.bytes[range])
+            frozen.rows.bytes.copy(range, to: &out)
             return true
         case nil:
             assert(!pending.removesStored(revision), "a read of row \(revision), which a compaction has removed")
@@ -113,13 +118,22 @@ extension BufferedBackend {
                 return goOn
             }
         }
+        var joined: [UInt8] = []
         for buffer in [frozen.rows, pending.rows] where goOn {
             var position = buffer.lowerBound(start)
             while goOn, position < buffer.count {
                 let row = buffer.rows[position]
                 guard row.main <= end else { return }
                 if !row.isRemoved, !isRemoved(row.revision) {
-                    goOn = try body(row.key, buffer.bytes.span.extracting(buffer.valueRange(at: position)))
+                    let range: Range<Int> = buffer.valueRange(at: position)
+                    if let own = buffer.bytes.ownRange(range) {
+                        goOn = try body(row.key, buffer.bytes.own.span.extracting(own))
+                    } else {
+                        joined.removeAll(keepingCapacity: true)
+                        joined.reserveCapacity(range.count)
+                        buffer.bytes.copy(range, to: &joined)
+                        goOn = try body(row.key, joined.span)
+                    }
                 }
                 position += 1
             }

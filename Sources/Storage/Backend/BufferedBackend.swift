@@ -1,4 +1,5 @@
 public import Base
+internal import MartletBolt
 
 /// The limits of the backend's write buffer.
 public struct BackendLimits: Sendable {
@@ -203,6 +204,7 @@ public final class BufferedBackend {
         commits += 1
         isCommitting = false
         spareRows = frozen.rows
+        spareRows.releaseShared()
         frozen.removeAll()
     }
 
@@ -210,7 +212,7 @@ public final class BufferedBackend {
     package var rowCapacity: Int { pending.rows.capacity + frozen.rows.capacity + spareRows.capacity }
 
     /// Whether the batch that is being written has a size for which that memory pays.
-    package var needsRowCapacity: Bool { frozen.rows.bytes.count >= rowCapacity / 8 }
+    package var needsRowCapacity: Bool { frozen.rows.bytes.own.count >= rowCapacity / 8 }
 
     /// Frees the memory that is kept for later rows.
     package func releaseSpareMemory() {

@@ -1,7 +1,8 @@
 internal import Base
+internal import MartletBolt
 
 /// New rows of bucket `key` that are not in the file yet, in revision order. Row keys and values alternate in one
-/// array.
+/// string of bytes.
 ///
 /// Invariants: rows ascend strictly by revision; no main revision between the first and the last is missing, because
 /// every revision of the store changes at least one key.
@@ -29,24 +30,28 @@ package struct RowBuffer: Sendable {
         var keySize: Int { isTombstone ? RowKey.size + 1 : RowKey.size }
     }
 
-    private(set) var bytes: [UInt8] = []
+    private(set) var bytes: GatheredBytes = GatheredBytes()
     private(set) var rows: [Row] = []
 
     var isEmpty: Bool { rows.isEmpty }
     var count: Int { rows.count }
     /// The bytes allocated for keys and values.
-    var capacity: Int { bytes.capacity }
+    var capacity: Int { bytes.own.capacity }
 
     mutating func append(
-        _ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>
+        _ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>, sharesValue: Bool
     ) {
         begin(RowKey(revision))
-        row.append(key: key, value: value, to: &bytes)
+        guard sharesValue else { return row.append(key: key, value: value, to: &bytes.own) }
+        row.appendHead(key: key, valueCount: value.count, to: &bytes.own)
+        bytes.append(sharing: value)
+        row.appendTail(to: &bytes.own)
     }
 
     mutating func appendTombstone(_ revision: Revision, key: ArraySlice<UInt8>) {
         begin(RowKey(revision, isTombstone: true))
-        StoredKeyValue(createRevision: 0, modRevision: 0, version: 0, lease: 0).append(key: key, value: [], to: &bytes)
+        StoredKeyValue(createRevision: 0, modRevision: 0, version: 0, lease: 0).append(
+            key: key, value: [], to: &bytes.own)
     }
 
     private mutating func begin(_ key: RowKey) {
@@ -54,7 +59,7 @@ package struct RowBuffer: Sendable {
             precondition(last.revision < key.revision, "row \(key.revision) after \(last.revision)")
         }
         rows.append(Row(key, start: bytes.count))
-        key.append(to: &bytes)
+        key.append(to: &bytes.own)
     }
 
     private func end(of position: Int) -> Int {
@@ -107,7 +112,10 @@ package struct RowBuffer: Sendable {
 
     /// Removes all rows, and keeps their memory.
     mutating func removeAll() {
-        bytes.removeAll(keepingCapacity: true)
+        bytes.removeAll()
         rows.removeAll(keepingCapacity: true)
     }
+
+    /// Frees the entries whose values it shares. It must be emptied before it is used again.
+    mutating func releaseShared() { bytes.releaseShared() }
 }

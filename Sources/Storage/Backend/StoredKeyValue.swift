@@ -63,16 +63,27 @@ package struct StoredKeyValue {
     /// Appends the encoding: fields ascending, zero-valued ones left out. The hash of the store depends on it.
     package func append(key: ArraySlice<UInt8>, value: ArraySlice<UInt8>, to out: inout [UInt8]) {
         let start = out.count
+        appendHead(key: key, valueCount: value.count, to: &out)
+        out.append(contentsOf: value)
+        appendTail(to: &out)
+        assert(
+            out.count - start == encodedSize(keyCount: key.count, valueCount: value.count),
+            "a row of \(out.count - start) bytes has another encoded size")
+    }
+
+    /// The encoding up to the value's bytes.
+    func appendHead(key: ArraySlice<UInt8>, valueCount: Int, to out: inout [UInt8]) {
         if !key.isEmpty { Wire.appendBytesField(Field.key, key, to: &out) }
         if createRevision != 0 {
             Wire.appendVarintField(Field.createRevision, UInt64(bitPattern: createRevision), to: &out)
         }
         if modRevision != 0 { Wire.appendVarintField(Field.modRevision, UInt64(bitPattern: modRevision), to: &out) }
         if version != 0 { Wire.appendVarintField(Field.version, UInt64(bitPattern: version), to: &out) }
-        if !value.isEmpty { Wire.appendBytesField(Field.value, value, to: &out) }
+        if valueCount > 0 { Wire.appendBytesHeader(Field.value, count: valueCount, to: &out) }
+    }
+
+    /// The encoding behind the value's bytes.
+    func appendTail(to out: inout [UInt8]) {
         if lease != 0 { Wire.appendVarintField(Field.lease, UInt64(bitPattern: lease), to: &out) }
-        assert(
-            out.count - start == encodedSize(keyCount: key.count, valueCount: value.count),
-            "a row of \(out.count - start) bytes has another encoded size")
     }
 }

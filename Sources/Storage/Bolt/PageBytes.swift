@@ -312,6 +312,13 @@ struct PageWriter {
         base.storeBytes(of: value.littleEndian, toByteOffset: offset, as: T.self)
     }
 
+    @inline(__always) func put(_ bytes: RawSpan, at offset: Int) {
+        bytes.withUnsafeBytes { buffer in
+            // SAFETY: the span's memory does not move during the closure.
+            if let start = buffer.baseAddress { put(PageBytes(base: start, count: buffer.count), at: offset) }
+        }
+    }
+
     @inline(__always) func put(_ bytes: PageBytes, at offset: Int) {
         precondition(offset >= 0 && offset <= count &- bytes.count)
         // SAFETY: the precondition keeps the copy inside the page.

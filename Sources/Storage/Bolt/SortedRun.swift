@@ -20,6 +20,8 @@
 
     public private(set) var bytes: [UInt8] = []
     public private(set) var items: [Item] = []
+    /// For the items whose values are not in `bytes`, their `valueStart` is the complement of an offset in these.
+    var gathered: GatheredBytes = GatheredBytes()
 
     @inlinable public init() { self.init(bytes: [], items: []) }
 
@@ -32,6 +34,22 @@
         }
         self.bytes = bytes
         self.items = items
+    }
+
+    /// A run over bytes of which values may have shared parts. Its values cannot be read back.
+    /// - Precondition: every item lies inside `bytes`, and no key is shared.
+    public init(gathering bytes: GatheredBytes, items: consuming [Item]) {
+        for index in items.indices {
+            let item: Item = items[index]
+            let value: Range<Int> = item.valueStart..<item.valueStart + Int(item.valueCount)
+            guard let key = bytes.ownRange(item.keyStart..<item.keyStart + Int(item.keyCount)) else {
+                preconditionFailure("key \(index) is shared")
+            }
+            precondition(value.upperBound <= bytes.count && key.upperBound <= bytes.own.count)
+            items[index].keyStart = key.lowerBound
+            items[index].valueStart = bytes.ownRange(value)?.lowerBound ?? ~item.valueStart
+        }
+        (self.bytes, self.items, gathered) = (bytes.own, items, bytes)
     }
 
     public var count: Int { items.count }

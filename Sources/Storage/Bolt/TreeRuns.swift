@@ -2,13 +2,32 @@
 struct RunView {
     let bytes: PageBytes
     let items: [SortedRun.Item]
+    var gathered: GatheredBytes = GatheredBytes()
 
     @inline(__always) func key(_ index: Int) -> PageBytes {
         bytes.slice(items[index].keyStart, Int(items[index].keyCount))
     }
-    @inline(__always) func value(_ index: Int) -> PageBytes {
-        bytes.slice(items[index].valueStart, Int(items[index].valueCount))
+
+    /// Calls `body` with a value in one piece.
+    @inline(__always) func withValue(_ index: Int, _ body: (PageBytes) throws(BoltError) -> Void) throws(BoltError) {
+        let (start, count): (Int, Int) = (items[index].valueStart, Int(items[index].valueCount))
+        guard start < 0 else { return try body(bytes.slice(start, count)) }
+        var joined: [UInt8] = []
+        joined.reserveCapacity(count)
+        gathered.copy(~start..<(~start + count), to: &joined)
+        try withBytes(joined, body)
     }
+
+    @inline(__always) func writeValue(_ index: Int, to writer: PageWriter, at offset: Int) {
+        let (start, count): (Int, Int) = (items[index].valueStart, Int(items[index].valueCount))
+        guard start < 0 else { return writer.put(bytes.slice(start, count), at: offset) }
+        var offset: Int = offset
+        gathered.forEachPiece(of: ~start..<(~start + count)) { piece in
+            writer.put(piece, at: offset)
+            offset += piece.byteCount
+        }
+    }
+
     /// Bytes that the item takes in a page.
     @inline(__always) func size(_ index: Int) -> Int {
         Layout.element &+ Int(items[index].keyCount) &+ Int(items[index].valueCount)
@@ -54,7 +73,7 @@ extension Tree {
     ) throws(BoltError) -> Int {
         var index = first
         repeat {
-            try leaf.put(run.key(index), run.value(index), isBucket: false)
+            try run.withValue(index) { value throws(BoltError) in try leaf.put(run.key(index), value, isBucket: false) }
             index += 1
             if leaf.count > Tree.maxLeafItems { break }
         } while index < run.items.count && isBelow(run.key(index), bound)
@@ -97,7 +116,7 @@ extension Tree {
             "appended keys are above all keys of the last leaf")
         let last = run.items.count
         var end = pageEnd(from: first, count: last, size: leaf.size, isEmpty: leaf.count == 0) { run.size($0) }
-        for index in first..<end { leaf.append(run.key(index), run.value(index)) }
+        for index in first..<end { try run.withValue(index) { leaf.append(run.key(index), $0) } }
         guard end < last else { return }
 
         let branch: Branch
@@ -116,7 +135,7 @@ extension Tree {
             assert(end > start, "a page without items would be appended for ever")
             guard end < last else {
                 let leaf = Leaf()
-                for index in start..<end { leaf.append(run.key(index), run.value(index)) }
+                for index in start..<end { try run.withValue(index) { leaf.append(run.key(index), $0) } }
                 branch.append(run.key(start), .leaf(leaf))
                 return
             }
@@ -155,12 +174,12 @@ extension Tree {
         var element = Layout.pageHeader
         for index in range {
             let key = run.key(index)
-            let value = run.value(index)
+            let valueCount = Int(run.items[index].valueCount)
             assert(index == range.lowerBound || key.compare(run.key(index - 1)) > 0, "the run was not validated")
-            writer.leafElement(at: element, isBucket: false, data: data, key: key.count, value: value.count)
+            writer.leafElement(at: element, isBucket: false, data: data, key: key.count, value: valueCount)
             writer.put(key, at: data)
-            writer.put(value, at: data &+ key.count)
-            data &+= key.count &+ value.count
+            run.writeValue(index, to: writer, at: data &+ key.count)
+            data &+= key.count &+ valueCount
             element &+= Layout.element
         }
         precondition(data == size, "the page was planned for another number of bytes")

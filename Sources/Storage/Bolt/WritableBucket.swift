@@ -111,7 +111,7 @@ public final class WritableBucket {
         try check()
         guard !isRoot else { throw .incompatibleValue }
         try withBytes(run.bytes) { (bytes) throws(BoltError) in
-            let view = RunView(bytes: bytes, items: run.items)
+            let view = RunView(bytes: bytes, items: run.items, gathered: run.gathered)
             try view.validate()
             try change { () throws(BoltError) in try tree.put(view) }
         }

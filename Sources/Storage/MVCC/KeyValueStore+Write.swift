@@ -4,6 +4,9 @@ public import MartletEtcdProto
 
 // Changes. Each public function is one transaction; the `execute…` functions are the operations inside one.
 extension KeyValueStore {
+    /// A shorter value is copied faster than it is shared.
+    private static let shortestSharedValue: Int = 2048
+
     /// Puts a key and appends an encoded `PutResponse`. On an error neither the store nor `out` is changed.
     public func put(
         _ command: PutCommand, in bytes: [UInt8], header: ResponseHeader, into out: inout [UInt8]
@@ -53,13 +56,13 @@ extension KeyValueStore {
         let revision = nextRevision
         let key = bytes[command.key]
         guard command.returnsPrevious || command.ignoresValue || command.ignoresLease else {
-            put(key, bytes[command.value], lease: command.lease, at: revision)
+            put(key, command.value, of: bytes, lease: command.lease, at: revision)
             return nil
         }
         let record = index.record(of: bytes.span.bytes.extracting(command.key))
         let previous = record.flatMap { $0.isTombstone ? nil : $0.modified }
         guard command.ignoresValue || command.ignoresLease else {
-            put(key, bytes[command.value], lease: command.lease, at: revision)
+            put(key, command.value, of: bytes, lease: command.lease, at: revision)
             return previous
         }
         // Absent only if the same transaction has deleted the key; value and lease are then empty.
@@ -67,14 +70,16 @@ extension KeyValueStore {
         let lease = command.ignoresLease ? stored?.lease ?? 0 : command.lease
         if command.ignoresValue {
             let value = stored.map { Array(scratch[$0.value]) } ?? []
-            put(key, value[...], lease: lease, at: revision)
+            put(key, value.indices, of: value, lease: lease, at: revision)
         } else {
-            put(key, bytes[command.value], lease: lease, at: revision)
+            put(key, command.value, of: bytes, lease: lease, at: revision)
         }
         return previous
     }
 
-    private func put(_ key: ArraySlice<UInt8>, _ value: ArraySlice<UInt8>, lease: Int64, at revision: Revision) {
+    private func put(
+        _ key: ArraySlice<UInt8>, _ value: Range<Int>, of bytes: [UInt8], lease: Int64, at revision: Revision
+    ) {
         let (old, new) = index.put(key.span.bytes, at: revision, hasLease: lease != 0)
         if lease != 0 {
             leases.attach(Array(key), to: LeaseID(lease))
@@ -84,7 +89,9 @@ extension KeyValueStore {
         assert(new.created <= revision.main, "\(revision) is in a generation that begins at \(new.created)")
         let row = StoredKeyValue(
             createRevision: new.created, modRevision: revision.main, version: new.version, lease: lease)
-        backend.putRow(revision, row, key: key, value: value)
+        // A shared value keeps its whole entry in memory, of which the backend's limits count only the value.
+        let isShared: Bool = value.count >= Self.shortestSharedValue && value.count >= bytes.count / 2
+        backend.putRow(revision, row, key: key, value: bytes[value], sharesValue: isShared)
         assert(backend.lastPendingRow == revision, "row \(revision) is not the last one")
         changes += 1
         counters.puts += 1

@@ -20,7 +20,7 @@ public struct HashRun: Sendable {
 }
 
 extension KeyValueStore {
-    /// Default size of a slice: about 1 ms of work.
+    /// Default size of a slice: about 0.3 ms of work.
     public static let hashSlice = 2000
 
     /// Begins to hash the rows up to `revision`, 0 for the current one. O(1), O(keys) if none of them exists there.
@@ -35,7 +35,7 @@ extension KeyValueStore {
     }
 
     /// Hashes the next rows.
-    /// - Parameter limit: size of the slice. A row counts 1 plus 1 for each 4 KiB; the slice ends with the row that
+    /// - Parameter limit: size of the slice. A row counts 1 plus 1 for each KiB; the slice ends with the row that
     ///   reaches the limit.
     /// - Returns: the hash when all rows are included; for the revision of a recent compaction the recorded hash.
     /// - Throws: also when the revision has been compacted since the run began.
@@ -65,7 +65,7 @@ extension KeyValueStore {
                     next = row.revision
                     return false
                 }
-                left -= 1 + value.count >> 12
+                left -= 1 + value.count >> 10
                 var isKept = true
                 if row.revision.main <= compactRevision, !keepsAny {
                     // All rows count, so those that a compaction has still to remove must not.

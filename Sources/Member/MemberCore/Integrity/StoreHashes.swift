@@ -32,8 +32,8 @@ struct StoreHashes {
         var run: HashRun?
     }
 
-    /// The pause between two slices, in which requests are served.
-    private static let pause: Duration = .microseconds(300)
+    /// From the start of a slice to that of the next, which has its own iteration, so that requests are served.
+    private static let pause: Duration = .microseconds(100)
 
     /// The first is being computed.
     private var waiting: [Waiting] = []

@@ -266,7 +266,8 @@ package final class Member {
             !output.peers.messages.contains { $0.type == .snapshot }, "a snapshot would arrive without its database")
         messages.reduce(&output.peers.messages, at: context.now)
         // The leader compares its own delays with those of its followers, so one that has any measures every tick.
-        let isPunctual: Bool = context.health.own.delay < context.configuration.heartbeatInterval / 2
+        let delay: Duration = context.health.own.delay
+        let isPunctual: Bool = delay + delay < context.configuration.heartbeatInterval
         ticks.plan(heartbeat: isPunctual ? messages.lastHeartbeat : nil, at: context.now)
     }
 

@@ -210,7 +210,7 @@ public struct MemberConfiguration: Sendable {
     func priorityWait(after attempts: Int) -> Duration { electionTimeout * (priorityWaitTimeouts << min(attempts, 7)) }
 
     /// The timeout of a request: 5 s and two election timeouts.
-    public var requestTimeout: Duration { .seconds(5) + electionTimeout * 2 }
+    public var requestTimeout: Duration { .seconds(5) + electionTimeout + electionTimeout }
 
     public var memberDirectory: String { "\(dataDirectory)/member" }
     public var snapshotDirectory: String { "\(memberDirectory)/snap" }

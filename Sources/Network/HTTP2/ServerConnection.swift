@@ -30,7 +30,7 @@ public final class ServerConnection {
         didSet { loop.openStreams += openStreams - oldValue }
     }
     var account: ClientAccount {
-        didSet { loop.memory.add(account.held - exchange(&counted, with: account.held)) }
+        didSet { if account.held != counted { loop.memory.add(account.held - exchange(&counted, with: account.held)) } }
     }
     private var counted: Holdings = Holdings()
     /// Slots in which too much has arrived in this read, unless they get credit at its end.

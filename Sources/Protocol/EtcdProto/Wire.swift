@@ -217,13 +217,31 @@ public enum Wire {
     }
 
     @inlinable public static func appendVarintField(_ field: Int, _ value: UInt64, to out: inout [UInt8]) {
-        appendVarint(UInt64(field) << 3, to: &out)
-        appendVarint(value, to: &out)
+        appendVarint(value, behind: UInt64(field) << 3, to: &out)
     }
 
     @inlinable public static func appendBytesHeader(_ field: Int, count: Int, to out: inout [UInt8]) {
-        appendVarint(UInt64(field) << 3 | 2, to: &out)
-        appendVarint(UInt64(count), to: &out)
+        appendVarint(UInt64(count), behind: UInt64(field) << 3 | 2, to: &out)
+    }
+
+    /// Single bytes are appended faster than a run of them, up to three; a longer field takes one run, with its tag.
+    @inlinable static func appendVarint(_ value: UInt64, behind tag: UInt64, to out: inout [UInt8]) {
+        guard tag < 0x80, value < 1 << 49 else {
+            appendVarint(tag, to: &out)
+            return appendVarint(value, to: &out)
+        }
+        guard value >= 1 << 14 else {
+            out.append(UInt8(truncatingIfNeeded: tag))
+            if value >= 0x80 { out.append(UInt8(truncatingIfNeeded: value | 0x80)) }
+            return out.append(UInt8(truncatingIfNeeded: value < 0x80 ? value : value >> 7))
+        }
+        var (rest, word, count): (UInt64, UInt64, Int) = (value, tag, 1)
+        repeat {
+            word |= (rest & 0x7F | (rest < 0x80 ? 0 : 0x80)) &<< (8 &* count)
+            rest >>= 7
+            count &+= 1
+        } while rest != 0
+        out.append(littleEndian: word, count: count)
     }
 
     @inlinable public static func appendBytesField(

@@ -36,7 +36,9 @@ struct UnstableLog: Sendable {
     }
 
     var hasEntriesToWrite: Bool { offsetInProgress < end }
-    var hasSnapshotToWrite: Bool { snapshot != nil && !snapshotInProgress }
+    var hasSnapshotToWrite: Bool { hasSnapshot && !snapshotInProgress }
+    /// `snapshot != nil` would copy the snapshot for its `==`.
+    private var hasSnapshot: Bool { if case .some = snapshot { true } else { false } }
 
     /// Appends to `result` the entries that have not been handed out for writing.
     func copyEntriesToWrite(into result: inout [Entry]) {
@@ -51,7 +53,7 @@ struct UnstableLog: Sendable {
     /// Marks all entries and the snapshot as being written.
     mutating func acceptInProgress() {
         offsetInProgress = end
-        if snapshot != nil { snapshotInProgress = true }
+        if hasSnapshot { snapshotInProgress = true }
     }
 
     /// Why a durability report is ignored, for the log line.
@@ -124,7 +126,7 @@ struct UnstableLog: Sendable {
 
     func checkInvariants() {
         precondition(offset <= offsetInProgress && offsetInProgress <= end)
-        precondition(snapshot != nil || !snapshotInProgress)
+        precondition(hasSnapshot || !snapshotInProgress)
         assert(snapshot.map { $0.metadata.index < offset } ?? true, "the pending snapshot covers unstable entries")
         assert(entries.isEmpty || entries[0].index == offset, "the first unstable entry is not at the offset")
     }

@@ -50,7 +50,7 @@ struct LeaseTable: Sendable {
     private(set) var records: [LeaseID: LeaseRecord] = [:]
     private(set) var attached: AttachedKeys = AttachedKeys()
     private var leaseOfKey: [[[UInt8]: LeaseID]] = Array(repeating: [:], count: shards)
-    /// For leases with keys in many ranges: lists of ranges that are known to hold them all, such as users' permissions.
+    /// For leases with keys in many ranges: lists of ranges, such as users' permissions, that hold them all.
     private var covers: [LeaseID: [[KeyRange]]] = [:]
     /// The keys that `areKeys` has looked at so far.
     private(set) var visitedKeys: Int = 0

@@ -100,6 +100,7 @@ public struct ClientAccount: Sendable {
         held.unasked > level.unaskedShare && streams[slot].input > buffer(of: slot)
     }
 
+    @inline(__always)
     private func holdings(of stream: Stream) -> Holdings {
         let oversized: Int = stream.room > budget.largestResponse ? stream.room : 0
         return Holdings(
@@ -151,7 +152,7 @@ public struct ClientAccount: Sendable {
     /// - Parameter slots: gets the complete requests that go to the service, and the others whose windows have grown.
     public mutating func admit(_ level: MemoryLevel, at now: Int64, into slots: inout [Int]) {
         var level: MemoryLevel = level
-        for lane in 0..<2 {
+        for lane in 0..<2 where lanes[lane].isWaiting || !lanes[lane].queue.isEmpty {
             // What the older requests hold once they have arrived, and the part of it that `level` lacks.
             var (begun, promised): (Int, Int) = (lanes[lane].work, 0)
             var (seen, lacksCredit): (Int, Bool) = (0, false)

@@ -13,6 +13,10 @@ public struct Holdings: Equatable, Sendable {
         (self.requests, self.responses, self.unasked, self.oversized) = (requests, responses, unasked, oversized)
     }
 
+    @inlinable public static func == (a: Holdings, b: Holdings) -> Bool {
+        (a.requests, a.responses, a.unasked, a.oversized) == (b.requests, b.responses, b.unasked, b.oversized)
+    }
+
     @inlinable public var magnitude: Int { abs(requests) + abs(responses) + abs(unasked) + abs(oversized) }
 
     @inlinable public static func + (a: Holdings, b: Holdings) -> Holdings { a.adding(b, times: 1) }

@@ -91,6 +91,9 @@ import Testing
             var field: [UInt8] = []
             Wire.appendVarintField(1302, value, to: &field)
             #expect(field.count == Wire.varintFieldSize(1302, value))
+            field = []
+            Wire.appendVarintField(15, value, to: &field)
+            #expect(field == [0x78] + bytes, "value \(value)")
         }
     }
 

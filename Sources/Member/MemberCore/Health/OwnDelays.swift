@@ -30,8 +30,8 @@ struct OwnDelays {
 
     mutating func note(_ delay: Duration, at now: Instant) {
         // A delay that is nearly as long renews the peak: quick samples of the other kind must not replace it.
-        guard delay * 2 >= peak.delay || now >= peak.until else { return }
-        peak = (delay, now + electionTimeout * 2)
+        guard delay + delay >= peak.delay || now >= peak.until else { return }
+        peak = (delay, now + electionTimeout + electionTimeout)
     }
 
     /// About the longest delay of the last two election timeouts.

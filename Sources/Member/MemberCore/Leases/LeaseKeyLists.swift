@@ -9,13 +9,17 @@ struct LeaseKeyLists {
     /// A response with fewer keys, or KiB of them, does not wait for the long ones.
     private static let firstStep: Int = 1000
 
-    private struct List {
+    private final class List {
         let waiter: LeaseWaiter
         let checksRights: Bool
         /// For its turn. The waiter's own deadline, a second for another member, is for the read index.
         let deadline: Instant
         var keys: any IteratorProtocol<[UInt8]>
         var message: [UInt8] = []
+
+        init(_ waiter: LeaseWaiter, checksRights: Bool, deadline: Instant, keys: any IteratorProtocol<[UInt8]>) {
+            (self.waiter, self.checksRights, self.deadline, self.keys) = (waiter, checksRights, deadline, keys)
+        }
     }
 
     private var current: List?
@@ -29,13 +33,13 @@ struct LeaseKeyLists {
         checksRights: Bool = false, _ context: MemberContext
     ) {
         let deadline: Instant = max(waiter.deadline, context.now + context.configuration.requestTimeout)
-        var list: List = List(waiter: waiter, checksRights: checksRights, deadline: deadline, keys: keys)
+        let list: List = List(waiter, checksRights: checksRights, deadline: deadline, keys: keys)
         var left: Int = min(Self.firstStep, context.configuration.applySlice)
         do throws(EtcdError) {
             try LeaseResponse.timeToLive(seconds: seconds, granted: granted, keys: []).append(
                 to: &list.message, for: waiter.request, header: waiter.request.isForwarded ? nil : context.currentHeader
             )
-            guard try Self.extend(&list, &left, context) else { return waiting.append(list) }
+            guard try Self.extend(list, &left, context) else { return waiting.append(list) }
             context.responses.answer(waiter.address, with: list.message[...])
         } catch {
             context.responses.refuse(waiter.address, error)
@@ -44,9 +48,9 @@ struct LeaseKeyLists {
 
     mutating func step(_ context: MemberContext) {
         var left: Int = context.configuration.applySlice
-        while left > 0, var list = current.take() ?? takeWaiting(context) {
+        while left > 0, let list = current.take() ?? takeWaiting(context) {
             do throws(EtcdError) {
-                guard try Self.extend(&list, &left, context) else { return current = list }
+                guard try Self.extend(list, &left, context) else { return current = list }
                 context.responses.answer(list.waiter.address, taking: list.message)
             } catch {
                 context.responses.refuse(list.waiter.address, error)
@@ -64,7 +68,7 @@ struct LeaseKeyLists {
     }
 
     /// - Returns: whether the message has all keys.
-    private static func extend(_ list: inout List, _ left: inout Int, _ context: MemberContext) throws(EtcdError)
+    private static func extend(_ list: List, _ left: inout Int, _ context: MemberContext) throws(EtcdError)
         -> Bool
     {
         var keys: [[UInt8]] = []

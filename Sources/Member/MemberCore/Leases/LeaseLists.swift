@@ -36,7 +36,7 @@ struct LeaseLists {
     private var list: List?
     private var waiting: [Client] = []
 
-    var isEmpty: Bool { list == nil && waiting.isEmpty }
+    @inline(__always) var isEmpty: Bool { list == nil && waiting.isEmpty }
 
     mutating func accept(_ address: RequestToken, of caller: Caller?, until deadline: Instant) {
         waiting.append(Client(address: address, caller: caller, deadline: deadline))

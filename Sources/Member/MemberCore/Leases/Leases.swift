@@ -119,7 +119,7 @@ struct Leases {
         return InternalRequestEncoder.leaseGrant(id, timeToLive: timeToLive)
     }
 
-    var hasUnfinishedLists: Bool { !lists.isEmpty || !keyLists.isEmpty }
+    @inline(__always) var hasUnfinishedLists: Bool { !lists.isEmpty || !keyLists.isEmpty }
 
     /// Makes the next step of a list of leases, and of a list of a lease's keys.
     mutating func continueLists(_ context: MemberContext) {

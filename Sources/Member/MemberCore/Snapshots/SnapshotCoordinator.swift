@@ -29,7 +29,7 @@ struct SnapshotCoordinator {
     /// Whether a leader's snapshot is being received.
     var isReceiving: Bool { installation.isExpected }
     /// Whether a leader's snapshot is about to replace the backend file: nothing is applied or committed meanwhile.
-    var isInstalling: Bool { installation.isUnderWay }
+    @inline(__always) var isInstalling: Bool { installation.isUnderWay }
     /// Whether a snapshot waits for the next commit to the backend file.
     var awaitsCommit: Bool { own?.stage == .awaitingBackend || sending.isWaiting }
 

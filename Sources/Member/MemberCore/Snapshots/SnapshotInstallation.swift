@@ -21,7 +21,8 @@ struct SnapshotInstallation {
     /// Whether a snapshot is being installed, durable or not.
     var isExpected: Bool { expected > installed }
     /// Whether a durable one is about to replace the backend file, so that commits to that file are useless.
-    var isUnderWay: Bool { opening != nil || next != nil }
+    /// A comparison of the snapshots themselves with nil would copy them, in each iteration.
+    @inline(__always) var isUnderWay: Bool { opening?.isEmpty != nil || next?.isEmpty != nil }
 
     /// The snapshot at `index` was handed to the WAL thread.
     mutating func expect(_ index: LogIndex) {

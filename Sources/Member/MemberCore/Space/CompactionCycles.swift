@@ -31,7 +31,8 @@ package struct CompactionCycles {
             usual = (cycles.map(\.bytes).sorted()[1], cycles.map(\.length).sorted()[1])
             (began, written) = (now, 0)
         }
-        let isRegular: Bool = usual.length < Self.longestCycle && now - began < usual.length * 2
+        // Each iteration comes here, and a product of durations takes 500 instructions.
+        let isRegular: Bool = usual.length < Self.longestCycle && now - began < usual.length + usual.length
         return isRegular ? usual.bytes * Self.pageBytesPerByte : 0
     }
 }

@@ -1,3 +1,4 @@
+internal import Base
 package import NIOCore
 
 /// Who has made a call, and from where.
@@ -68,7 +69,7 @@ package struct ClientAddress: Equatable {
     func append(to out: inout [UInt8]) {
         out.append(UInt8(port >> 8))
         out.append(UInt8(port & 0xFF))
-        for index in 0..<16 { out.append(UInt8(truncatingIfNeeded: host >> (120 - 8 * index))) }
+        out.append(bigEndian: host)
     }
 
     /// `127.0.0.1:40000`, `[::1]:40000` or `unix`; without a port that is 0.

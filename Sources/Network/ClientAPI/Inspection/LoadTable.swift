@@ -1,3 +1,4 @@
+internal import Base
 package import MartletUsage
 
 /// The heaviest of any number of names, in a fixed memory.
@@ -36,8 +37,12 @@ package struct LoadTable {
     package mutating func add(_ load: Activity.Load, to name: Span<UInt8>) {
         let length: Int = min(name.count, Self.nameBytes)
         var hash: UInt64 = seed
-        for index in 0..<length {
-            hash = (hash ^ UInt64(name[index])) &* 0x9E37_79B9_7F4A_7C15
+        var offset: Int = 0
+        while offset < length {
+            let isWord: Bool = offset + 8 <= length
+            hash ^= isWord ? name.bytes.bigEndian64(at: offset) : UInt64(name[offset])
+            hash &*= 0x9E37_79B9_7F4A_7C15
+            offset += isWord ? 8 : 1
             hash ^= hash >> 32
         }
         let first: Int = Int(hash % UInt64(slots.count / Self.ways)) * Self.ways

@@ -96,7 +96,9 @@ final class CallTunnel {
             case (.answer(let status, let body), _):
                 if let answer = answered(frame, status: status, body: body) { answers.append(answer) }
             case (.call(let id), let kind?):
-                calls.append((frame, LeaseRequest(kind, of: LeaseID(Int64(bitPattern: id)), isForwarded: true)))
+                var request = LeaseRequest(kind, of: LeaseID(Int64(bitPattern: id)), isForwarded: true)
+                if kind == .timeToLive(keys: true) { request.responseLimit = Int32(PeerLimits.callAnswerBytes) }
+                calls.append((frame, request))
             case (.call(let id), nil):
                 core.endpoints.promote(String(id)) { [weak self] in
                     // The follower does not read the list of members.

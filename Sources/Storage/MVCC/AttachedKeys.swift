@@ -19,6 +19,9 @@ package struct AttachedKeys: Sendable {
         fileprivate var chunk: ArraySlice<Entry>
         fileprivate var following: ArraySlice<[Entry]>
 
+        /// Their number, to within a small factor and a chunk.
+        package var estimatedCount: Int { chunk.count + following.count * (following.first?.count ?? 0) }
+
         package mutating func next() -> [UInt8]? {
             if chunk.isEmpty, let next = following.popFirst() { chunk = next[...] }
             return chunk.first?.lease == lease ? chunk.removeFirst().key : nil
@@ -42,7 +45,8 @@ package struct AttachedKeys: Sendable {
     /// O(log n). While they are kept, the next change copies the list of chunks.
     package func keys(of lease: LeaseID) -> Keys {
         guard let (chunk, slot) = seek([], of: lease) else { return Keys(lease: lease, chunk: [], following: []) }
-        return Keys(lease: lease, chunk: chunks[chunk][slot...], following: chunks[(chunk + 1)...])
+        let end: Int = max(chunk + 1, partitionPoint(of: chunks) { $0[0].lease <= lease })
+        return Keys(lease: lease, chunk: chunks[chunk][slot...], following: chunks[(chunk + 1)..<end])
     }
 
     /// Adds a key that the lease does not have.

@@ -12,7 +12,10 @@ extension KeyValueStore {
         compactRevision = finished ?? -1
         var rows: RestoredRows = indexed ?? RestoredRows()
         // A small bucket has no pages of its own, and a damaged row gets its error here.
-        if rows.last == nil { try restoreRows(into: &rows) }
+        if rows.last == nil {
+            try restoreRows(into: &rows)
+            rows.finish()
+        }
         swap(&index, &rows.index)
         swap(&leases, &rows.leases)
         currentRevision = max(currentRevision, rows.last?.main ?? 0)
@@ -83,7 +86,10 @@ package final class IndexedRows: RowReader {
         }
     }
 
-    package func take() -> RestoredRows? { rows.take() }
+    package func take() -> RestoredRows? {
+        rows?.finish()
+        return rows.take()
+    }
 }
 
 /// What a store reads from the rows of its file.
@@ -92,6 +98,10 @@ package struct RestoredRows: Sendable {
     fileprivate var leases: LeaseTable = LeaseTable()
     fileprivate private(set) var last: Revision?
     package fileprivate(set) var sizes: RowSizes?
+    private var hasLeases: Bool = false
+
+    /// Called once, behind the last row.
+    fileprivate mutating func finish() { if hasLeases { leases.finishRestoring(from: index) } }
 
     fileprivate mutating func add(_ row: RowKey, _ value: Span<UInt8>) throws(WireError) {
         let keyValue = try StoredKeyValue(decoding: value)
@@ -104,11 +114,8 @@ package struct RestoredRows: Sendable {
         let hasLease = keyValue.lease != 0
         guard index.restore(key, row, created: keyValue.createRevision, version: keyValue.version, hasLease: hasLease)
         else { throw .outOfRange(field: 1) }
-        if hasLease {
-            leases.attach(key.array, to: LeaseID(keyValue.lease))
-        } else if !leases.attached.isEmpty {
-            leases.detach(key.array)
-        }
+        hasLeases = hasLeases || hasLease
+        if hasLeases { leases.restore(key.array, of: LeaseID(keyValue.lease)) }
         if sizes != nil {
             let former: RowKey? = index.newest(of: key, through: row.revision.main - 1)
             let bytes: Int = value.count + KeyValueStore.rowOverhead

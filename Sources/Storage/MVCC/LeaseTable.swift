@@ -107,5 +107,24 @@ struct LeaseTable: Sendable {
         if let id = leaseOfKey[Self.shard(of: key)].removeValue(forKey: key) { attached.remove(key, of: id) }
     }
 
+    /// Notes the lease of a row while the file is read; ``LeaseID/none`` for none. The table is incomplete until
+    /// ``finishRestoring(from:)``.
+    mutating func restore(_ key: [UInt8], of id: LeaseID) {
+        leaseOfKey[Self.shard(of: key)][key] = id == .none ? nil : id
+    }
+
+    /// Orders the restored keys. They come in the order of the index, since that of the rows would miss the cache.
+    mutating func finishRestoring(from index: KeyIndex) {
+        let (first, last): ([UInt8], [UInt8]) = ([], [0])
+        index.forEachRun(from: first.span.bytes, to: last.span.bytes) { leaf, slots in
+            for slot in slots where index.leaves[leaf].records[slot].hasLease {
+                let key: [UInt8] = Array(index.leaves[leaf].keys.key(at: slot))
+                let table: [[UInt8]: LeaseID] = leaseOfKey[Self.shard(of: key)]
+                if let place = table.index(forKey: key) { attached.insert(table[place].key, of: table[place].value) }
+            }
+            return true
+        }
+    }
+
     private static func shard(of key: [UInt8]) -> Int { Int(CRC32C.checksum(key)) % shards }
 }

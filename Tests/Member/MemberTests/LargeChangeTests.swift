@@ -117,6 +117,25 @@ import Testing
         #expect(response.grantedTtl == 1000 && member.responses[4] == .failure(.timeout))
     }
 
+    @Test func aLongListYieldsToAShortOneAndEndsWhenNobodyWantsIt() throws {
+        let member = try filled(slice: 10)
+        let grant = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (8, 1000) }
+        let fill = try Self.txn((0..<40).map { Self.put("m\($0)", lease: 8) })
+        member.post([
+            ClientRequest(callID: 3, body: .leaseGrant(try grant.serializedBytes())),
+            ClientRequest(callID: 4, body: fill),
+        ])
+        #expect(member.run { $0.responses[4] != nil })
+        var requests = [7, 7, 8].map { LeaseRequest(.timeToLive(keys: true), of: LeaseID($0)) }
+        requests[1].responseLimit = 30
+        member.post(zip(5..., requests).map { ClientRequest(callID: $0, body: .lease($1)) })
+        #expect(member.run { $0.responses[7] != nil })
+        #expect(try (31..<200).contains(#require(member.responses[6]).get().count) && member.responses[5] == nil)
+        member.post([ClientRequest(callID: 5, body: .cancel)])
+        member.iterate()
+        #expect(member.responses[5] == .failure(.canceled))
+    }
+
     @Test(arguments: Change.allCases) func takesManyIterationsAndIsOneRevision(change: Change) throws {
         let (member, whole) = (try changing(change, slice: 20), try changing(change, slice: 10_000))
         let store = member.core.applier.store

@@ -109,6 +109,14 @@ struct LeaseLists {
         return users.count + context.applier.store.checkedLeaseKeys - before
     }
 
+    /// - Returns: false if this request waits for no list.
+    mutating func cancel(_ address: RequestToken) -> Bool {
+        let count: Int = waiting.count + (list?.clients.count ?? 0)
+        waiting.removeAll { $0.address == address }
+        list?.clients.removeAll { $0.address == address }
+        return waiting.count + (list?.clients.count ?? 0) < count
+    }
+
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
         for client in (list.take()?.clients ?? []) + exchange(&waiting, with: []) {
             context.responses.refuse(client.address, error)

@@ -17,6 +17,8 @@ public struct LeaseRequest: Sendable, Equatable {
     public var lease: LeaseID
     /// Another member forwards a client's request: it is not forwarded again, and its response has no header.
     public var isForwarded: Bool
+    /// The sender drops a longer response, so one that exceeds this need not be completed.
+    package var responseLimit: Int32?
 
     public init(_ kind: Kind, of lease: LeaseID, isForwarded: Bool = false) {
         self.kind = kind

@@ -127,6 +127,9 @@ struct Leases {
         if !keyLists.isEmpty { keyLists.step(context) }
     }
 
+    /// - Returns: false if no list is being made for this request.
+    mutating func cancelList(for address: RequestToken) -> Bool { keyLists.cancel(address) || lists.cancel(address) }
+
     mutating func refuseLists(_ error: EtcdError, _ context: MemberContext) {
         lists.refuseAll(error, context)
         keyLists.refuseAll(error, context)
@@ -198,7 +201,7 @@ struct Leases {
             return answer(waiter, .timeToLive(seconds: seconds, granted: granted, keys: []), context)
         }
         let keys: AttachedKeys.Keys = context.applier.store.attachedKeys(ofLease: id)
-        keyLists.answer(waiter, seconds: seconds, granted: granted, keys: keys, context)
+        keyLists.answer(waiter, seconds: seconds, granted: granted, keys: keys, count: keys.estimatedCount, context)
     }
 
     private func answer(_ waiter: LeaseWaiter, _ answer: LeaseResponse, _ context: MemberContext) {
@@ -247,7 +250,7 @@ struct Leases {
             return answer(waiter, response, context)
         }
         keyLists.answer(
-            waiter, seconds: seconds, granted: granted, keys: keys.makeIterator(),
+            waiter, seconds: seconds, granted: granted, keys: keys.makeIterator(), count: keys.count,
             checksRights: context.applier.auth.isEnabled, context)
     }
 

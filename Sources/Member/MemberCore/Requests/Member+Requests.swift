@@ -133,7 +133,9 @@ extension Member {
 
     private func cancel(_ address: RequestToken) {
         admission.awaitingState.cancel(address)
-        if admission.awaitingWindow.cancel(address) || integrity.cancelHash(for: address) {
+        if admission.awaitingWindow.cancel(address) || integrity.cancelHash(for: address)
+            || leases.cancelList(for: address)
+        {
             context.responses.refuse(address, .canceled)
         } else {
             ranges.cancel(address)

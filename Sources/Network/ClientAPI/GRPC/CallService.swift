@@ -230,7 +230,7 @@ extension CallService {
             if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
             let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
             let callID = register(handed)
-            if readsMany || mayBeHeld || body.changesKeys {
+            if readsMany || mayBeHeld || body.changesKeys || method == .leaseTimeToLive || method == .leaseLeases {
                 cancellable[CallKey(connection: connection.id, stream: call.stream)] = ClientRequest(
                     callID: callID, client: connection.client(of: call.stream), body: .cancel)
             }

@@ -55,7 +55,8 @@ package struct LoadTable {
             if slots[index].rank < slots[chosen].rank { chosen = index }
         }
         slots[chosen] = Slot(hash: hash, length: length, rank: slots[chosen].rank + load.weight, load: load)
-        for index in 0..<length { names[chosen * Self.nameBytes + index] = name[index] }
+        var target: MutableSpan<UInt8> = names.mutableSpan
+        for index in 0..<length { target[chosen * Self.nameBytes + index] = name[index] }
     }
 
     package mutating func removeAll() {

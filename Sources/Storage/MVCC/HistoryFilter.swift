@@ -3,8 +3,9 @@ internal import Base
 /// A Bloom filter of the keys that have history. Any other key has one row, so a hash need not look it up in the index,
 /// where each lookup waits for the memory.
 struct HistoryFilter: Sendable {
-    /// More keys would take too long for one iteration.
+    /// More keys, or more bytes of them, would take too long for one iteration.
     private static let keyLimit: Int = 50_000
+    private static let byteLimit: Int = 8 << 20
 
     private var words: [UInt64]
 
@@ -14,11 +15,14 @@ struct HistoryFilter: Sendable {
         guard count <= Self.keyLimit else { return nil }
         // At 16 bits a key, one in 16 of the others is looked up in vain.
         words = Array(repeating: 0, count: 1 + count / 4)
+        var bytes: Int = 0
         for number in index.leaves.indices where index.leaves[number].tally.withHistory > 0 {
             let leaf: KeyIndex.Leaf = index.leaves[number]
             for slot in 0..<leaf.count where KeyIndex.Tally(leaf.records[slot]).withHistory > 0 {
                 let (word, mask) = place(of: leaf.keys.key(at: slot).span.bytes)
                 words[word] |= mask
+                bytes += leaf.keys.range(at: slot).count
+                guard bytes <= Self.byteLimit else { return nil }
             }
         }
     }

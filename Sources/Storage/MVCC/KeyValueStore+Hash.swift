@@ -17,6 +17,7 @@ public struct HashRun: Sendable {
     fileprivate var hash = KeyValueHash.Accumulator()
     /// Later changes do not outdate it, since they come after `last`.
     fileprivate var filter: HistoryFilter?
+    fileprivate var slices: Int = 0
 }
 
 extension KeyValueStore {
@@ -52,8 +53,9 @@ extension KeyValueStore {
                 revision: run.revision, last: run.last, compactRevision: compactRevision,
                 keepsAny: index.hasAny(at: run.last))
         }
-        // While a compaction runs, the file has rows that the index lacks.
-        if run.next == .zero, compactRevision > 0, !isCompacting { run.filter = HistoryFilter(index) }
+        // A filter would cost a short hash more than it saves. While a compaction runs, the index lacks some rows.
+        run.slices += 1
+        if run.slices == 2, compactRevision > 0, !isCompacting { run.filter = HistoryFilter(index) }
         let filter: HistoryFilter? = run.filter
         var next: Revision?
         var left = limit

@@ -126,7 +126,11 @@ import Testing
         try #require(real.store.isCompacting)
         let during = try revisions.dropFirst().map { try real.store.hashKV($0) }
         try real.finishCompaction()
-        #expect(try revisions.dropFirst().map { try real.store.hashKV($0) } == during)
+        for (revision, expected) in zip(revisions.dropFirst(), during) {
+            var (run, hash) = (try real.store.beginHash(revision), KeyValueHash?.none)
+            while hash == nil { hash = try real.store.hashStep(&run, limit: 5) }
+            #expect(hash == expected, "revision \(revision)")
+        }
     }
 
     @Test func aHashBeginsAgainBehindACompaction() throws {

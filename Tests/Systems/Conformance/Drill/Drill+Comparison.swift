@@ -149,6 +149,8 @@ extension Drill {
             }
             // The rest between two pauses is part of the fault.
             try await Task.sleep(for: .seconds(2))
+            // While TCP backs off, a deposed leader still names itself, and the election would count for no pause.
+            try await awaitRecovery()
             if try await cluster.status(of: cluster.leader()).raftTerm > term { elections += 1 }
         }
         guard elections > 0 else { throw Failed(description: "not even the longest pause has brought an election") }

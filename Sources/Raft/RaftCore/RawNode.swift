@@ -131,9 +131,9 @@ public struct RawNode<S: Storage>: Sendable {
     public mutating func step(_ message: Message) throws(StepError) {
         if message.type.isLocal { throw .localMessage(message.type) }
         // A peer may not send in the name of this node or its storage. A transfer request names the target as its
-        // sender.
+        // sender, and a former leader forwards this node's own proposals and reads back to it.
         if message.from.isLocalThread
-            || (message.from == raft.id && message.type != .propose && message.type != .transferLeader)
+            || (message.from == raft.id && !message.type.isTermless && message.type != .transferLeader)
         {
             throw .malformed(message.type, from: message.from, .address)
         }

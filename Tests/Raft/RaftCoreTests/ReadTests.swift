@@ -39,6 +39,20 @@ import Testing
         #expect(cluster.reads[0].isEmpty)
     }
 
+    @Test func aReadThatReturnsToItsSenderIsAnswered() throws {
+        var cluster = try MiniCluster(3)
+        try cluster.elect(1)
+        cluster[2].readIndex(context: Self.context)
+        try cluster.work(2)
+        let delayed = cluster.network
+        cluster.network = []
+        try cluster.elect(2)
+        #expect(cluster[2].isLeader && delayed.map(\.type) == [.readIndex])
+        cluster.network = delayed
+        try cluster.settle()
+        #expect(cluster.reads[1] == [ReadState(index: cluster[2].committed, context: Self.context)])
+    }
+
     @Test func manyShareOneConfirmation() throws {
         var cluster = try MiniCluster(3)
         try cluster.elect(1)

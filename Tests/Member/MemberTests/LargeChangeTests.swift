@@ -101,6 +101,29 @@ import Testing
         #expect(lists.map(\.count) == [Self.keys, Self.keys - 1])
     }
 
+    @Test(arguments: [false, true]) func eachOfManyListsIsAnsweredOnceWhoeverCancels(ofKeys: Bool) throws {
+        let member = try filled(slice: 10)
+        for id in 10..<Int64(60) {
+            let grant = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (id, 1000) }
+            member.post([ClientRequest(callID: UInt64(id), body: .leaseGrant(try grant.serializedBytes()))])
+        }
+        #expect(member.run { $0.responses.count == 52 })
+        let list: ClientRequest.Body = ofKeys ? .lease(LeaseRequest(.timeToLive(keys: true), of: LeaseID(7))) : .leases
+        for (first, kept) in [(UInt64(100), [0, 7, 19]), (200, []), (300, [12])] as [(UInt64, [UInt64])] {
+            let ids = first..<first + 20
+            // The second half arrives while a list is being made.
+            for half in [ids.prefix(10), ids.suffix(10)] {
+                member.post(half.map { ClientRequest(callID: $0, body: list) })
+                member.iterate()
+            }
+            member.post(ids.filter { !kept.contains($0 - first) }.map { ClientRequest(callID: $0, body: .cancel) })
+            #expect(member.run { member in ids.allSatisfy { member.responses[$0] != nil } })
+            for _ in 0..<50 { step(member) }
+            #expect(ids.filter { member.responses[$0] != .failure(.canceled) }.map { $0 - first } == kept)
+            for id in kept { #expect(try #require(member.responses[first + id]).get().count > 200) }
+        }
+    }
+
     @Test func theKeysOfALeaseTakeManyIterationsAndAreThoseOfOneMoment() throws {
         let member = try filled(slice: 10)
         let list = ClientRequest.Body.lease(LeaseRequest(.timeToLive(keys: true), of: LeaseID(7)))

@@ -16,8 +16,6 @@ struct LeaseKeyLists {
         var keys: any IteratorProtocol<[UInt8]>
         /// An estimate.
         var keysLeft: Int
-        /// For its turn; nil from then on, since a list that makes progress is finished.
-        var deadline: Instant?
         var message: [UInt8] = []
 
         init(_ waiter: LeaseWaiter, checksRights: Bool, keys: any IteratorProtocol<[UInt8]>, count: Int) {
@@ -25,10 +23,24 @@ struct LeaseKeyLists {
         }
     }
 
-    /// Oldest first.
-    private var lists: [List] = []
+    /// Of equal lists the older one goes first.
+    private struct Turn: Comparable {
+        let keysLeft: Int
+        let arrival: Int
 
-    var isEmpty: Bool { lists.isEmpty }
+        static func < (a: Turn, b: Turn) -> Bool { (a.keysLeft, a.arrival) < (b.keysLeft, b.arrival) }
+    }
+
+    /// The queues hold positions in `slots`.
+    private var slots: [List?] = []
+    private var freeSlots: [Int] = []
+    private var slotOfRequest: [RequestToken: Int] = [:]
+    private var turns: IndexedPriorityQueue<Turn> = IndexedPriorityQueue()
+    /// Only of the lists that wait for their first turn, since one that makes progress is finished.
+    private var deadlines: IndexedPriorityQueue<Instant> = IndexedPriorityQueue()
+    private var arrivals: Int = 0
+
+    var isEmpty: Bool { turns.isEmpty }
 
     /// - Parameter checksRights: whether the keys come from the leader, which knows no users of forwarded requests.
     mutating func answer(
@@ -38,35 +50,53 @@ struct LeaseKeyLists {
         let list: List = List(waiter, checksRights: checksRights, keys: keys, count: count)
         // Another member's request has a second, which is meant for the read index.
         let isForwarded: Bool = waiter.request.isForwarded
-        list.deadline = isForwarded ? context.now + context.configuration.requestTimeout : waiter.deadline
+        let deadline: Instant? = isForwarded ? context.now + context.configuration.requestTimeout : waiter.deadline
         var left: Int = min(Self.firstStep, context.configuration.applySlice)
         do throws(EtcdError) {
             try LeaseResponse.timeToLive(seconds: seconds, granted: granted, keys: []).append(
                 to: &list.message, for: waiter.request, header: isForwarded ? nil : context.currentHeader)
-            guard try Self.extend(list, &left, context) else { return lists.append(list) }
+            guard try Self.extend(list, &left, context) else { return enqueue(list, until: deadline) }
             context.responses.answer(waiter.address, with: list.message[...])
         } catch {
             context.responses.refuse(waiter.address, error)
         }
     }
 
+    private mutating func enqueue(_ list: List, until deadline: Instant?) {
+        let slot: Int = freeSlots.popLast() ?? slots.count
+        if slot == slots.count { slots.append(nil) }
+        (slots[slot], slotOfRequest[list.waiter.address]) = (list, slot)
+        arrivals += 1
+        turns.set(slot, Turn(keysLeft: list.keysLeft, arrival: arrivals))
+        if let deadline { deadlines.set(slot, deadline) }
+    }
+
+    private mutating func remove(_ slot: Int) {
+        guard let list = slots[slot].take() else { preconditionFailure("a queue names the free slot \(slot)") }
+        slotOfRequest[list.waiter.address] = nil
+        freeSlots.append(slot)
+        turns.remove(slot)
+        deadlines.remove(slot)
+        if turns.isEmpty { self = LeaseKeyLists() }
+    }
+
     mutating func step(_ context: MemberContext) {
-        lists.removeAll { list in
-            guard let deadline = list.deadline, deadline <= context.now else { return false }
+        while let (slot, deadline) = deadlines.first, deadline <= context.now, let list = slots[slot] {
             context.responses.refuse(list.waiter.address, .timeout)
-            return true
+            remove(slot)
         }
         var left: Int = context.configuration.applySlice
-        while left > 0, let next = lists.indices.min(by: { lists[$0].keysLeft < lists[$1].keysLeft }) {
-            let list: List = lists[next]
-            list.deadline = nil
+        while left > 0, let (slot, turn) = turns.first, let list = slots[slot] {
+            deadlines.remove(slot)
             do throws(EtcdError) {
-                guard try Self.extend(list, &left, context) else { return }
+                guard try Self.extend(list, &left, context) else {
+                    return turns.set(slot, Turn(keysLeft: list.keysLeft, arrival: turn.arrival))
+                }
                 context.responses.answer(list.waiter.address, taking: list.message)
             } catch {
                 context.responses.refuse(list.waiter.address, error)
             }
-            lists.remove(at: next)
+            remove(slot)
         }
     }
 
@@ -87,10 +117,13 @@ struct LeaseKeyLists {
 
     /// - Returns: false if no list is being made for this request.
     mutating func cancel(_ address: RequestToken) -> Bool {
-        lists.firstIndex { $0.waiter.address == address }.map { lists.remove(at: $0) } != nil
+        guard let slot = slotOfRequest[address] else { return false }
+        remove(slot)
+        return true
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for list in exchange(&lists, with: []) { context.responses.refuse(list.waiter.address, error) }
+        for case let list? in slots { context.responses.refuse(list.waiter.address, error) }
+        self = LeaseKeyLists()
     }
 }

@@ -35,11 +35,14 @@ struct LeaseLists {
 
     private var list: List?
     private var waiting: [Client] = []
+    /// The clients that have neither cancelled nor got a response. The others are skipped when their turn comes.
+    private var pending: Set<RequestToken> = []
 
     @inline(__always) var isEmpty: Bool { list == nil && waiting.isEmpty }
 
     mutating func accept(_ address: RequestToken, of caller: Caller?, until deadline: Instant) {
         waiting.append(Client(address: address, caller: caller, deadline: deadline))
+        pending.insert(address)
     }
 
     /// Works on the list, which is ordered by expiry at the leader, and by ID elsewhere.
@@ -58,12 +61,12 @@ struct LeaseLists {
                 let number: UInt64 = UInt64(bitPattern: id.rawValue)
                 Wire.appendBytesHeader(2, count: 1 + Wire.varintSize(number), to: &list.message)
                 Wire.appendVarintField(1, number, to: &list.message)
-            } else if let client = list.clients.popLast() {
+            } else if let client = list.clients.popLast(), pending.remove(client.address) != nil {
                 left -= list.message.count >> 10
                 context.responses.answer(client.address, with: list.message[...])
             }
         }
-        if !list.clients.isEmpty { self.list = list }
+        if !list.clients.isEmpty, !pending.isEmpty { self.list = list }
     }
 
     /// The list shows the state as it is now, so the rights of that state count.
@@ -71,7 +74,7 @@ struct LeaseLists {
         var list: List = List(
             clients: [], users: [], begun: context.now, unsorted: context.applier.store.leasesByID.keys.makeIterator())
         context.currentHeader.append(to: &list.message)
-        for var client in exchange(&waiting, with: []) {
+        for var client in exchange(&waiting, with: []) where pending.contains(client.address) {
             do throws(EtcdError) {
                 guard context.now < client.deadline else { throw .timeout }
                 if let caller = client.caller, context.applier.auth.isEnabled {
@@ -83,7 +86,7 @@ struct LeaseLists {
                 }
                 list.clients.append(client)
             } catch {
-                context.responses.refuse(client.address, error)
+                refuse(client, error, context)
             }
         }
         return list
@@ -91,7 +94,7 @@ struct LeaseLists {
 
     /// As in etcd, a user must be allowed to read the keys of every lease.
     /// - Returns: the number of checks.
-    private func checkKeys(of id: LeaseID, for list: inout List, _ context: MemberContext) -> Int {
+    private mutating func checkKeys(of id: LeaseID, for list: inout List, _ context: MemberContext) -> Int {
         if list.users.isEmpty { return 0 }
         let users: [ClientIdentity] = list.users
         let before: Int = context.applier.store.checkedLeaseKeys
@@ -101,7 +104,7 @@ struct LeaseLists {
             } catch {
                 list.users.removeAll { $0 == user }
                 list.clients.removeAll { client in
-                    if client.caller?.identity == user { context.responses.refuse(client.address, error) }
+                    if client.caller?.identity == user { refuse(client, error, context) }
                     return client.caller?.identity == user
                 }
             }
@@ -111,15 +114,16 @@ struct LeaseLists {
 
     /// - Returns: false if this request waits for no list.
     mutating func cancel(_ address: RequestToken) -> Bool {
-        let count: Int = waiting.count + (list?.clients.count ?? 0)
-        waiting.removeAll { $0.address == address }
-        list?.clients.removeAll { $0.address == address }
-        return waiting.count + (list?.clients.count ?? 0) < count
+        guard pending.remove(address) != nil else { return false }
+        if pending.isEmpty { (list, waiting) = (nil, []) }
+        return true
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for client in (list.take()?.clients ?? []) + exchange(&waiting, with: []) {
-            context.responses.refuse(client.address, error)
-        }
+        for client in (list.take()?.clients ?? []) + exchange(&waiting, with: []) { refuse(client, error, context) }
+    }
+
+    private mutating func refuse(_ client: Client, _ error: EtcdError, _ context: MemberContext) {
+        if pending.remove(client.address) != nil { context.responses.refuse(client.address, error) }
     }
 }

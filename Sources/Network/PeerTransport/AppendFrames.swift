@@ -120,6 +120,13 @@ package struct AppendFrameDecoder {
         }
     }
 
+    /// The bytes that `buffer` must have for ``decode(_:_:)`` to go on, as far as those that it has left tell.
+    package func bytesNeeded(in buffer: ByteBuffer) -> Int {
+        if let partial { return partial.remaining > 0 ? buffer.bytesOfFrame(lengthAt: 0) : 8 }
+        let isMessage: Bool = buffer.getInteger(at: buffer.readerIndex) == AppendFrame.message
+        return isMessage ? buffer.bytesOfFrame(lengthAt: 1) : 9
+    }
+
     /// The next message, or nil when it is incomplete.
     private mutating func readMessage(_ buffer: inout ByteBuffer) throws(StreamError) -> Message? {
         guard let count = buffer.getInteger(at: buffer.readerIndex + 1, as: UInt64.self) else { return nil }

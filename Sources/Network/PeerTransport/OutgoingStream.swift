@@ -7,6 +7,8 @@ internal import RaftCore
 /// Messages are queued while the socket is full, up to a limit, and dropped with the stream. Invariant: the queue is
 /// empty unless the socket is full.
 final class OutgoingStream {
+    private static let chunkBytes: Int = 256 << 10
+
     let kind: StreamKind
     /// Whether the reader takes ``CallFrame``s.
     let takesCalls: Bool
@@ -51,7 +53,7 @@ final class OutgoingStream {
         }
     }
 
-    /// Sends all messages, in one write, or queues them while the socket is full.
+    /// Sends all messages, or queues them while the socket is full.
     /// - Returns: false when some had to be dropped.
     func send(_ messages: [Message]) -> Bool {
         guard isOpen else { return false }
@@ -64,7 +66,19 @@ final class OutgoingStream {
         return messages.count <= room
     }
 
+    /// A socket with room takes each chunk before the next is made, so that a burst reuses the same memory.
     private func write(_ messages: [Message]) {
+        var (first, bytes): (Int, Int) = (0, 0)
+        for index in messages.indices where index > 0 {
+            bytes += messages[index - 1].sizeEstimate
+            guard bytes + messages[index].sizeEstimate > Self.chunkBytes else { continue }
+            write(chunk: messages[first..<index])
+            (first, bytes) = (index, 0)
+        }
+        write(chunk: messages[first...])
+    }
+
+    private func write(chunk messages: ArraySlice<Message>) {
         var buffer = channel.allocator.buffer(capacity: messages.reduce(256) { $0 + $1.sizeEstimate })
         let chunk = ChunkWriter(to: &buffer)
         switch encoder {

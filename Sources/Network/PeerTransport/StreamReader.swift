@@ -137,20 +137,12 @@ final class StreamReader {
         private var head: HTTPResponseHead?
         private var isAccepted = false
         private var refusalText: [UInt8] = []
-        private var buffer = ByteBuffer()
-        private var decoder: Decoder
+        private var decoder: StreamDecoder
         private var isHungUp = false
         private var failure: (any Error)?
 
-        private enum Decoder {
-            case append(AppendFrameDecoder)
-            case message(MessageFrameDecoder)
-        }
-
         /// Bytes kept of a refusal's text.
         private static let refusalBytes = 256
-        /// A buffer that has grown beyond this is freed when it has been read.
-        private static let retainedBytes = 1 << 20
 
         var takesCalls: Bool { head?.headers.first(name: PeerHeader.calls) == "1" }
         var target: PeerTarget { PeerTarget(url: url, address: channel?.remoteAddress) }
@@ -160,11 +152,8 @@ final class StreamReader {
             self.attempt = attempt
             self.reader = reader
             self.host = host
-            switch reader.kind {
-            case .append:
-                decoder = .append(AppendFrameDecoder(from: reader.record.value.id, to: reader.core.identity.localID))
-            case .message: decoder = .message(MessageFrameDecoder())
-            }
+            let appends = AppendFrameDecoder(from: reader.record.value.id, to: reader.core.identity.localID)
+            decoder = StreamDecoder(appends: reader.kind == .append ? appends : nil)
         }
 
         /// The handler that passes the stream's frames around the HTTP handlers.
@@ -207,32 +196,11 @@ final class StreamReader {
             }
             guard !isHungUp, failure == nil else { return }
             reader.record.value.receivedBytes += UInt64(body.readableBytes)
-            if buffer.readableBytes == 0 {
-                swap(&buffer, &body)
-            } else {
-                buffer.writeBuffer(&body)
-            }
-            do throws(StreamError) { try decode() } catch {
+            let core: TransportCore = reader.core
+            do throws(StreamError) { try decoder.decode(&body) { core.receive($0) } } catch {
                 reader.record.value.receiveFailures += 1
                 failure = error
                 channel?.close(promise: nil)
-            }
-            if buffer.readableBytes == 0 {
-                buffer = ByteBuffer()
-            } else if buffer.readerIndex > Self.retainedBytes {
-                buffer.discardReadBytes()
-            }
-        }
-
-        private func decode() throws(StreamError) {
-            let core = reader.core
-            switch decoder {
-            case .append(var append):
-                defer { decoder = .append(append) }
-                try append.decode(&buffer) { core.receive($0) }
-            case .message(var message):
-                defer { decoder = .message(message) }
-                try message.decode(&buffer) { core.receive($0) }
             }
         }
 

@@ -13,25 +13,22 @@ import Testing
     private static func decodeAppends(
         _ bytes: [UInt8], piece: Int, from: MemberID = from, to: MemberID = to
     ) throws -> (messages: [Message], rest: Int) {
-        var decoder = AppendFrameDecoder(from: from, to: to)
-        var messages: [Message] = []
-        var buffer = ByteBuffer()
-        for start in stride(from: 0, to: bytes.count, by: piece) {
-            buffer.writeBytes(bytes[start..<min(start + piece, bytes.count)])
-            try decoder.decode(&buffer) { messages.append($0) }
-        }
-        return (messages, buffer.readableBytes)
+        try decode(bytes, piece: piece, StreamDecoder(appends: AppendFrameDecoder(from: from, to: to)))
     }
 
     private static func decodeMessages(_ bytes: [UInt8], piece: Int) throws -> (messages: [Message], rest: Int) {
-        var decoder = MessageFrameDecoder()
-        var messages: [Message] = []
-        var buffer = ByteBuffer()
-        for start in stride(from: 0, to: bytes.count, by: piece) {
-            buffer.writeBytes(bytes[start..<min(start + piece, bytes.count)])
-            try decoder.decode(&buffer) { messages.append($0) }
+        try decode(bytes, piece: piece, StreamDecoder(appends: nil))
+    }
+
+    private static func decode(
+        _ bytes: [UInt8], piece: Int, _ decoder: StreamDecoder
+    ) throws -> (messages: [Message], rest: Int) {
+        var (decoder, messages, all) = (decoder, [Message](), ByteBuffer(bytes: bytes))
+        while all.readableBytes > 0, var next = all.readSlice(length: min(piece, all.readableBytes)) {
+            try decoder.decode(&next) { messages.append($0) }
+            #expect(next.readableBytes == 0)
         }
-        return (messages, buffer.readableBytes)
+        return (messages, decoder.rest.readableBytes)
     }
 
     @Test(arguments: [1, 7, 64, 100_000]) func appendsOfRealMembers(piece: Int) throws {

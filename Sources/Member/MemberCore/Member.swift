@@ -210,7 +210,6 @@ package final class Member {
         releasePublications()
         compaction.proposeDue(context)
         reserve?.tick(context)
-        commits.releaseIdleMemory(context)
         if contact.takeDueComparison(context) { integrity.compareWithPeers(context) }
         // Another member's database is a little older than this one's state.
         let awaitsDatabase =

@@ -226,18 +226,20 @@ public final class BackendFile: Sendable {
 }
 
 extension RowBuffer {
-    /// The rows in the form that `putSorted` requires, without a copy of their bytes.
+    /// The rows in the form that `putSorted` requires, without a copy of their values.
     fileprivate var run: SortedRun {
-        var items: [SortedRun.Item] = []
+        var (keys, items): ([UInt8], [SortedRun.Item]) = ([], [])
+        keys.reserveCapacity(rows.count * (RowKey.size + 1))
         items.reserveCapacity(rows.count)
         for position in rows.indices where !rows[position].isRemoved {
-            let (key, value) = (keyRange(at: position), valueRange(at: position))
+            let value: Range<Int> = valueRange(at: position)
             items.append(
                 SortedRun.Item(
-                    keyStart: key.lowerBound, keyCount: key.count, valueStart: value.lowerBound,
+                    keyStart: keys.count, keyCount: rows[position].keySize, valueStart: value.lowerBound,
                     valueCount: value.count))
+            rows[position].key.append(to: &keys)
         }
-        return SortedRun(gathering: bytes, items: items)
+        return SortedRun(keys: keys, values: bytes, items: items)
     }
 }
 

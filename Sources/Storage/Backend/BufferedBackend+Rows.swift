@@ -71,6 +71,16 @@ extension BufferedBackend {
         }
     }
 
+    /// Appends the pieces of a row that is not in the file. They never change, so any thread may read them.
+    /// - Returns: the length of its value; nil if it is one of the newest rows, or in the file.
+    package func shareRow(_ revision: Revision, to pieces: inout [ArraySlice<UInt8>]) -> Int? {
+        switch buffered(revision) {
+        case .pending(let range): pending.rows.bytes.share(range, to: &pieces) ? range.count : nil
+        case .frozen(let range): frozen.rows.bytes.share(range, to: &pieces) ? range.count : nil
+        case nil: nil
+        }
+    }
+
     /// The length of a row's value; nil if there is no such row.
     package func size(ofRow revision: Revision) throws(BackendError) -> Int? {
         switch buffered(revision) {
@@ -126,13 +136,8 @@ extension BufferedBackend {
                 guard row.main <= end else { return }
                 if !row.isRemoved, !isRemoved(row.revision) {
                     let range: Range<Int> = buffer.valueRange(at: position)
-                    if let own = buffer.bytes.ownRange(range) {
-                        goOn = try body(row.key, buffer.bytes.own.span.extracting(own))
-                    } else {
-                        joined.removeAll(keepingCapacity: true)
-                        joined.reserveCapacity(range.count)
-                        buffer.bytes.copy(range, to: &joined)
-                        goOn = try body(row.key, joined.span)
+                    goOn = try buffer.bytes.withSpan(of: range, joinedIn: &joined) { value throws(BackendError) in
+                        try body(row.key, value)
                     }
                 }
                 position += 1

@@ -30,9 +30,6 @@ public final class BufferedBackend {
     /// Changes being written; empty when no commit runs.
     var frozen = BackendChanges()
     var pending = BackendChanges()
-    /// The rows of the last commit, for their memory: new pages cost more than the copy into them. The writer may still
-    /// hold them when it reports, and emptying them then would allocate anew.
-    private var spareRows: RowBuffer = RowBuffer()
     public private(set) var isCommitting = false
     /// Index and term of the last entry whose effects the backend holds; zero before the first one.
     public private(set) var consistentIndex: LogIndex
@@ -175,8 +172,6 @@ public final class BufferedBackend {
             }
         }
         swap(&pending, &frozen)
-        swap(&pending.rows, &spareRows)
-        pending.rows.removeAll()
         precondition(pending.isEmpty && pending.byteCount == 0, "the buffer of the batch before was not emptied")
         isCommitting = true
         frozenIndex = consistentIndex
@@ -203,20 +198,6 @@ public final class BufferedBackend {
         committedIndex = frozenIndex
         commits += 1
         isCommitting = false
-        spareRows = frozen.rows
-        spareRows.releaseShared()
         frozen.removeAll()
-    }
-
-    /// Bytes allocated for rows that wait, or for later ones.
-    package var rowCapacity: Int { pending.rows.capacity + frozen.rows.capacity + spareRows.capacity }
-
-    /// Whether the batch that is being written has a size for which that memory pays.
-    package var needsRowCapacity: Bool { frozen.rows.bytes.own.count >= rowCapacity / 8 }
-
-    /// Frees the memory that is kept for later rows.
-    package func releaseSpareMemory() {
-        spareRows = RowBuffer()
-        if pending.rows.isEmpty { pending.rows = RowBuffer() }
     }
 }

@@ -1,8 +1,7 @@
 internal import Base
-internal import MartletBolt
 
 /// New rows of bucket `key` that are not in the file yet, in revision order. Row keys and values alternate in one
-/// string of bytes.
+/// string of bytes, which is sealed in pieces, so that other threads can read rows without a copy.
 ///
 /// Invariants: rows ascend strictly by revision; no main revision between the first and the last is missing, because
 /// every revision of the store changes at least one key.
@@ -30,46 +29,42 @@ package struct RowBuffer: Sendable {
         var keySize: Int { isTombstone ? RowKey.size + 1 : RowKey.size }
     }
 
+    /// About the most bytes of rows that are sealed together, and that a reader of one of them keeps in memory.
+    private static let pieceBytes: Int = 32 << 10
+
     private(set) var bytes: GatheredBytes = GatheredBytes()
     private(set) var rows: [Row] = []
 
     var isEmpty: Bool { rows.isEmpty }
     var count: Int { rows.count }
-    /// The bytes allocated for keys and values.
-    var capacity: Int { bytes.own.capacity }
 
     mutating func append(
         _ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>, sharesValue: Bool
     ) {
-        begin(RowKey(revision))
-        guard sharesValue else { return row.append(key: key, value: value, to: &bytes.own) }
-        row.appendHead(key: key, valueCount: value.count, to: &bytes.own)
+        begin(RowKey(revision), copying: key.count + (sharesValue ? 0 : value.count))
+        guard sharesValue else { return row.append(key: key, value: value, to: &bytes.tail) }
+        row.appendHead(key: key, valueCount: value.count, to: &bytes.tail)
         bytes.append(sharing: value)
-        row.appendTail(to: &bytes.own)
+        row.appendTail(to: &bytes.tail)
     }
 
     mutating func appendTombstone(_ revision: Revision, key: ArraySlice<UInt8>) {
-        begin(RowKey(revision, isTombstone: true))
+        begin(RowKey(revision, isTombstone: true), copying: key.count)
         StoredKeyValue(createRevision: 0, modRevision: 0, version: 0, lease: 0).append(
-            key: key, value: [], to: &bytes.own)
+            key: key, value: [], to: &bytes.tail)
     }
 
-    private mutating func begin(_ key: RowKey) {
+    private mutating func begin(_ key: RowKey, copying count: Int) {
         if let last = rows.last {
             precondition(last.revision < key.revision, "row \(key.revision) after \(last.revision)")
         }
+        if bytes.tail.count + count > Self.pieceBytes { bytes.seal() }
         rows.append(Row(key, start: bytes.count))
-        key.append(to: &bytes.own)
+        key.append(to: &bytes.tail)
     }
 
     private func end(of position: Int) -> Int {
         position + 1 < rows.count ? rows[position + 1].start : bytes.count
-    }
-
-    func keyRange(at position: Int) -> Range<Int> {
-        let start = rows[position].start
-        assert(start + rows[position].keySize <= end(of: position), "row \(rows[position].revision) has no key")
-        return start..<(start + rows[position].keySize)
     }
 
     func valueRange(at position: Int) -> Range<Int> {
@@ -109,13 +104,4 @@ package struct RowBuffer: Sendable {
         rows[position].isRemoved = true
         return true
     }
-
-    /// Removes all rows, and keeps their memory.
-    mutating func removeAll() {
-        bytes.removeAll()
-        rows.removeAll(keepingCapacity: true)
-    }
-
-    /// Frees the entries whose values it shares. It must be emptied before it is used again.
-    mutating func releaseShared() { bytes.releaseShared() }
 }

@@ -1,3 +1,5 @@
+public import Base
+
 /// A batch of keys with values in one block of bytes, the keys strictly ascending.
 ///
 /// Fill it, pass it to `WriteTransaction.putSorted`, empty it with `removeAll(keepingCapacity:)` and reuse it. In a
@@ -20,8 +22,8 @@
 
     public private(set) var bytes: [UInt8] = []
     public private(set) var items: [Item] = []
-    /// For the items whose values are not in `bytes`, their `valueStart` is the complement of an offset in these.
-    var gathered: GatheredBytes = GatheredBytes()
+    /// Holds the values instead of `bytes`, if it is not nil.
+    var gathered: GatheredBytes?
 
     @inlinable public init() { self.init(bytes: [], items: []) }
 
@@ -36,20 +38,14 @@
         self.items = items
     }
 
-    /// A run over bytes of which values may have shared parts. Its values cannot be read back.
-    /// - Precondition: every item lies inside `bytes`, and no key is shared.
-    public init(gathering bytes: GatheredBytes, items: consuming [Item]) {
-        for index in items.indices {
-            let item: Item = items[index]
-            let value: Range<Int> = item.valueStart..<item.valueStart + Int(item.valueCount)
-            guard let key = bytes.ownRange(item.keyStart..<item.keyStart + Int(item.keyCount)) else {
-                preconditionFailure("key \(index) is shared")
-            }
-            precondition(value.upperBound <= bytes.count && key.upperBound <= bytes.own.count)
-            items[index].keyStart = key.lowerBound
-            items[index].valueStart = bytes.ownRange(value)?.lowerBound ?? ~item.valueStart
+    /// A run whose values stay in their pieces. It can only be put.
+    /// - Precondition: every key lies inside `keys`, and every value inside `values`.
+    package init(keys: [UInt8], values: GatheredBytes, items: [Item]) {
+        for item in items {
+            precondition(item.keyStart >= 0 && item.keyStart + Int(item.keyCount) <= keys.count)
+            precondition(item.valueStart >= 0 && item.valueStart + Int(item.valueCount) <= values.count)
         }
-        (self.bytes, self.items, gathered) = (bytes.own, items, bytes)
+        (bytes, gathered, self.items) = (keys, values, items)
     }
 
     public var count: Int { items.count }
@@ -63,6 +59,7 @@
     public mutating func removeAll(keepingCapacity: Bool = false) {
         bytes.removeAll(keepingCapacity: keepingCapacity)
         items.removeAll(keepingCapacity: keepingCapacity)
+        gathered = nil
     }
 
     /// Appends an item. The order of the keys is checked when the run is used.

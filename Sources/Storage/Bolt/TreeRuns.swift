@@ -1,8 +1,12 @@
+internal import Base
+
 /// A sorted run's items as views.
 struct RunView {
+    let source: SortedRun
+    /// Of `source`.
     let bytes: PageBytes
-    let items: [SortedRun.Item]
-    var gathered: GatheredBytes = GatheredBytes()
+
+    @inline(__always) var items: [SortedRun.Item] { source.items }
 
     @inline(__always) func key(_ index: Int) -> PageBytes {
         bytes.slice(items[index].keyStart, Int(items[index].keyCount))
@@ -11,21 +15,34 @@ struct RunView {
     /// Calls `body` with a value in one piece.
     @inline(__always) func withValue(_ index: Int, _ body: (PageBytes) throws(BoltError) -> Void) throws(BoltError) {
         let (start, count): (Int, Int) = (items[index].valueStart, Int(items[index].valueCount))
-        guard start < 0 else { return try body(bytes.slice(start, count)) }
+        guard let gathered = source.gathered else { return try body(bytes.slice(start, count)) }
         var joined: [UInt8] = []
-        joined.reserveCapacity(count)
-        gathered.copy(~start..<(~start + count), to: &joined)
-        try withBytes(joined, body)
+        try gathered.withSpan(of: start..<start + count, joinedIn: &joined) { value throws(BoltError) in
+            try withBytes(value, body)
+        }
     }
 
-    @inline(__always) func writeValue(_ index: Int, to writer: PageWriter, at offset: Int) {
-        let (start, count): (Int, Int) = (items[index].valueStart, Int(items[index].valueCount))
-        guard start < 0 else { return writer.put(bytes.slice(start, count), at: offset) }
-        var offset: Int = offset
-        gathered.forEachPiece(of: ~start..<(~start + count)) { piece in
-            writer.put(piece, at: offset)
-            offset += piece.byteCount
+    /// Lays out items as the leaf page `id`.
+    func writeLeaf(_ range: Range<Int>, to writer: PageWriter, id: UInt64, pageSize: Int) {
+        writer.header(id, flags: Layout.leafFlag, count: range.count, pageSize: pageSize)
+        var data: Int = Layout.pageHeader + Layout.element * range.count
+        var element: Int = Layout.pageHeader
+        for index in range {
+            let (start, count): (Int, Int) = (items[index].valueStart, Int(items[index].valueCount))
+            let key: PageBytes = key(index)
+            assert(index == range.lowerBound || key.compare(self.key(index - 1)) > 0, "the run was not validated")
+            writer.leafElement(at: element, isBucket: false, data: data, key: key.count, value: count)
+            writer.put(key, at: data)
+            var next: Int = data &+ key.count
+            if source.gathered == nil { writer.put(bytes.slice(start, count), at: next) }
+            source.gathered?.forEachPiece(of: start..<start + count) { piece in
+                writer.put(piece, at: next)
+                next += piece.byteCount
+            }
+            data &+= key.count &+ count
+            element &+= Layout.element
         }
+        writer.finish(from: data)
     }
 
     /// Bytes that the item takes in a page.
@@ -107,7 +124,7 @@ extension Tree {
         return removed
     }
 
-    /// Appends items that are all above the tree's last key: full pages are laid out at once, without nodes, and the
+    /// Appends items that are all above the tree's last key: full pages are allocated at once, without nodes, and the
     /// items that do not fill a page become the last leaf.
     private func append(_ run: RunView, from first: Int) throws(BoltError) {
         let leaf = try descendRight()
@@ -129,6 +146,7 @@ extension Tree {
             root = .branch(branch)
         }
         try write(leaf, isLast: true, into: branch)
+        let number: Int = pages.keep(run.source)
         while true {
             let start = end
             end = pageEnd(from: start, count: last, size: Layout.pageHeader, isEmpty: true) { run.size($0) }
@@ -139,7 +157,8 @@ extension Tree {
                 branch.append(run.key(start), .leaf(leaf))
                 return
             }
-            branch.append(run.key(start), .page(try writeLeaf(run, start..<end)))
+            let size: Int = (start..<end).reduce(Layout.pageHeader) { $0 + run.size($1) }
+            branch.append(run.key(start), .page(try pages.allocate(pageNumber(size), run: number, items: start..<end)))
         }
     }
 
@@ -164,28 +183,6 @@ extension Tree {
 
     /// Pages for `size` bytes and the checksum.
     func pageNumber(_ size: Int) -> Int { pages.pageNumber(size) }
-
-    private func writeLeaf(_ run: RunView, _ range: Range<Int>) throws(BoltError) -> UInt64 {
-        var size = Layout.pageHeader
-        for index in range { size += run.size(index) }
-        let (id, writer) = try pages.allocate(pageNumber(size))
-        writer.header(id, flags: Layout.leafFlag, count: range.count, pageSize: pages.pageSize)
-        var data = Layout.pageHeader + Layout.element * range.count
-        var element = Layout.pageHeader
-        for index in range {
-            let key = run.key(index)
-            let valueCount = Int(run.items[index].valueCount)
-            assert(index == range.lowerBound || key.compare(run.key(index - 1)) > 0, "the run was not validated")
-            writer.leafElement(at: element, isBucket: false, data: data, key: key.count, value: valueCount)
-            writer.put(key, at: data)
-            run.writeValue(index, to: writer, at: data &+ key.count)
-            data &+= key.count &+ valueCount
-            element &+= Layout.element
-        }
-        precondition(data == size, "the page was planned for another number of bytes")
-        writer.finish(from: data)
-        return id
-    }
 }
 
 extension PageWriter {

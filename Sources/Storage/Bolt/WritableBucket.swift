@@ -111,7 +111,7 @@ public final class WritableBucket {
         try check()
         guard !isRoot else { throw .incompatibleValue }
         try withBytes(run.bytes) { (bytes) throws(BoltError) in
-            let view = RunView(bytes: bytes, items: run.items, gathered: run.gathered)
+            let view = RunView(source: run, bytes: bytes)
             try view.validate()
             try change { () throws(BoltError) in try tree.put(view) }
         }
@@ -123,7 +123,7 @@ public final class WritableBucket {
     public func deleteSorted(_ keys: SortedRun) throws(BoltError) -> Int {
         try check()
         return try withBytes(keys.bytes) { (bytes) throws(BoltError) in
-            let view = RunView(bytes: bytes, items: keys.items)
+            let view = RunView(source: keys, bytes: bytes)
             try view.validate()
             return try change { () throws(BoltError) in try tree.delete(view) }
         }

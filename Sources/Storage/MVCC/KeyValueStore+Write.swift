@@ -4,9 +4,6 @@ public import MartletEtcdProto
 
 // Changes. Each public function is one transaction; the `execute…` functions are the operations inside one.
 extension KeyValueStore {
-    /// A shorter value is copied faster than it is shared.
-    private static let shortestSharedValue: Int = 2048
-
     /// Puts a key and appends an encoded `PutResponse`. On an error neither the store nor `out` is changed.
     public func put(
         _ command: PutCommand, in bytes: [UInt8], header: ResponseHeader, into out: inout [UInt8]
@@ -90,7 +87,7 @@ extension KeyValueStore {
         let row = StoredKeyValue(
             createRevision: new.created, modRevision: revision.main, version: new.version, lease: lease)
         // A shared value keeps its whole entry in memory, of which the backend's limits count only the value.
-        let isShared: Bool = value.count >= Self.shortestSharedValue && value.count >= bytes.count / 2
+        let isShared: Bool = value.count >= GatheredBytes.shortestShared && value.count >= bytes.count / 2
         backend.putRow(revision, row, key: key, value: bytes[value], sharesValue: isShared)
         assert(backend.lastPendingRow == revision, "row \(revision) is not the last one")
         changes += 1

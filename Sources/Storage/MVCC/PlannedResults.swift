@@ -10,6 +10,8 @@ struct PlannedResults: Sendable {
         case records
         /// One result, whose row is in the file.
         case file(Revision)
+        /// One result, whose row is these of `pieces`.
+        case buffered(Range<Int>)
         /// One result that is in `prepared`.
         case prepared(Range<Int>)
         /// One result of so many bytes, which comes too late for the first part.
@@ -30,7 +32,11 @@ struct PlannedResults: Sendable {
     fileprivate var leaves: [(keys: KeyBlock, records: [KeyRecord])] = []
     fileprivate var runs: [Run] = []
     /// Results that only the member can read, encoded.
-    fileprivate(set) var prepared: [UInt8] = []
+    fileprivate var prepared: [UInt8] = []
+    /// Of the rows that wait for a checkpoint.
+    fileprivate var pieces: [ArraySlice<UInt8>] = []
+    /// The bytes of the results in those two.
+    fileprivate(set) var heldBytes: Int = 0
     /// What follows the results: `more` and `count`, or all of a range that needs no plan.
     fileprivate(set) var tail: [UInt8] = []
     fileprivate let keysOnly: Bool
@@ -69,6 +75,7 @@ struct PlannedResults: Sendable {
                     batch.append(record.modified)
                 }
             case .file(let row): batch.append(row)
+            case .buffered(let range): bytes += Wire.bytesFieldSize(2, size(of: range))
             case .prepared(let range): bytes += range.count
             case .measured(let count): bytes += count
             }
@@ -96,10 +103,14 @@ struct PlannedResults: Sendable {
                 let records: [KeyRecord] = leaves[run.leaf].records
                 stop = run.slots.first { !records[$0].isTombstone && !appendRow() }
             case .file: if !appendRow() { stop = run.slots.lowerBound }
+            case .buffered(let range) where Wire.bytesFieldSize(2, size(of: range)) <= limit - out.count:
+                Wire.appendBytesHeader(2, count: size(of: range), to: &out)
+                for piece in pieces[range] { out.append(copying: piece.span.bytes) }
+                sent += 1
             case .prepared(let range) where range.count <= limit - out.count:
                 out.append(contentsOf: prepared[range])
                 sent += 1
-            case .prepared, .measured: stop = run.slots.lowerBound
+            case .buffered, .prepared, .measured: stop = run.slots.lowerBound
             }
             guard let stop else { continue }
             var walk: RangeWalk = start
@@ -110,6 +121,8 @@ struct PlannedResults: Sendable {
         out.append(contentsOf: tail)
         return nil
     }
+
+    private func size(of row: Range<Int>) -> Int { row.reduce(0) { $0 + pieces[$1].count } }
 
     /// - Returns: the first slot that is left out.
     private func appendNames(_ run: Run, limit: Int, _ sent: inout Int, to out: inout [UInt8]) -> Int? {
@@ -233,7 +246,7 @@ extension KeyValueStore {
             if !command.keysOnly, visible.modified < firstBuffered {
                 (source, plain) = (.file(visible.modified), plain + 1)
             } else {
-                source = try prepare(visible.modified, command, room: room, &budget, into: &plan.prepared)
+                source = try prepare(visible.modified, command, room: room, &budget, into: &plan)
             }
             plan.runs.append(.init(leaf: number, slots: slot - 1..<slot, source: source))
         }
@@ -242,18 +255,25 @@ extension KeyValueStore {
     }
 
     private func prepare(
-        _ row: Revision, _ command: RangeCommand, room: Int, _ budget: inout ReadBudget, into prepared: inout [UInt8]
+        _ row: Revision, _ command: RangeCommand, room: Int, _ budget: inout ReadBudget, into plan: inout PlannedResults
     ) throws(StoreError) -> PlannedResults.Source {
-        let start: Int = prepared.count
+        let (start, firstPiece): (Int, Int) = (plan.prepared.count, plan.pieces.count)
         if command.keysOnly {
-            try appendKey(row, command, field: 2, to: &prepared)
+            try appendKey(row, command, field: 2, to: &plan.prepared)
             budget.read(scratch.count)
+        } else if plan.heldBytes > room {
+            budget.copy(0)
+            return .measured(Wire.bytesFieldSize(2, try size(ofRow: row)))
+        } else if let size = backend.shareRow(row, to: &plan.pieces) {
+            // A brief plan is copied on an event loop.
+            budget.copy(size)
+            plan.heldBytes += Wire.bytesFieldSize(2, size)
+            return .buffered(firstPiece..<plan.pieces.count)
         } else {
-            let bytes: Int = Wire.bytesFieldSize(2, try size(ofRow: row))
-            budget.copy(start > room ? 0 : bytes)
-            if start > room { return .measured(bytes) }
-            try appendRow(row, field: 2, to: &prepared)
+            try appendRow(row, field: 2, to: &plan.prepared)
+            budget.copy(plan.prepared.count - start)
         }
-        return .prepared(start..<prepared.count)
+        plan.heldBytes += plan.prepared.count - start
+        return .prepared(start..<plan.prepared.count)
     }
 }

@@ -150,7 +150,7 @@ extension KeyValueStore {
                 // A tail is not divided into parts.
                 section.isLast, section.tail.count <= max(room, 0) || !command.rangeEnd.isEmpty
             else { return nil }
-            room -= section.prepared.count + section.tail.count
+            room -= section.heldBytes + section.tail.count
             sections.append(section)
         }
         // A brief transaction wakes no thread, and its plan saves the copy that nests the results.

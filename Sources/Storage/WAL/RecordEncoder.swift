@@ -3,14 +3,14 @@ internal import MartletEtcdProto
 internal import MartletRaftProto
 package import RaftCore
 
-/// Encodes records as frames, one after another, in a reused buffer.
+/// Encodes records as frames, one after another. The data of a long entry stay in its array.
 ///
 /// Frame: 64-bit little-endian length word, `Record { type = 1; crc = 2; data = 3 }`, zeros up to a multiple of 8. The
 /// low 56 bits of the word are the record's length; if there are p > 0 zeros, the top byte is 0x80 | p.
 /// `docs/formats/wal.md`.
 package struct RecordEncoder {
     /// The frames so far.
-    package private(set) var buffer: [UInt8] = []
+    package private(set) var frames: GatheredBytes = GatheredBytes()
     /// The checksum of all data of the log so far.
     package private(set) var crc: CRC32C
     private var scratch: [UInt8] = []
@@ -19,11 +19,7 @@ package struct RecordEncoder {
 
     /// Drops the frames. Keeps the memory unless it has grown beyond `keptCapacity`.
     package mutating func clear() {
-        if buffer.capacity > RecordEncoder.keptCapacity {
-            buffer = []
-        } else {
-            buffer.removeAll(keepingCapacity: true)
-        }
+        if frames.tail.capacity > RecordEncoder.keptCapacity { frames = GatheredBytes() } else { frames.removeAll() }
     }
 
     /// A place between two frames.
@@ -32,11 +28,11 @@ package struct RecordEncoder {
         fileprivate let crc: CRC32C
     }
 
-    var mark: Mark { Mark(count: buffer.count, crc: crc) }
+    var mark: Mark { Mark(count: frames.count, crc: crc) }
 
-    /// Drops the frames behind `mark`.
+    /// Drops the frames behind `mark`, which must be no entries.
     mutating func rewind(to mark: Mark) {
-        buffer.removeLast(buffer.count - mark.count)
+        frames.tail.removeLast(frames.count - mark.count)
         crc = mark.crc
     }
 
@@ -45,7 +41,7 @@ package struct RecordEncoder {
 
     /// The first record of a segment: the checksum of all data before it, which continues the chain.
     package mutating func appendChecksum() {
-        precondition(buffer.isEmpty, "the checksum record is the first of a segment")
+        precondition(frames.isEmpty, "the checksum record is the first of a segment")
         scratch.removeAll(keepingCapacity: true)
         appendFrame(.crc, tail: [])
     }
@@ -86,7 +82,7 @@ package struct RecordEncoder {
 
     /// The record's data are `scratch` followed by `tail`, both already in the checksum.
     private mutating func appendFrame(_ type: RecordType, tail: [UInt8]) {
-        let start = buffer.count
+        let start = frames.count
         precondition(start % 8 == 0, "frames are aligned to 8 bytes")
         let dataCount = scratch.count + tail.count
         // Type and tags take one byte each.
@@ -95,15 +91,19 @@ package struct RecordEncoder {
         let padding = (8 - count % 8) % 8
         var word = UInt64(count)
         if padding > 0 { word |= (0x80 | UInt64(padding)) << 56 }
-        buffer.append(littleEndian: word)
-        Wire.appendVarintField(1, UInt64(type.rawValue), to: &buffer)
-        Wire.appendVarintField(2, UInt64(crc.value), to: &buffer)
+        frames.tail.append(littleEndian: word)
+        Wire.appendVarintField(1, UInt64(type.rawValue), to: &frames.tail)
+        Wire.appendVarintField(2, UInt64(crc.value), to: &frames.tail)
         if dataCount > 0 {
-            Wire.appendBytesHeader(3, count: dataCount, to: &buffer)
-            buffer.append(contentsOf: scratch)
-            buffer.append(contentsOf: tail)
+            Wire.appendBytesHeader(3, count: dataCount, to: &frames.tail)
+            frames.tail.append(contentsOf: scratch)
+            if type == .entry, tail.count >= GatheredBytes.shortestShared {
+                frames.append(sharing: tail[...])
+            } else {
+                frames.tail.append(contentsOf: tail)
+            }
         }
-        buffer.append(littleEndian: 0, count: padding)
-        precondition(buffer.count == start + 8 + count + padding, "the length word does not match the frame")
+        frames.tail.append(littleEndian: 0, count: padding)
+        precondition(frames.count == start + 8 + count + padding, "the length word does not match the frame")
     }
 }

@@ -27,14 +27,14 @@ extension WriteAheadLog {
         encoder.appendChecksum()
         encoder.append(.metadata, data)
         encoder.append(WALSnapshot())
-        precondition(Int64(encoder.buffer.count) < options.segmentSize, "a segment has room for more than its head")
+        precondition(Int64(encoder.frames.count) < options.segmentSize, "a segment has room for more than its head")
         let segment = try onDisk { () throws(DiskError) in
             let staysInPlace = try disk.exists(directory)
             let temporary = staysInPlace ? join(directory, "first.tmp") : directory + ".tmp"
             let first = join(temporary, name.description)
             try removeAttempt(on: disk, temporary, first)
             do throws(DiskError) {
-                try writeFirstSegment(on: disk, temporary, first, encoder.buffer, options: options)
+                try writeFirstSegment(on: disk, temporary, first, encoder.frames.joined, options: options)
                 if staysInPlace {
                     try disk.rename(first, to: join(directory, name.description))
                     try disk.remove(temporary)
@@ -51,7 +51,7 @@ extension WriteAheadLog {
         return WriteAheadLog(
             disk: disk, clock: clock, directory: directory, options: options,
             opened: Opened(
-                segments: [segment], offset: Int64(encoder.buffer.count), reserved: options.segmentSize,
+                segments: [segment], offset: Int64(encoder.frames.count), reserved: options.segmentSize,
                 crc: encoder.crc.value, metadata: data, hardState: .init(), lastIndex: .zero))
     }
 

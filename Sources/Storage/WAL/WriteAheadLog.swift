@@ -199,7 +199,7 @@ public final class WriteAheadLog {
 
     private func flush(sync: Bool) throws(WALError) -> SaveStatistics {
         var statistics = SaveStatistics()
-        statistics.bytes = encoder.buffer.count
+        statistics.bytes = encoder.frames.count
         let start = clock.now()
         let next: PreparedSegment?
         let directSince: Instant?
@@ -209,7 +209,7 @@ public final class WriteAheadLog {
             try reserve(upTo: offset + Int64(statistics.bytes))
             unwrittenState = nil
             try repeatLostWrites()
-            directSince = try append(encoder.buffer)
+            directSince = try append(encoder.frames)
             next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
         } catch {
             mayHaveLostUnsynced = true
@@ -219,7 +219,7 @@ public final class WriteAheadLog {
         }
         offset += Int64(statistics.bytes)
         precondition(offset <= reserved, "a write beyond the allocated blocks")
-        if !(sync && options.syncs) { unsynced? += encoder.buffer }
+        if !(sync && options.syncs) { unsynced? += encoder.frames.joined }
         encoder.clear()
         let written = clock.now()
         statistics.writeDuration = written - start
@@ -241,12 +241,12 @@ public final class WriteAheadLog {
     }
 
     /// - Returns: when the write began, if it has bypassed the page cache.
-    private func append(_ bytes: [UInt8]) throws(DiskError) -> Instant? {
+    private func append(_ bytes: GatheredBytes) throws(DiskError) -> Instant? {
         if let appender {
             let start: Instant = clock.now()
-            if try appender.append(bytes.span.bytes, at: offset, limit: reserved) { return start }
+            if try appender.append(bytes, at: offset, limit: reserved) { return start }
         }
-        try write(bytes, to: tail.file, at: offset)
+        try tail.file.write(bytes, at: offset)
         return nil
     }
 
@@ -293,9 +293,9 @@ public final class WriteAheadLog {
         try syncTail()
         let name = SegmentName(sequence: tail.name.sequence + 1, index: lastIndex.next())
         encoder.appendHead(metadata: metadata, hardState: hardState)
-        let headSize = encoder.buffer.count
+        let headSize = encoder.frames.count
         precondition(Int64(headSize) < options.segmentSize, "a head of \(headSize) bytes fills the segment")
-        try write(encoder.buffer, to: prepared.file, at: 0)
+        try prepared.file.write(encoder.frames, at: 0)
         encoder.clear()
         if options.syncs { try prepared.file.syncData() }
         let path = join(directory, name.description)

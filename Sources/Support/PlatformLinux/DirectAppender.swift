@@ -1,3 +1,4 @@
+internal import Base
 internal import Glibc
 internal import Platform
 
@@ -6,8 +7,8 @@ internal import Platform
 /// The page cache would write whole pages. And a block that is only reserved changes the file's extents when it is
 /// first written, so that the sync also commits the file system's journal. docs/internals/storage.md, "Writes of the
 /// log".
-final class DirectAppender: DiskAppender {
-    /// A longer write gains nothing.
+final class DirectAppender: GatheringAppender {
+    /// A longer write gains too little for the memory of its buffer.
     private static let longestWrite: Int = 1 << 20
     /// While recent writes have a mean below this size, one that reaches unwritten blocks fills them up to the next
     /// multiple of `fillStep`. For longer ones the zeros would cost more than the journal.
@@ -44,12 +45,23 @@ final class DirectAppender: DiskAppender {
     deinit { buffer.deallocate() }
 
     func append(_ bytes: RawSpan, at offset: Int64, limit: Int64) throws(DiskError) -> Bool {
+        try append(bytes.byteCount, at: offset, limit: limit) { put in put(bytes) }
+    }
+
+    func append(pieces: GatheredBytes, at offset: Int64, limit: Int64) throws(DiskError) -> Bool {
+        try append(pieces.count, at: offset, limit: limit) { put in pieces.forEachPiece(of: 0..<pieces.count, put) }
+    }
+
+    /// - Parameter fill: passes the `count` bytes to its argument, in their order.
+    private func append(
+        _ count: Int, at offset: Int64, limit: Int64, _ fill: (_ put: (RawSpan) -> Void) -> Void
+    ) throws(DiskError) -> Bool {
         let head: Int = Int(offset) % sector
-        let (start, used): (Int64, Int) = (offset - Int64(head), head + bytes.byteCount)
+        let (start, used): (Int64, Int) = (offset - Int64(head), head + count)
         var stop: Int64 = start + Int64((used + sector - 1) / sector * sector)
-        guard !isRefused, bytes.byteCount <= Self.longestWrite, stop <= limit else { return false }
-        mean += (bytes.byteCount - mean) / 32
-        if stop > filled, mean < Self.longestFillingMean, bytes.byteCount < Int(Self.fillStep) {
+        guard !isRefused, count <= Self.longestWrite, stop <= limit else { return false }
+        mean += (count - mean) / 32
+        if stop > filled, mean < Self.longestFillingMean, count < Int(Self.fillStep) {
             stop = min((stop / Self.fillStep + 1) * Self.fillStep, limit - limit % Int64(sector))
         }
         let length: Int = Int(stop - start)
@@ -57,7 +69,14 @@ final class DirectAppender: DiskAppender {
         let sectors: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(rebasing: buffer[..<length])
         do throws(DiskError) {
             if end.take() != offset, head > 0 { try readSector(at: start) }
-            bytes.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: sectors[head...]).copyMemory(from: $0) }
+            var next: Int = head
+            fill { piece in
+                // SAFETY: the pieces have `count` bytes in all, so they end at `used`.
+                let place: Slice<UnsafeMutableRawBufferPointer> = sectors[next..<next + piece.byteCount]
+                piece.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: place).copyMemory(from: $0) }
+                next += piece.byteCount
+            }
+            precondition(next == used, "a write of \(count) bytes has got \(next - head)")
             sectors[used...].initializeMemory(as: UInt8.self, repeating: 0)
             try file.write(sectors.bytes, at: start)
         } catch {
@@ -68,7 +87,7 @@ final class DirectAppender: DiskAppender {
         }
         // SAFETY: both ranges are within `sectors`; they may overlap.
         sectors.copyMemory(from: UnsafeRawBufferPointer(rebasing: sectors[(used - used % sector)..<used]))
-        (end, filled) = (offset + Int64(bytes.byteCount), max(filled, stop))
+        (end, filled) = (offset + Int64(count), max(filled, stop))
         return true
     }
 

@@ -1,3 +1,4 @@
+internal import Base
 internal import CMartletFileSystem
 internal import Glibc
 internal import Platform
@@ -7,12 +8,14 @@ internal import Synchronization
 ///
 /// Any thread may close the file while others are inside a call: `uses` counts the calls, and the last one closes the
 /// descriptor, so that no call can reach another file under a reused number.
-final class LinuxFile: DiskFile {
+final class LinuxFile: GatheringFile {
     let path: String
     private let descriptor: Int32
     /// The number of running calls, plus `closedMark` once the file is closed.
     private let uses = Atomic<Int>(0)
     private static let closedMark = 1 << 40
+    /// `IOV_MAX`.
+    private static let mostVectors: Int = 1024
 
     init(descriptor: Int32, path: String) {
         self.descriptor = descriptor
@@ -132,6 +135,42 @@ final class LinuxFile: DiskFile {
                 }
             }
             if let failure { throw failure }
+        }
+    }
+
+    func write(pieces: GatheredBytes, at offset: Int64) throws(DiskError) {
+        precondition(offset >= 0)
+        var vectors: [iovec] = []
+        // SAFETY: the pieces are arrays, whose memory stays where it is while `pieces` holds them. It is only read.
+        defer { extendLifetime(pieces) }
+        pieces.forEachPiece(of: 0..<pieces.count) { piece in
+            piece.withUnsafeBytes {
+                vectors.append(iovec(iov_base: .init(mutating: $0.baseAddress), iov_len: $0.count))
+            }
+        }
+        try use("write") { descriptor throws(DiskError) in
+            var (next, done): (Int, Int) = (0, 0)
+            while next < vectors.count {
+                // SAFETY: the call reads no more vectors than the buffer has.
+                var written: Int = vectors[next...].prefix(Self.mostVectors).withUnsafeBufferPointer { rest in
+                    retryingInterrupts {
+                        pwritev(descriptor, rest.baseAddress, Int32(rest.count), off_t(offset) + done)
+                    }
+                }
+                guard written > 0 else {
+                    throw written == 0 ? systemError(EIO, "write", path) : lastError("write", path)
+                }
+                done += written
+                while next < vectors.count, written >= vectors[next].iov_len {
+                    (written, next) = (written - vectors[next].iov_len, next + 1)
+                }
+                // SAFETY: fewer bytes were written than this vector has.
+                if written > 0 {
+                    vectors[next] = iovec(
+                        iov_base: vectors[next].iov_base?.advanced(by: written),
+                        iov_len: vectors[next].iov_len - written)
+                }
+            }
         }
     }
 

@@ -86,14 +86,14 @@ enum WALTarget: FuzzTarget {
                 encoder.append(type, data)
                 continue
             }
-            if !encoder.buffer.isEmpty {
-                try disk.install(encoder.buffer, at: path(sequence, index))
+            if !encoder.frames.isEmpty {
+                try disk.install(encoder.frames.joined, at: path(sequence, index))
                 sequence += 1
             }
             index = LogIndex(data.reduce(UInt64(0)) { $0 << 8 | UInt64($1) })
             encoder.clear()
             encoder.appendChecksum()
         }
-        try disk.install(encoder.buffer, at: path(sequence, index))
+        try disk.install(encoder.frames.joined, at: path(sequence, index))
     }
 }

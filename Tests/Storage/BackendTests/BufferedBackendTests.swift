@@ -62,26 +62,6 @@ import Testing
         #expect(backend.hasChanges, "the index has moved since")
     }
 
-    @Test("The memory of a large batch serves the next ones, until it is released")
-    func reuse() throws {
-        var main: Int64 = 0
-        func needsCapacity(writing bytes: Int) throws -> Bool {
-            main += 1
-            let row = StoredKeyValue(createRevision: main, modRevision: main, version: 1, lease: 0)
-            backend.putRow(Revision(main: main), row, key: [1], value: Array(repeating: 1, count: bytes)[...])
-            let batch = backend.freeze()
-            let needs = backend.needsRowCapacity
-            try commit(batch)
-            return needs
-        }
-        #expect(try needsCapacity(writing: 17 << 20))
-        for _ in 0..<3 { #expect(try !needsCapacity(writing: 100_000)) }
-        #expect(backend.rowCapacity > 17 << 20)
-        backend.releaseSpareMemory()
-        #expect(backend.rowCapacity == 0)
-        #expect(try needsCapacity(writing: 100_000))
-    }
-
     /// Rows of bucket `key`, one for each main revision.
     private func put(_ revisions: ClosedRange<Int64>) {
         for main in revisions {

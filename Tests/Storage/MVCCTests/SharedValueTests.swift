@@ -49,9 +49,11 @@ import Testing
 
     @Test func onlyAValueThatIsMostOfItsEntryIsShared() throws {
         let real = try TestStore()
-        try real.put("k", String(repeating: "v", count: 20_000))
-        #expect(real.store.backend.rowCapacity < 1000 && real.store.backend.pendingBytes > 20_000)
-        try real.put(String(repeating: "k", count: 30_000), String(repeating: "v", count: 20_000))
-        #expect(real.store.backend.rowCapacity > 50_000)
+        for (main, keyBytes, sizes) in [(2, 1, [20_000]), (3, 30_000, [])] as [(Int64, Int, [Int])] {
+            try real.put(String(repeating: "k", count: keyBytes), String(repeating: "v", count: 20_000))
+            var pieces: [ArraySlice<UInt8>] = []
+            _ = real.store.backend.shareRow(Revision(main: main), to: &pieces)
+            #expect(pieces.dropFirst().map(\.count) == sizes)
+        }
     }
 }

@@ -11,7 +11,7 @@ import Testing
     private func filled() throws -> TestStore {
         let real = try TestStore()
         for i in 0..<120 {
-            try real.put("key/\(i * 7 % 50)", String(repeating: "v", count: i % 20 == 0 ? 3000 : i % 30))
+            try real.put("key/\(i * 7 % 50)", String(repeating: "v", count: i % 20 == 0 || i == 110 ? 3000 : i % 30))
             if i % 17 == 3 { try real.delete("key/\(i % 50)") }
             if i == 100 { try real.commit() }
         }

@@ -62,12 +62,12 @@ struct GoldenLog: CustomTestStringConvertible, Sendable {
                 try expectSame(encoder, segments[record.segment - 1], ends[record.segment - 1], golden)
                 encoder = RecordEncoder(crc: encoder.crc.value)
             }
-            let before = encoder.buffer.count
+            let before = encoder.frames.count
             lines.append(try line(record, reader, &encoder, segments))
             ends[record.segment] = reader.offset
             if golden.version != "3.7.1" {
                 #expect(before == Int(record.offset))
-                #expect(encoder.buffer.count == Int(reader.offset), "\(lines[lines.count - 1])")
+                #expect(encoder.frames.count == Int(reader.offset), "\(lines[lines.count - 1])")
             }
         }
         try expectSame(encoder, segments[segments.count - 1], ends[segments.count - 1], golden)
@@ -80,9 +80,9 @@ struct GoldenLog: CustomTestStringConvertible, Sendable {
         _ encoder: RecordEncoder, _ segment: SegmentFile, _ end: Int64, _ golden: GoldenLog
     ) throws {
         guard golden.version != "3.7.1" else { return }
-        #expect(Int(end) == encoder.buffer.count)
-        let stored = try segment.file.read(at: 0, count: encoder.buffer.count)
-        #expect(stored == encoder.buffer, "re-encoded \(segment.name)")
+        #expect(Int(end) == encoder.frames.count)
+        let stored = try segment.file.read(at: 0, count: encoder.frames.count)
+        #expect(stored == encoder.frames.joined, "re-encoded \(segment.name)")
     }
 
     private func line(

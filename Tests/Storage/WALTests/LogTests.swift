@@ -221,7 +221,7 @@ import Testing
         var foreign = Array(second[..<16])
         var encoder = RecordEncoder(crc: UInt32(try #require(crcOfHead(second))))
         encoder.append(.metadata, WALMetadata(memberID: MemberID(9), clusterID: ClusterID(2)).encoded())
-        foreign += encoder.buffer
+        foreign += encoder.frames.joined
         try disk.install(foreign, at: "\(directory)/\(names[1])")
         #expect(throws: WALError.metadataConflict(file: names[1], offset: 16)) { try open(on: disk) }
         try disk.install([1, 2, 3], at: "/other/wal/junk.wal")

@@ -17,19 +17,24 @@ import Testing
             return Skip.test("direct writes (the temporary directory is on neither ext4 nor XFS)")
         }
         var (expected, direct): ([UInt8], Int) = ([], 0)
+        let pattern = (0..<1_301_001).map { UInt8(1 + $0 % 251) }
         while expected.count < limit {
             let longest = [8, 512, 4096, 4096, 70_000, random.chance(1, in: 8) ? 1_300_000 : 600][random.next(below: 6)]
             let toBoundary = 4096 - expected.count % 4096
             let count = min(
                 limit - expected.count, random.chance(1, in: 9) ? toBoundary : 1 + random.next(below: longest))
-            let bytes = [UInt8](repeating: UInt8(1 + random.next(below: 255)), count: count)
+            let bytes = Array(pattern[random.next(below: 1000)...].prefix(count))
             let offset = Int64(expected.count)
+            let cuts = (0..<random.next(below: 4)).map { _ in random.next(below: count + 1) }.sorted()
+            var pieces = GatheredBytes()
+            for (start, end) in zip([0] + cuts, cuts) { pieces.append(sharing: bytes[start..<end]) }
+            pieces.tail += bytes[(cuts.last ?? 0)...]
             // As after a start.
             if random.chance(1, in: 20) { appender = try #require(file.makeAppender()) }
-            if random.chance(9, in: 10), try appender.append(bytes.span.bytes, at: offset, limit: Int64(limit)) {
+            if random.chance(9, in: 10), try appender.append(pieces, at: offset, limit: Int64(limit)) {
                 direct += 1
             } else {
-                try file.write(bytes.span.bytes, at: offset)
+                try file.write(pieces, at: offset)
             }
             expected += bytes
             let behind = try file.read(at: Int64(expected.count), count: 5000)
@@ -38,6 +43,16 @@ import Testing
         try file.syncData()
         #expect(try file.size() == limit && direct > 20)
         #expect(try Data(file.read(at: 0, count: limit)) == Data(expected))
+    }
+
+    @Test func aWriteMayHaveMorePiecesThanTheKernelTakesAtOnce() throws {
+        let directory = try TemporaryDirectory()
+        let file = try LinuxDisk().open(directory.path + "/log", .create)
+        let bytes = (0..<30_000).map { UInt8($0 % 251) }
+        var pieces = GatheredBytes()
+        for start in stride(from: 0, to: bytes.count, by: 10) { pieces.append(sharing: bytes[start..<start + 10]) }
+        try file.write(pieces, at: 3)
+        #expect(try file.read(at: 0, count: 40_000) == [0, 0, 0] + bytes)
     }
 
     /// The zeros double the bytes that reach the disk, which only short writes win back.

@@ -168,7 +168,7 @@ struct RangeReads {
     ) -> Bool {
         var slice: ReadBudget = ReadBudget(units: sliceUnits, window: window(of: read))
         // The wait for a thread would count against a bound on the age.
-        guard let plannedRows, read.age == nil, plans.count < MemberLimits.rangePlans,
+        guard let plannedRows, read.age == nil, plans.hasFewer(than: MemberLimits.rangePlans),
             // No fetch reads the replaced store's file.
             !cold.isCold(at: context.now) || read.replacedStore != nil
         else { return false }

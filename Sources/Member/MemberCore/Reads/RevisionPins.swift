@@ -26,6 +26,8 @@ struct RevisionPins {
     /// O(n).
     var count: Int { entries.values.count { $0.pin != nil } }
 
+    func hasFewer(than limit: Int) -> Bool { entries.count < limit || count < limit }
+
     /// Amortised O(1).
     mutating func insert(_ pin: RevisionPin?, of sink: SinkID, at now: Instant) {
         guard let pin else {

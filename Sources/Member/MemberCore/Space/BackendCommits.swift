@@ -38,17 +38,12 @@ package struct BackendCompletion: Sendable {
 
 /// When the applied state is committed to the backend file, and the copies of that file that clients wait for.
 struct BackendCommits {
-    /// Between commits that are further apart, a second buffer would lie idle and save next to nothing.
-    private static let reuseInterval: Duration = .seconds(5)
-
     private var copies: [BackendCopyOrder] = []
     /// Copies requested from the backend thread.
     private var copiesUnderWay = 0
     var schedule: CheckpointSchedule
     private var cycles: CompactionCycles
     private var nextReaderReport: Instant
-    /// The last one that needed the memory which the backend keeps for rows.
-    private var lastLargeCommit: Instant
     /// A batch that waits until the log has its entries: the backend file must not be ahead of the log.
     private var held: (batch: CommitBatch, sequence: UInt64)?
     /// The file is to be copied for peers, behind that batch if there is one.
@@ -60,7 +55,6 @@ struct BackendCommits {
         schedule = CheckpointSchedule(configuration)
         cycles = CompactionCycles(now: now)
         nextReaderReport = now
-        lastLargeCommit = now
     }
 
     /// Tells the backend how much free space its file keeps. A full disk needs all of it back.
@@ -132,7 +126,6 @@ struct BackendCommits {
         assert(completion.longReaders.count <= completion.openReaders, "a reader that has closed the file holds pages")
         context.metrics.backendCommit.observe(completion.seconds)
         context.metrics.openReadTransactions = completion.openReaders
-        if context.applier.backend.needsRowCapacity { lastLargeCommit = context.now }
         context.applier.backend.committed(completion.result)
         guard !completion.longReaders.isEmpty, context.now >= nextReaderReport else { return }
         nextReaderReport = context.now + MemberLimits.readerReportInterval
@@ -144,11 +137,6 @@ struct BackendCommits {
                     "held-bytes": "\(reader.heldBytes)",
                 ])
         }
-    }
-
-    /// Once a tick.
-    func releaseIdleMemory(_ context: MemberContext) {
-        if context.now - lastLargeCommit >= Self.reuseInterval { context.applier.backend.releaseSpareMemory() }
     }
 
     // MARK: Copies

@@ -1,0 +1,262 @@
+/// The pages of one write transaction: allocated, laid out in memory, freed. Nothing is written to the file here.
+///
+/// The leaves of an appended run are laid out only when they are read or written. A commit passes them through one
+/// chunk, which stays in the processor's cache; new memory for all of them would cost more than their copy.
+///
+/// Invariants: a page laid out here has exactly one live slot; pages of committed versions are only listed in `freed`,
+/// and never laid out again by the same transaction.
+final class WritePages {
+    let base: DatabaseVersion
+    let source: PageSource
+    var space: WriterSpace
+    private(set) var pageCount: UInt64
+    /// Pages of the committed version that this one stops using.
+    private(set) var freed: [PageRun] = []
+    private(set) var freedCount = 0
+    /// Bytes of deleted items.
+    var deletedBytes: Int = 0
+    /// Unused bytes of the leaves that have lost items. A leaf that has lost all is freed, and needs no sweep.
+    var unusedLeafBytes: Int = 0
+    /// Pages in live slots, which the commit writes.
+    private(set) var laidOutPages = 0
+    private var slots: [Slot] = []
+    private var slotOfPage: [UInt64: Int] = [:]
+    private var chunks: [PageChunk] = []
+    private var chunkUsed = 0
+    private var runs: [SortedRun] = []
+    private(set) var isEnded = false
+    /// The error of a change that failed halfway: pages may be freed that are in use, so nothing may be committed.
+    private var failure: BoltError?
+    /// Whether the transaction has neither ended nor failed.
+    private var isUsable = true
+
+    /// A page with its overflow.
+    private struct Slot {
+        let page: UInt64
+        let pages: Int
+        var content: Content
+        var isLive = true
+    }
+
+    private enum Content {
+        case laidOut(chunk: Int, offset: Int)
+        case items(Range<Int>, run: Int)
+    }
+
+    init(base: DatabaseVersion, space: WriterSpace) {
+        self.base = base
+        self.source = base.source
+        self.space = space
+        pageCount = base.meta.pageCount
+    }
+
+    var pageSize: Int { source.pageSize }
+    /// Bytes of a page for header, elements, keys and values; the checksum takes the rest.
+    var pageRoom: Int { source.pageSize - PageChecksum.byteCount }
+    /// Pages for `size` bytes and the checksum.
+    func pageNumber(_ size: Int) -> Int { (size + PageChecksum.byteCount + pageSize - 1) / pageSize }
+    /// Pages that this version uses: the meta pages, and all that were not freed.
+    var pagesInUse: UInt64 {
+        pageCount - UInt64(space.free.freeCount + space.free.pendingCount + freedCount)
+    }
+
+    /// Whether a sweep should begin once `coming` more pages are free.
+    func isVacuumDue(coming: Int) -> Bool {
+        space.vacuum.isDue(
+            pagesInUse: Int(pagesInUse), pageCount: pageCount, pageSize: pageSize, coming: coming)
+    }
+
+    /// - Throws: `.transactionEnded`, or the error of a change that failed halfway.
+    @inline(__always) func checkOpen() throws(BoltError) {
+        guard isUsable else { throw failure ?? .transactionEnded }
+    }
+
+    /// Refuses all further operations with `error`, after a change that failed halfway.
+    func fail(_ error: BoltError) {
+        precondition(!isEnded, "no change runs after the end")
+        failure = error
+        isUsable = false
+    }
+
+    /// The page `id` as this transaction sees it.
+    func page(_ id: UInt64) throws(BoltError) -> Page {
+        guard let index = slotOfPage[id] else { return try base.page(id) }
+        let (slot, length): (Slot, Int) = (slots[index], slots[index].pages * pageSize)
+        precondition(slot.isLive && slot.page == id, "the memory of a freed page would be read")
+        switch slot.content {
+        case .laidOut(let chunk, let offset):
+            return try Page(bytes: chunks[chunk].bytes(at: offset, count: length), id: id, source: source)
+        case .items(let items, let run):
+            let (content, writer): (Content, PageWriter) = memory(length)
+            try layOut(items, of: run, as: id, writer)
+            slots[index].content = content
+            return try page(id)
+        }
+    }
+
+    /// Allocates `count` neighbouring pages and memory to lay them out in.
+    /// - Throws: `.full` if they lie beyond the reserved address space.
+    func allocate(_ count: Int) throws(BoltError) -> (page: UInt64, writer: PageWriter) {
+        layOut(try takePages(count), count)
+    }
+
+    /// Allocates `count` neighbouring pages that end at or before page `limit`; nil if none are free there.
+    func allocate(_ count: Int, below limit: UInt64) -> (page: UInt64, writer: PageWriter)? {
+        space.free.allocate(count, below: limit).map { layOut($0, count) }
+    }
+
+    /// Keeps a run until the transaction ends.
+    /// - Returns: its number for ``allocate(_:run:items:)``.
+    func keep(_ run: SortedRun) -> Int {
+        runs.append(run)
+        return runs.count - 1
+    }
+
+    /// Allocates `count` neighbouring pages for a leaf with items of a run.
+    func allocate(_ count: Int, run: Int, items: Range<Int>) throws(BoltError) -> UInt64 {
+        let page: UInt64 = try takePages(count)
+        add(Slot(page: page, pages: count, content: .items(items, run: run)))
+        return page
+    }
+
+    private func takePages(_ count: Int) throws(BoltError) -> UInt64 {
+        if let free = space.free.allocate(count) { return free }
+        guard pageCount + UInt64(count) <= UInt64(source.capacity / pageSize) else {
+            throw .full(file: source.path, capacity: source.capacity)
+        }
+        pageCount += UInt64(count)
+        return pageCount - UInt64(count)
+    }
+
+    private func layOut(_ page: UInt64, _ count: Int) -> (page: UInt64, writer: PageWriter) {
+        let (content, writer): (Content, PageWriter) = memory(count * pageSize)
+        add(Slot(page: page, pages: count, content: content))
+        return (page, writer)
+    }
+
+    private func layOut(_ items: Range<Int>, of run: Int, as id: UInt64, _ writer: PageWriter) throws(BoltError) {
+        try withBytes(runs[run].bytes) {
+            RunView(source: runs[run], bytes: $0).writeLeaf(items, to: writer, id: id, pageSize: pageSize)
+        }
+    }
+
+    private func add(_ slot: Slot) {
+        precondition(slotOfPage[slot.page] == nil, "the page was allocated before")
+        precondition(slot.page + UInt64(slot.pages) <= pageCount, "a free page lies behind the high-water mark")
+        slotOfPage[slot.page] = slots.count
+        slots.append(slot)
+        laidOutPages += slot.pages
+    }
+
+    private func memory(_ length: Int) -> (Content, PageWriter) {
+        precondition(!isEnded, "the memory belongs to the next transaction")
+        if chunks.isEmpty || chunkUsed + length > chunks[chunks.count - 1].capacity {
+            chunks.append(takeChunk(length))
+            chunkUsed = 0
+        }
+        let (chunk, offset): (Int, Int) = (chunks.count - 1, chunkUsed)
+        chunkUsed += length
+        return (.laidOut(chunk: chunk, offset: offset), chunks[chunk].writer(at: offset, count: length))
+    }
+
+    private func takeChunk(_ length: Int) -> PageChunk {
+        guard length <= WriterSpace.chunkSize, let chunk = space.chunks.popLast() else {
+            return PageChunk(capacity: max(length, WriterSpace.chunkSize))
+        }
+        assert(chunk.capacity == WriterSpace.chunkSize, "only chunks of the standard size are kept")
+        return chunk
+    }
+
+    /// Frees a page with its overflow. One laid out in this transaction can be reused at once.
+    func free(_ page: UInt64, count: Int) {
+        precondition(page >= Layout.firstPage && page + UInt64(count) <= pageCount, "the page is not in this version")
+        let run = PageRun(start: page, count: count)
+        if let index = slotOfPage.removeValue(forKey: page) {
+            precondition(slots[index].pages == count, "the page was allocated with another overflow")
+            slots[index].isLive = false
+            laidOutPages -= count
+            space.free.insert(run)
+        } else {
+            freed.append(run)
+            freedCount += count
+        }
+    }
+
+    /// Lowers the high-water mark below the free pages at the end, as far as the file keeps its room. Does nothing for
+    /// fewer than `minimum` of them.
+    func cutFreeTail(minimum: Int) -> Bool {
+        let tail = min(space.free.freeTail(of: pageCount), space.free.freeCount - space.vacuum.room)
+        guard tail >= max(1, minimum) else { return false }
+        pageCount -= UInt64(tail)
+        precondition(pageCount > Layout.firstPage, "the root page is in use")
+        space.free.removeTail(from: pageCount)
+        return true
+    }
+
+    /// Calls `body` for each stretch of neighbouring pages, in page order. Their memory is valid during that call.
+    func forEachStretch(
+        _ body: (_ chunk: PageChunk, _ offset: Int, _ count: Int, _ position: Int64) throws(BoltError) -> Void
+    ) throws(BoltError) {
+        let live = slots.filter(\.isLive).sorted { $0.page < $1.page }
+        assert(zip(live, live.dropFirst()).allSatisfy { $0.page + UInt64($0.pages) <= $1.page }, "two pages overlap")
+        assert(!freed.contains { slotOfPage[$0.start] != nil }, "a page of a committed version would be overwritten")
+        var index = 0
+        while index < live.count {
+            let first: Slot = live[index]
+            let (start, position): (Int, Int64) = (index, Int64(first.page) * Int64(pageSize))
+            var length: Int = first.pages * pageSize
+            index += 1
+            while index < live.count, continues(live[index], first, after: length) {
+                length += live[index].pages * pageSize
+                index += 1
+            }
+            if case .laidOut(let chunk, let offset) = first.content {
+                try body(chunks[chunk], offset, length, position)
+                continue
+            }
+            let chunk: PageChunk = takeChunk(length)
+            defer { if chunk.capacity == WriterSpace.chunkSize { space.chunks.append(chunk) } }
+            for slot in live[start..<index] {
+                guard case .items(let items, let run) = slot.content else { preconditionFailure("a mixed stretch") }
+                let writer: PageWriter = chunk.writer(
+                    at: Int(slot.page - first.page) * pageSize, count: slot.pages * pageSize)
+                try layOut(items, of: run, as: slot.page, writer)
+            }
+            try body(chunk, 0, length, position)
+        }
+    }
+
+    /// Whether `slot` belongs to the stretch of `length` bytes that begins with `first`.
+    private func continues(_ slot: Slot, _ first: Slot, after length: Int) -> Bool {
+        guard slot.page == first.page + UInt64(length / pageSize) else { return false }
+        return switch (first.content, slot.content) {
+        case (.laidOut(let chunk, let offset), .laidOut(let next, let start)): next == chunk && start == offset + length
+        case (.items, .items): length + slot.pages * pageSize <= WriterSpace.chunkSize
+        default: false
+        }
+    }
+
+    /// Updates `space` after the commit of `transactionID`.
+    func noteCommit(_ transactionID: UInt64) {
+        precondition(transactionID == base.meta.transactionID + 1, "transaction ids count the commits")
+        assert(freedCount == freed.reduce(into: PageSet()) { $0.insert($1) }.count, "a page was freed twice")
+        space.free.addPending(freed, transactionID: transactionID)
+        space.vacuum.loosened(min(deletedBytes, unusedLeafBytes))
+    }
+
+    /// Ends the transaction, and returns the memory for the pages of the next one.
+    func end() -> [PageChunk] {
+        var kept = space.chunks
+        for chunk in chunks where chunk.capacity == WriterSpace.chunkSize && kept.count < WriterSpace.maxChunks {
+            kept.append(chunk)
+        }
+        chunks = []
+        slots = []
+        runs = []
+        slotOfPage = [:]
+        isEnded = true
+        failure = nil
+        isUsable = false
+        return kept
+    }
+}

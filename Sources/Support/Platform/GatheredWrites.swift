@@ -1,0 +1,35 @@
+package import Base
+
+/// A file that takes the pieces of a write as they are.
+package protocol GatheringFile: DiskFile {
+    /// As ``DiskFile/write(_:at:)``.
+    func write(pieces: GatheredBytes, at offset: Int64) throws(DiskError)
+}
+
+/// An appender that takes the pieces of a write as they are.
+package protocol GatheringAppender: DiskAppender {
+    /// As ``DiskAppender/append(_:at:limit:)``.
+    func append(pieces: GatheredBytes, at offset: Int64, limit: Int64) throws(DiskError) -> Bool
+}
+
+extension DiskFile {
+    /// One write, for which the pieces are joined unless the file is a ``GatheringFile``.
+    package func write(_ bytes: GatheredBytes, at offset: Int64) throws(DiskError) {
+        if bytes.count > bytes.tail.count, let file = self as? any GatheringFile {
+            return try file.write(pieces: bytes, at: offset)
+        }
+        let joined: [UInt8] = bytes.joined
+        try write(joined.span.bytes, at: offset)
+    }
+}
+
+extension DiskAppender {
+    /// One write, for which the pieces are joined unless the appender is a ``GatheringAppender``.
+    package func append(_ bytes: GatheredBytes, at offset: Int64, limit: Int64) throws(DiskError) -> Bool {
+        if bytes.count > bytes.tail.count, let appender = self as? any GatheringAppender {
+            return try appender.append(pieces: bytes, at: offset, limit: limit)
+        }
+        let joined: [UInt8] = bytes.joined
+        return try append(joined.span.bytes, at: offset, limit: limit)
+    }
+}

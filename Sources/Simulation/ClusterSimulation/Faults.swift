@@ -240,8 +240,10 @@ extension World {
     func startWithFlippedBit(_ i: Int, _ choice: UInt64) throws {
         guard cluster.members[i] == nil, !machines[i].isRetired else { return }
         _ = cluster.healDisk(i)
-        // The first start of a new member has been interrupted.
-        guard try cluster.disks[i].exists("data/member/wal") else { return try start(i) }
+        // The first start of a new member has been interrupted, or the replacement of a database between its renames.
+        guard try cluster.disks[i].exists("data/member/wal"), try cluster.disks[i].exists("data/member/snap/db") else {
+            return try start(i)
+        }
         var random = SeededGenerator(seed: ~choice)
         let (bit, copy) = try cluster.flipBit(i) { random.next(below: $0) }
         do throws(MemberError) {

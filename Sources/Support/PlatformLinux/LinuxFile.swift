@@ -140,22 +140,35 @@ final class LinuxFile: GatheringFile {
 
     func write(pieces: GatheredBytes, at offset: Int64) throws(DiskError) {
         precondition(offset >= 0)
-        var vectors: [iovec] = []
+        var count: Int = 0
+        pieces.forEachPiece(of: 0..<pieces.count) { _ in count += 1 }
         // SAFETY: the pieces are arrays, whose memory stays where it is while `pieces` holds them. It is only read.
         defer { extendLifetime(pieces) }
-        pieces.forEachPiece(of: 0..<pieces.count) { piece in
-            piece.withUnsafeBytes {
-                vectors.append(iovec(iov_base: .init(mutating: $0.baseAddress), iov_len: $0.count))
+        let failure: DiskError? = withUnsafeTemporaryAllocation(of: iovec.self, capacity: count) { vectors in
+            var next: Int = 0
+            pieces.forEachPiece(of: 0..<pieces.count) { piece in
+                let vector: iovec = piece.withUnsafeBytes {
+                    iovec(iov_base: .init(mutating: $0.baseAddress), iov_len: $0.count)
+                }
+                vectors.initializeElement(at: next, to: vector)
+                next += 1
             }
+            do throws(DiskError) { try write(vectors.extracting(..<count), at: offset) } catch { return error }
+            return nil
         }
+        if let failure { throw failure }
+    }
+
+    /// Advances the vectors as it writes them.
+    private func write(_ vectors: UnsafeMutableBufferPointer<iovec>, at offset: Int64) throws(DiskError) {
         try use("write") { descriptor throws(DiskError) in
             var (next, done): (Int, Int) = (0, 0)
             while next < vectors.count {
-                // SAFETY: the call reads no more vectors than the buffer has.
-                var written: Int = vectors[next...].prefix(Self.mostVectors).withUnsafeBufferPointer { rest in
-                    retryingInterrupts {
-                        pwritev(descriptor, rest.baseAddress, Int32(rest.count), off_t(offset) + done)
-                    }
+                // SAFETY: the call reads no more vectors than are left.
+                let rest: UnsafeMutableBufferPointer<iovec> = vectors.extracting(next...)
+                var written: Int = retryingInterrupts {
+                    pwritev(
+                        descriptor, rest.baseAddress, Int32(min(rest.count, Self.mostVectors)), off_t(offset) + done)
                 }
                 guard written > 0 else {
                     throw written == 0 ? systemError(EIO, "write", path) : lastError("write", path)

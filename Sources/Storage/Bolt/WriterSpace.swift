@@ -30,7 +30,7 @@ struct WriterSpace: Sendable {
 
     /// Bytes of a chunk; a larger page gets its own chunk.
     static let chunkSize = 1 << 20
-    /// Chunks kept between transactions: enough for a batch of 10,000 small puts.
+    /// Chunks kept between transactions: for the pages that are changed, moved or passed to the file.
     static let maxChunks = 8
 }
 

@@ -26,6 +26,7 @@ struct RevisionPins {
     /// O(n).
     var count: Int { entries.values.count { $0.pin != nil } }
 
+    /// O(1) while there are fewer entries, those of ended responses included.
     func hasFewer(than limit: Int) -> Bool { entries.count < limit || count < limit }
 
     /// Amortised O(1).

@@ -6,7 +6,7 @@
 image:
   registry: registry.example.com
   repository: martlet/etcd
-  tag: 3.7.1-martlet-0.4.0
+  tag: 3.7.1-martlet-0.5.0
 global:
   security:
     allowInsecureImages: true

@@ -20,12 +20,10 @@ import Testing
     private static var thread: UInt { UInt(pthread_self()) }
 
     /// A combiner whose first iteration, which its thread runs, is over.
-    private func started(
-        limit: Int = 100_000, iteration: @escaping @Sendable (inout Ledger) -> Instant? = { _ in nil }
-    ) throws -> Combiner {
+    private func started(iteration: @escaping @Sendable (inout Ledger) -> Instant? = { _ in nil }) throws -> Combiner {
         let begun = Parker()
         let combiner = try Combiner(
-            named: "combining", limit: limit, threads: LinuxThreads(), clock: LinuxClock(), state: Ledger()
+            named: "combining", limit: 100_000, threads: LinuxThreads(), clock: LinuxClock(), state: Ledger()
         ) { ledger, batch, load in
             ledger.iterations += 1
             if ledger.iterations == 1 { begun.unpark() }
@@ -36,6 +34,26 @@ import Testing
         }
         #expect(begun.park(until: LinuxClock().now() + patience))
         return combiner
+    }
+
+    /// Starts threads that end at once.
+    private struct IdleThreads: Threads {
+        func makeParker() -> any Parking { LinuxThreads().makeParker() }
+
+        func spawn(named name: String, body: sending @escaping () -> Void) throws(DiskError) -> any RunningThread {
+            try LinuxThreads().spawn(named: name) {}
+        }
+    }
+
+    /// A combiner whose deferred elements stay in the mailbox. A running thread may take them at any time.
+    private func withIdleThread(limit: Int = 100_000) throws -> Combiner {
+        try Combiner(
+            named: "combining", limit: limit, threads: IdleThreads(), clock: LinuxClock(), state: Ledger()
+        ) { ledger, batch, _ in
+            ledger.iterations += 1
+            ledger.seen += batch
+            return nil
+        }
     }
 
     private func ledger(_ combiner: Combiner) -> Ledger {
@@ -102,13 +120,12 @@ import Testing
 
     @Test("Deferred elements are handled by runDeferred, or at the end")
     func deferred() throws {
-        let combiner = try started()
+        let combiner = try withIdleThread()
         combiner.post(1, at: .deferred)
         combiner.runDeferred()
-        combiner.catchUp()
         combiner.post(2, at: .deferred)
-        // Also by the combiner's thread, if that has not gone to sleep since its first iteration.
-        #expect(ledger(combiner).seen == [1, 2])
+        let ledger = ledger(combiner)
+        #expect(ledger.seen == [1, 2] && ledger.iterations == 2)
     }
 
     @Test("runDeferred leaves elements to the thread that was woken for them")
@@ -143,7 +160,7 @@ import Testing
     }
 
     @Test("Posted work is accepted when offered elements are refused") func roomForOwnWork() throws {
-        let combiner = try started(limit: 2)
+        let combiner = try withIdleThread(limit: 2)
         #expect(combiner.offer(1, at: .deferred) && combiner.offer(2, at: .deferred))
         for i in 3...100 { combiner.post(i, at: .deferred) }
         #expect(!combiner.offer(-1, at: .deferred))
@@ -152,7 +169,7 @@ import Testing
 
     @Test("Stop handles waiting elements, then those posted by quiesce, and refuses later ones")
     func stop() throws {
-        let combiner = try started(limit: 2)
+        let combiner = try withIdleThread(limit: 2)
         #expect(combiner.offer(1, at: .deferred) && combiner.offer(2, at: .deferred))
         #expect(!combiner.offer(3, at: .deferred))
         var order: [[Int]] = []

@@ -39,34 +39,45 @@ import Testing
     }
 
     @Test func renewalsShareAConnection() async throws {
-        let (a, b) = try await pair()
-        // Closed connections stay in the kernel's table for a minute.
-        func connections() throws -> Int { try Self.sockets(matching: ":%04X ", b.port) }
-        let before = try connections()
+        let leader = try await leaderWithoutBatches()
+        let follower = try await follower(of: leader)
         for number in 1...100 as ClosedRange<UInt64> {
-            var work = PeerWork()
-            let request = LeaseRequest(.keepAlive, of: LeaseID(56))
-            work.leaseRequests = [ForwardedLeaseRequest(number: number, request: request, leader: b.id)]
-            a.transport.send(work)
-            #expect(await becomesTrue { a.host.leaseAnswers.count { $0 == .alive(5) } == number })
+            follower.transport.send(renewal(number))
+            try #require(await becomesTrue { follower.host.leaseAnswers.count { $0 == .alive(5) } == number })
         }
-        #expect(try (1..<before + 50).contains(connections()))
-        await a.stop()
-        await b.stop()
+        #expect((1..<25).contains(leader.connections(with: "/leases")))
+        await follower.stop()
+        try await leader.stop()
+    }
+
+    private func burst() -> PeerWork {
+        var work = PeerWork()
+        work.leaseRequests = (1...500).map {
+            ForwardedLeaseRequest(
+                number: $0, request: LeaseRequest(.timeToLive(keys: false), of: LeaseID(56)), leader: MemberID(2))
+        }
+        return work
+    }
+
+    @Test func aBurstOpensFewConnections() async throws {
+        let time = Array("HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\n".utf8) + [0x0a, 6, 0x10, 56, 0x18, 4, 0x20, 5]
+        let leader = try await RoguePeer {
+            $0.contains("/leases/internal") ? .answer(time, hangsUp: false) : Self.olderMartlet($0)
+        }
+        let follower = try await follower(of: leader)
+        follower.transport.send(burst())
+        #expect(await becomesTrue { follower.host.leaseAnswers.compactMap(\.self).count == 500 })
+        // Each connection of the pool begins with a probe.
+        #expect((1..<PeerLimits.leaseRequests + 50).contains(leader.connections(with: "/raft/probing")))
+        await follower.stop()
+        try await leader.stop()
     }
 
     @Test func aBurstLeavesNoConnectionsAtTheLeader() async throws {
         let (a, b) = try await pair()
-        let (port, before) = (b.port, try Self.sockets(matching: ":%04X ", b.port))
-        var work = PeerWork()
-        work.leaseRequests = (1...500).map {
-            ForwardedLeaseRequest(
-                number: $0, request: LeaseRequest(.timeToLive(keys: false), of: LeaseID(56)), leader: b.id)
-        }
-        a.transport.send(work)
+        let port = b.port
+        a.transport.send(burst())
         #expect(await becomesTrue { a.host.leaseAnswers.compactMap(\.self).count == 500 })
-        // The table has both ends of each connection, also of closed ones.
-        #expect(try Self.sockets(matching: ":%04X ", port) - before < 2 * (PeerLimits.leaseRequests + 50))
         #expect(await becomesTrue { (1..<20).contains((try? Self.sockets(matching: ":%04X 01 ", port)) ?? 0) })
         await a.stop()
         await b.stop()
@@ -172,12 +183,15 @@ import Testing
         return line.contains("/raft/probing") ? .answer(probed, hangsUp: false) : .silence
     }
 
-    @Test func aLeaderWithoutBatchesIsAskedAsEtcdAsks() async throws {
+    private func leaderWithoutBatches() async throws -> RoguePeer {
         let missing = Array("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".utf8)
-        let leader = try await RoguePeer { line in
-            if line.contains("/martlet/renewals") { return .answer(missing, hangsUp: false) }
-            return Self.olderMartlet(line)
+        return try await RoguePeer { line in
+            line.contains("/martlet/renewals") ? .answer(missing, hangsUp: false) : Self.olderMartlet(line)
         }
+    }
+
+    @Test func aLeaderWithoutBatchesIsAskedAsEtcdAsks() async throws {
+        let leader = try await leaderWithoutBatches()
         let follower = try await follower(of: leader)
         follower.transport.send(renewal(1))
         #expect(await becomesTrue { follower.host.leaseAnswers == [.alive(5)] })

@@ -17,6 +17,7 @@ final class RoguePeer {
     private final class Requests: Sendable {
         let lines = Mutex<[String]>([])
         let text = Mutex("")
+        let linesByConnection = Mutex<[SocketAddress?: [String]]>([:])
     }
 
     /// - Parameter reaction: to a request, by its first line.
@@ -37,6 +38,11 @@ final class RoguePeer {
 
     /// How many requests there were with `text` in their first line.
     func count(_ text: String) -> Int { requests.lines.withLock { $0.count { $0.contains(text) } } }
+
+    /// How many connections have carried a request with `text` in its first line.
+    func connections(with text: String) -> Int {
+        requests.linesByConnection.withLock { $0.values.count { $0.contains { $0.contains(text) } } }
+    }
 
     /// All that it has received.
     var text: String { requests.text.withLock { $0 } }
@@ -59,6 +65,7 @@ final class RoguePeer {
             for line in lines where line.hasSuffix(" HTTP/1.1") {
                 let line = String(line)
                 requests.lines.withLock { $0.append(line) }
+                requests.linesByConnection.withLock { $0[context.remoteAddress, default: []].append(line) }
                 guard case .answer(let bytes, let hangsUp) = reaction(line) else { continue }
                 let written = context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: bytes)))
                 let bound = NIOLoopBound(context, eventLoop: context.eventLoop)

@@ -55,7 +55,9 @@ import Testing
     func workerTimer() throws {
         let calls = Atomic<Int>(0)
         let done = Parker()
-        let worker = try WorkerThread<Int>(named: "timer", threads: LinuxThreads(), clock: LinuxClock()) { _ in
+        let worker = try WorkerThread<Int>(named: "timer", threads: LinuxThreads(), clock: LinuxClock()) { batch in
+            // The call at the start may come before the post.
+            if batch.isEmpty && calls.load(ordering: .relaxed) == 0 { return nil }
             if calls.add(1, ordering: .relaxed).newValue == 5 {
                 done.unpark()
                 return nil

@@ -55,6 +55,24 @@ import Testing
         #expect(try file.read(at: 0, count: 40_000) == [0, 0, 0] + bytes)
     }
 
+    /// Linux ends a write after 2 GiB less a page, here in the middle of a piece.
+    @Test func aShortWriteGoesOnWhereItEnded() throws {
+        guard ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil else {
+            return Skip.test("a write of more than 2 GiB (long form only)")
+        }
+        let directory = try TemporaryDirectory()
+        let file = try LinuxDisk().open(directory.path + "/log", .create)
+        let bytes = (0..<3_000_000).map { UInt8($0 % 251) }
+        var pieces = GatheredBytes()
+        for _ in 0..<720 { pieces.append(sharing: bytes[...]) }
+        try file.write(pieces, at: 3)
+        #expect(try file.size() == 3 + pieces.count)
+        for piece in 714..<720 {
+            let isWhole = try file.read(at: Int64(3 + piece * bytes.count), count: bytes.count) == bytes
+            #expect(isWhole, "piece \(piece)")
+        }
+    }
+
     /// The zeros double the bytes that reach the disk, which only short writes win back.
     @Test(arguments: [(500, true), (20_000, false)]) func fillsAheadOfShortWritesOnly(count: Int, fills: Bool) throws {
         let directory = try TemporaryDirectory()

@@ -5,7 +5,9 @@ import Testing
 
 /// A backup that a release has written, as `Tests/Released` records it.
 @Suite struct ReleasedBackupTests {
-    @Test(arguments: ["24c0f6e", "0.1.0", "19e9dfd", "0.2.0", "8653fc1", "0.3.0", "08192d7", "0.4.0", "5180584"])
+    @Test(arguments: [
+        "24c0f6e", "0.1.0", "19e9dfd", "0.2.0", "8653fc1", "0.3.0", "08192d7", "0.4.0", "5180584", "0.5.0",
+    ])
     func restoresWhole(release: String) async throws {
         guard let martlet = Programs.martlet(for: "released backups") else { return }
         try await withDirectory { directory in
@@ -21,17 +23,12 @@ import Testing
                 ) {
                     try await $0.everything().entries
                 }
-                let texts = found.map { entry in
-                    [entry.key.data, entry.value.data].map { $0.base64EncodedString() }
-                        + [entry.createRevision, entry.modRevision, entry.version].map { "\($0)" }
-                }
-                let fields = ["key", "value", "create_revision", "mod_revision", "version"]
-                #expect(texts == rows.map { row in fields.map { "\(row[$0] ?? "")" } })
+                expect(found, toBe: rows)
             }
         }
     }
 
-    @Test(arguments: ["0.4.0"]) func restoresItsUsers(release: String) async throws {
+    @Test(arguments: ["0.4.0", "0.5.0"]) func restoresItsUsers(release: String) async throws {
         guard let martlet = Programs.martlet(for: "released backups") else { return }
         try await withDirectory { directory in
             try await unpack(release, into: directory)
@@ -45,6 +42,29 @@ import Testing
                 #expect(found.split(separator: "\n").map(String.init) == users, "revision \(revision)")
             }
         }
+    }
+
+    /// The second history has the writer's verdict that it continues the first.
+    @Test(arguments: ["0.5.0"]) func restoresAcrossAGap(release: String) async throws {
+        guard let martlet = Programs.martlet(for: "released backups") else { return }
+        try await withDirectory { directory in
+            try await unpack(release, into: directory)
+            let recorded = try JSONSerialization.jsonObject(with: contents(directory + "/keys-after-gap.json"))
+            #expect(try await RunningBackup.list(directory + "/with-gap").count == 2)
+            let found = try await withRestored(directory + "/with-gap", on: martlet) {
+                try await $0.everything().entries
+            }
+            expect(found, toBe: try #require(recorded as? [[String: Any]]))
+        }
+    }
+
+    private func expect(_ entries: [KeyValue], toBe rows: [[String: Any]]) {
+        let texts = entries.map { entry in
+            [entry.key.data, entry.value.data].map { $0.base64EncodedString() }
+                + [entry.createRevision, entry.modRevision, entry.version].map { "\($0)" }
+        }
+        let fields = ["key", "value", "create_revision", "mod_revision", "version"]
+        #expect(texts == rows.map { row in fields.map { "\(row[$0] ?? "")" } })
     }
 
     private func unpack(_ release: String, into directory: String) async throws {

@@ -20,7 +20,7 @@ import Testing
 
     @Test(arguments: [
         "97ac59d", "51d8a6f", "24c0f6e", "0.1.0", "19e9dfd", "0.2.0", "8653fc1", "0.3.0", "08192d7", "0.4.0",
-        "5180584",
+        "5180584", "0.5.0",
     ])
     func dataDirectoryOpensWhole(release: String) async throws {
         let data = try Data(contentsOf: URL(fileURLWithPath: "\(Self.folder)/\(release).json"))

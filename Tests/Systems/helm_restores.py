@@ -144,7 +144,7 @@ def planned(release: Release) -> None:
 def unplanned(release: Release) -> None:
     """The newest state after a plain `helm uninstall`, from a release of chart 0.4.0 whose backup has strayed."""
     pool, elsewhere = release.cluster.nodes[-1].name, release.node.name
-    values = f"image.repository={REPOSITORY},replicas=1,minReadySeconds=0,backup.enabled=true"
+    values = f"image.repository={REPOSITORY},image.tag=released,replicas=1,minReadySeconds=0,backup.enabled=true"
     # Chart 0.4.0 lets the backup's volume be bound on any node. This claim names one outside the pool.
     claim = {
         "apiVersion": "v1",
@@ -164,7 +164,7 @@ def unplanned(release: Release) -> None:
     (release.folder / "pool.json").write_text(json.dumps({"affinity": node_affinity(pool)}))
     release.run(f"helm install db {ROOT}/Tests/Released/chart-0.4.0.tar.gz -f pool.json --set {values} --wait")
     release.expect_whole("founded", 1)
-    release.run(f"{UPGRADE}; kubectl rollout status statefulset db-backup --timeout 5m")
+    release.run(f"{UPGRADE} --set image.tag= --wait; kubectl rollout status statefulset db-backup --timeout 5m")
     release.backed_up("upgraded")
     check(release.get("pod db-backup-0")["spec"]["nodeName"] == elsewhere, "a backup outside the pool keeps running")
 

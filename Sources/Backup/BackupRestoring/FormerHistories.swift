@@ -98,9 +98,11 @@ extension LineEnd {
     /// The timelines of this one's cluster that no restore to `horizon` or later needs.
     func outdated(among ends: [LineEnd], before horizon: Int64) throws -> [LineEnd] {
         let own = try ends.filter { try continues($0, among: ends) }
-        // A restored cluster's first history stays if nothing else shows that the former cluster was restored.
-        let heirs = try ends.filter { try !continues($0, among: ends) && succession(of: $0) != .branches }
-            .map { try heir(of: $0, among: ends).line }
+        // Unless this timeline shows that a former cluster was restored, the first that does stays, or else its heir.
+        let heirs = try ends.filter { try !continues($0, among: ends) && !showsRestore(of: $0, among: ends) }
+            .map { former in
+                try (own.first { try $0.showsRestore(of: former, among: ends) } ?? heir(of: former, among: ends)).line
+            }
         return own.filter { old in
             // Restores need a history up to a successor's snapshot, if the cluster was idle until then. A successor
             // with a shorter `--keep` has expired that snapshot.
@@ -111,6 +113,10 @@ extension LineEnd {
             }
             return hasSuccessor && old.line.lastContact < horizon && !heirs.contains(where: old.line.isSame)
         }
+    }
+
+    private func showsRestore(of former: LineEnd, among ends: [LineEnd]) throws -> Bool {
+        try succession(of: former) == .branches && replaces(former, among: ends)
     }
 
     /// Whether the other is an earlier timeline of this cluster. A removal waits for the writer's verdict on that.

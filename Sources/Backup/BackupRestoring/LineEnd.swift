@@ -55,9 +55,17 @@ package struct LineEnd {
     /// The timelines that no other replaces. A restore needs exactly one.
     /// - Parameter now: the present time, if a backup with a fresh heartbeat is to count as running.
     package static func current(among ends: [LineEnd], now: Int64? = nil) throws -> [LineEnd] {
-        try ends.filter { end in
-            try !ends.reversed().contains { try $0.heir(of: end, among: ends).succession(of: end, now: now) != nil }
-        }
+        try ends.filter { end in try !ends.reversed().contains { try $0.replaces(end, among: ends, now: now) } }
+    }
+
+    /// Whether this timeline's cluster replaces the other, as its heir sees that.
+    func replaces(_ other: LineEnd, among ends: [LineEnd], now: Int64? = nil) throws -> Bool {
+        let heir = try heir(of: other, among: ends)
+        if try heir.succession(of: other, now: now) != nil { return true }
+        // An inherited origin outlasts its history, and shows a restore that the heir came too late to see.
+        guard origin.isRestored, origin.history < heir.origin.history, !heir.origin.isUnrelated, !heir.hasRival(other)
+        else { return false }
+        return try [self, heir].allSatisfy { try $0.succession(of: other, now: now, isRestored: true) == .branches }
     }
 
     /// The history of this timeline's cluster that has found the other in conflict, or else the first after the other's
@@ -78,7 +86,8 @@ package struct LineEnd {
         return line.start != other.line.start && recorded.contains { $0.contains(other.line.lastContact) }
     }
 
-    func succession(of other: LineEnd, now: Int64? = nil) throws -> Succession? {
+    /// - Parameter isRestored: whether an earlier origin of this cluster shows a restore.
+    func succession(of other: LineEnd, now: Int64? = nil, isRestored: Bool = false) throws -> Succession? {
         if line.isSame(as: other.line) { return nil }
         if try forks(after: other) { return .branches }
         let (agreement, isSame) = (try agrees(with: other), isSameCluster(as: other))
@@ -109,7 +118,8 @@ package struct LineEnd {
         guard isNewer, !beats.contains(where: { [line.start, origin.history].contains($0.witnessed) }),
             !isSame || isAhead || agreement == false
         else { return nil }
-        return try origin.isRestored || agrees(with: other, at: origin.revision) == true ? .branches : nil
+        if isRestored || origin.isRestored { return .branches }
+        return try agrees(with: other, at: origin.revision) == true ? .branches : nil
     }
 
     /// Whether both have recorded some revisions of one cluster.

@@ -196,6 +196,44 @@ import Testing
         #expect(try LineEnd.current(among: ends).count == 2)
     }
 
+    /// The second host comes when the raft index has overtaken the revision, and no longer shows the restore. The first
+    /// host's history from before that expires, and after a gap only its inherited origin does.
+    @Test(arguments: [false, true]) func aRestoreIsKnownAfterItsFirstHistoryHasExpired(isEncrypted: Bool) throws {
+        let former = world.cluster.state
+        world.isEncrypted = isEncrypted
+        world.stop(host)
+        world.wait(2 * Heartbeat.timeout)
+        world.become(BackupWorld.Cluster(id: 2, raftIndex: 1, puts: former.puts))
+        let first = try world.boot()
+        try world.write(1, with: first)
+        let firstName = first.history
+        for _ in 0..<10 { world.changeUsers() }
+        let second = try world.boot()
+        try world.write(1, with: second)
+        for _ in 0..<5 { world.put() }
+        world.compact()
+
+        func outlast(_ hosts: [BackupWorld.Host]) throws {
+            for _ in 0..<8 {
+                world.wait(BackupWorld.keep / 2)
+                world.put()
+                for host in hosts { try world.record(host, snapshot: true) }
+                for host in hosts { try world.keepHouse(host) }
+                #expect(try world.restore(.newest) == world.cluster.state)
+            }
+        }
+        world.stop(second)
+        world.expiresOthers = false
+        try outlast([first])
+        try #require(BackupLocation(world.store).lines().allSatisfy { $0.name != firstName })
+
+        world.stop(first)
+        world.expiresOthers = true
+        try outlast([world.boot()])
+        #expect(try BackupLocation(world.store).lines().count == 3)
+        #expect(try world.restore(.newest, named: name) == former)
+    }
+
     @Test func pruneByAgeKeepsTheReplicaThatSuppliesTheUsers() throws {
         try world.record(host, snapshot: true)
         try world.keepHouse(host)

@@ -1,12 +1,27 @@
 """A member under a memory limit of cgroups v2."""
 
+import select
+import socket
+from contextlib import ExitStack
 from pathlib import Path
 
 from .member import EVERYTHING, Member, encoded, request
-from .steps import Failure, Step, expect, wait_for
+from .steps import PATIENCE, Step, expect, wait_for
 
 LIMIT: int = 256 << 20
 VALUE_BYTES: int = 1 << 20
+
+
+def refuses_requests(member: Member, total: int) -> bool:
+    """Whether so many bytes of unfinished requests exceed the clients' budget: a quarter of the limit, or 512 MiB."""
+    head = f"POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: {VALUE_BYTES + 1}\r\n\r\n".encode()
+    with ExitStack() as stack:
+        address, count = ("127.0.0.1", member.port), total // VALUE_BYTES
+        clients = [stack.enter_context(socket.create_connection(address, PATIENCE)) for _ in range(count)]
+        for client in clients:
+            client.sendall(head + b" " * VALUE_BYTES)
+        answered, _, _ = select.select(clients, [], [], PATIENCE)
+        return any(b" 429 " in client.recv(1024) for client in answered)
 
 
 def limit(folder: Path) -> None:
@@ -21,14 +36,9 @@ def limit(folder: Path) -> None:
     for key in keys:
         request(member.port, "/v3/kv/put", f'{{"key": "{key}", "value": "{value}"}}')
 
-    # A response in JSON may take the clients' budget: a quarter of the limit, and 512 MiB without one.
-    try:
-        member.call("kv/range", limit=LIMIT // 4 // VALUE_BYTES + 4, **EVERYTHING)
-        raise Failure("the clients' budget does not follow the limit")
-    except OSError as error:
-        expect("--client-memory-bytes" in str(error), str(error))
-    page = member.call("kv/range", limit=4, **EVERYTHING)["kvs"]
-    expect([pair["value"] for pair in page] == [value] * 4, "a page of the list is wrong")
+    expect(refuses_requests(member, LIMIT // 4 + 16 * VALUE_BYTES), "the clients' budget does not follow the limit")
+    values = [pair["value"] for pair in member.call("kv/range", **EVERYTHING)["kvs"]]
+    expect(values == [value] * len(keys), "a list that is larger than the limit is wrong")
 
     digest = member.call("maintenance/hashkv")["hash"]
     member.program.kill()

@@ -47,6 +47,13 @@ import Testing
         #expect(schedule.timer == later + tick)
     }
 
+    /// The member runs for 50 ms in each 450. Go's ticker then gives the late tick, and in every second turn another.
+    @Test func aStarvedMemberGetsAsManyTicksAsEtcd() {
+        var schedule = TickSchedule(interval: tick, electionTicks: 10, now: start)
+        let moments = (1...20).flatMap { turn in [10, 60].map { start + .milliseconds(450 * turn + $0) } }
+        #expect(moments.count { schedule.takeTimed(at: $0) != nil } == 30)
+    }
+
     @Test func theLossOfTheLeaderBringsEveryTimerBack() {
         var schedule = TickSchedule(interval: tick, electionTicks: 10, now: start)
         _ = schedule.takeTimed(at: start + tick)

@@ -27,12 +27,13 @@ package struct TickSchedule {
     }
 
     /// Takes the timer's tick if it is due. After a long pause it is one tick, not all of them: what did not run cannot
-    /// have missed a heartbeat.
+    /// have missed a heartbeat. The ticks keep their phase, as Go's do: a member that runs for less than an interval
+    /// at a time would otherwise get one tick for each turn, and wait much longer than etcd for an election.
     /// - Returns: how long ago it was due.
     package mutating func takeTimed(at now: Instant) -> Duration? {
         guard now >= timer else { return nil }
         let late: Duration = now - timer
-        next = timer + interval <= now ? now + interval : timer + interval
+        next = timer + interval * (late.inNanoseconds / interval.inNanoseconds + 1)
         (timer, hasTicked) = (next, true)
         return late
     }

@@ -20,6 +20,27 @@ import Testing
         #expect(load.errors.isEmpty && load.longestWait < .milliseconds(100))
     }
 
+    /// A turn of 280 ms holds two or three punctual ticks, depending on their phase.
+    @Test(arguments: 0..<10) func handsOverDespiteLongTurns(phase: Int) throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        for step in 0..<400 {
+            cluster.paused = step >= phase && (step - phase) % 70 < 42 ? [leader] : []
+            try cluster.step()
+        }
+        #expect(try #require(cluster.leader) != leader)
+    }
+
+    @Test func pausesWithLongerTurnsMoveNothing() throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        for step in 0..<2_000 {
+            cluster.paused = step % 83 < 42 ? [leader] : []
+            try cluster.step()
+        }
+        #expect(cluster.leader == leader && cluster[leader].core.statistics().leaderChanges == 1)
+    }
+
     @Test(arguments: [2, 3]) func staysIfNoQuorumIsFaster(starved: Int) throws {
         let cluster = try SimulatedCluster.ready()
         let leader = try #require(cluster.leader)

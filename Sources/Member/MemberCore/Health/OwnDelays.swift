@@ -5,9 +5,9 @@ internal import Platform
 struct OwnDelays {
     private let tick: Duration
     private let electionTimeout: Duration
-    /// Late ticks with fewer than three punctual ones between them, and no pause: the others' reports are only of the
-    /// recent past.
-    private var streak: (count: Int, total: Duration, punctual: Int) = (0, .zero, 0)
+    /// Late ticks with less than three intervals of punctual ones between them, and no pause: the others' reports are
+    /// only of the recent past.
+    private var streak: (count: Int, total: Duration) = (0, .zero)
     private var lastLate: Instant = Instant(nanoseconds: 0)
     private var peak: (delay: Duration, until: Instant) = (.zero, Instant(nanoseconds: 0))
     /// The longest iteration since the last tick. The member's own work would delay any other leader as much.
@@ -19,12 +19,9 @@ struct OwnDelays {
 
     mutating func ticked(late: Duration, at now: Instant) {
         let wait: Duration = max(.zero, late - exchange(&work, with: .zero))
-        if now - lastLate >= wait + electionTimeout || streak.punctual >= 3 { streak = (0, .zero, 0) }
-        if wait >= tick {
-            (streak, lastLate) = ((streak.count + 1, streak.total + wait, 0), now)
-        } else {
-            streak.punctual += 1
-        }
+        let isLate: Bool = wait >= tick
+        if now - lastLate >= (isLate ? wait + electionTimeout : tick * 3) { streak = (0, .zero) }
+        if isLate { (streak, lastLate) = ((streak.count + 1, streak.total + wait), now) }
         note(late, at: now)
     }
 
@@ -39,7 +36,7 @@ struct OwnDelays {
 
     /// The mean of at least three waits for the processor that add up to most of an election timeout.
     var starvation: Duration? {
-        let lasts: Bool = streak.count >= 3 && streak.punctual < 3 && streak.total >= electionTimeout * 0.75
+        let lasts: Bool = streak.count >= 3 && streak.total >= electionTimeout * 0.75
         return lasts ? streak.total / streak.count : nil
     }
 }

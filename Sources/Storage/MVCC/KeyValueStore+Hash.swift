@@ -119,9 +119,7 @@ extension KeyValueStore {
     /// Notes a peer's `HashKVRequest`. One for the compaction revision shows that the leader compares the hashes of
     /// compactions, so the next ones record theirs.
     package func noteCheck(_ request: [UInt8]) {
-        guard (try? WireMessage(request).signed(1)) == compactRevision, compactRevision < currentRevision else {
-            return
-        }
+        guard (try? WireMessage(request).signed(1)) == compactRevision else { return }
         hashedCompactions = max(hashedCompactions, CompactionState.hashLimit)
     }
 

@@ -43,8 +43,8 @@ import Testing
         #expect(try real.store.backend.items(in: .key).count == 4000)
     }
 
-    @Test func aLeadersCheckGetsTheHashOfTheNextCompaction() throws {
-        let first = real.store.currentRevision - 1
+    @Test(arguments: [0, 1] as [Int64]) func aLeadersCheckGetsTheHashOfTheNextCompaction(laterWrites: Int64) throws {
+        let first = real.store.currentRevision - laterWrites
         _ = try compact(at: first)
         // The leader skips an answer with another compaction revision than its own record has.
         #expect(try real.store.hashKV(first).compactRevision == first)

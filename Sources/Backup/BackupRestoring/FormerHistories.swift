@@ -98,10 +98,12 @@ extension LineEnd {
     /// The timelines of this one's cluster that no restore to `horizon` or later needs.
     func outdated(among ends: [LineEnd], before horizon: Int64) throws -> [LineEnd] {
         let own = try ends.filter { try continues($0, among: ends) }
-        // Unless this timeline shows that a former cluster was restored, the first that does stays, or else its heir.
+        // Unless this timeline shows that a former cluster was restored, the first that does stays, or else the one
+        // that tells the clusters apart.
         let heirs = try ends.filter { try !continues($0, among: ends) && !showsRestore(of: $0, among: ends) }
             .map { former in
-                try (own.first { try $0.showsRestore(of: former, among: ends) } ?? heir(of: former, among: ends)).line
+                let witness = try own.first { try $0.showsRestore(of: former, among: ends) }
+                return try (witness ?? inheritor(against: former, among: ends) ?? heir(of: former, among: ends)).line
             }
         return own.filter { old in
             // Restores need a history up to a successor's snapshot, if the cluster was idle until then. A successor
@@ -124,8 +126,20 @@ extension LineEnd {
         guard try position?.isJudged == true || hasPredecessor(other) || agrees(with: other) == true else {
             return false
         }
-        return try [self, heir(of: other, among: ends)].allSatisfy {
-            try $0.succession(of: other) ?? .branches != .branches
+        return try carriesOn(other) && heir(of: other, among: ends).carriesOn(other)
+            && inheritor(against: other, among: ends) == nil
+    }
+
+    /// A history of this cluster that does not carry the other on, by an inherited origin from between the other's end
+    /// and its heir's start. The history that recorded that origin may have expired.
+    private func inheritor(against other: LineEnd, among ends: [LineEnd]) throws -> LineEnd? {
+        guard origin.history != other.origin.history else { return nil }
+        let start = try heir(of: other, among: ends).line.start
+        return try ends.first { end in
+            guard other.line.lastContact < end.origin.history, end.origin.history < min(start, end.line.start) else {
+                return false
+            }
+            return try sharesCluster(with: end) && !end.carriesOn(other)
         }
     }
 

@@ -73,11 +73,14 @@ package struct LineEnd {
     func heir(of other: LineEnd, among ends: [LineEnd]) throws -> LineEnd {
         guard origin.history != other.origin.history else { return self }
         let next = ends.filter { other.line.lastContact < $0.line.start && $0.line.start < line.start }
-        return try (ends.filter { $0.hasRival(other) } + next).first { end in
-            guard end.position != nil else { return false }
-            return try end.line.isSame(as: line) || succession(of: end) ?? .branches != .branches
-                || end.succession(of: self) ?? .branches != .branches
-        } ?? self
+        return try (ends.filter { $0.hasRival(other) } + next).first(where: sharesCluster) ?? self
+    }
+
+    /// Whether this timeline extends or resumes the other.
+    func carriesOn(_ other: LineEnd) throws -> Bool { try succession(of: other) ?? .branches != .branches }
+
+    func sharesCluster(with other: LineEnd) throws -> Bool {
+        try other.position != nil && (other.line.isSame(as: line) || carriesOn(other) || other.carriesOn(self))
     }
 
     /// Whether the writer has recorded a conflict with the other. The files that showed it expire.

@@ -234,6 +234,46 @@ import Testing
         #expect(try world.restore(.newest, named: name) == former)
     }
 
+    /// The cluster goes back under its own ID, and overtakes its old revision before the second host comes. Once the
+    /// first history after that has expired, only an inherited origin tells it from a gap.
+    @Test(arguments: [0, 5], [false, true])
+    func aFormerClusterStaysWhileAnInheritedOriginShowsIt(restoredPuts: Int, isEncrypted: Bool) throws {
+        let former = world.cluster.state
+        world.isEncrypted = isEncrypted
+        world.stop(host)
+        world.wait(2 * Heartbeat.timeout)
+        world.become(
+            BackupWorld.Cluster(raftIndex: restoredPuts > 0 ? 1 : 4, puts: Array(former.puts[..<restoredPuts])))
+        let first = try world.boot()
+        try world.write(1, with: first)
+        let firstName = first.history
+        func gap() {
+            for _ in 0..<10 {
+                world.changeUsers()
+                world.put()
+            }
+            world.compact()
+        }
+        gap()
+        let second = try world.boot()
+        try world.record(second)
+        gap()
+        world.expiresOthers = false
+        try outlastKeep(first)
+        try #require(BackupLocation(world.store).lines().allSatisfy { $0.name != firstName })
+
+        try world.beat(first, isFinal: true)
+        world.stop(first)
+        world.expiresOthers = true
+        for _ in 0..<2 {
+            gap()
+            try outlastKeep(second)
+            try? plan(.before(.max)).remove { _, _ in }
+            #expect(try world.restore(.newest, named: name) == former)
+        }
+        #expect(try BackupLocation(world.store).lines().count == 3)
+    }
+
     @Test func pruneByAgeKeepsTheReplicaThatSuppliesTheUsers() throws {
         try world.record(host, snapshot: true)
         try world.keepHouse(host)

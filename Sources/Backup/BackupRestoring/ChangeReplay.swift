@@ -48,8 +48,9 @@ struct ChangeReplay {
     }
 
     /// Grants the leases of the changed keys.
+    /// - Parameter later: the seconds by lease ID, for leases that neither the changes nor the snapshot know.
     /// - Returns: how many have got `fallbackSeconds`, because theirs are unknown; and a checksum of all grants.
-    mutating func finish(fallbackSeconds: Int64) throws -> (unknown: Int, checksum: UInt32) {
+    mutating func finish(later: [Int64: Int64], fallbackSeconds: Int64) throws -> (unknown: Int, checksum: UInt32) {
         let leases: [(id: Int64, seconds: Int64)] = Set(leased.values).sorted().map { ($0, granted[$0] ?? 0) }
         var (unknown, checksum): (Int, CRC32C) = (0, CRC32C())
         try commit { transaction in
@@ -58,8 +59,9 @@ struct ChangeReplay {
                 var key: [UInt8] = []
                 key.append(bigEndian: UInt64(bitPattern: lease))
                 if seconds == 0, try bucket.get(key) != nil { continue }
-                if seconds == 0 { unknown += 1 }
-                let row: [UInt8] = ChangeBatch.leaseRow(lease, seconds: seconds == 0 ? fallbackSeconds : seconds)
+                let known: Int64? = seconds > 0 ? seconds : later[lease]
+                if known == nil { unknown += 1 }
+                let row: [UInt8] = ChangeBatch.leaseRow(lease, seconds: known ?? fallbackSeconds)
                 checksum.update(row)
                 try bucket.put(key, row)
             }

@@ -30,6 +30,8 @@ package struct RestoreChoice {
     private(set) var replicas: [LineEnd]
     /// The replicas that have a snapshot, in the order in which a restore tries them. There is at least one.
     package private(set) var sources: [LineEnd]
+    /// All timelines with the cluster ID of `head`, whole.
+    private(set) var linesOfCluster: [BackupLine] = []
 
     /// The newest state of one timeline.
     init(_ end: LineEnd) { (head, replicas, sources) = (end, [end], [end]) }
@@ -49,6 +51,7 @@ package struct RestoreChoice {
         case .time(let time): self.init(try Self.end(at: time, among: named, isNamed: name != nil, now: now, warn))
         }
         let (head, whole) = (head, try LineEnd(head.line))
+        linesOfCluster = all.filter { $0.position?.clusterID == head.position?.clusterID }.map(\.line)
         for other in all where !other.line.isSame(as: head.line) {
             // A backup for another key may have died before a heartbeat with the checksum of its last revision.
             guard try whole.agrees(with: other) ?? whole.endsUnread(like: other), try other.isReplica(of: whole)

@@ -11,8 +11,8 @@ import Testing
     }
 
     /// The granted seconds of each key's lease.
-    private func leases(in path: String, on program: ServerProgram) async throws -> [Int64?] {
-        try await withRestored(path, on: program) { server in
+    private func leases(in path: String, _ flags: [String] = [], on program: ServerProgram) async throws -> [Int64?] {
+        try await withRestored(path, flags, on: program) { server in
             try await withClient([server.endpoint]) { client in
                 var found: [Int64?] = []
                 for lease in try await client.everything().entries.compactMap(\.lease) {
@@ -112,6 +112,29 @@ import Testing
             server = try await TestServer.start(server.program, server.options)
             try await backup.claim(2)
             #expect(try await leases(in: path, on: server.program) == [900])
+        }
+    }
+
+    /// The target lies between the change without an answer and that snapshot. A gap puts it into the next history.
+    @Test(arguments: [false, true]) func aLeaseWithoutAnAnswerHasItsTimeBeforeTheSnapshot(afterGap: Bool) async throws {
+        try await withMember { server, path in
+            var backup = try RunningBackup(path, of: [server.endpoint], ["--flush-interval=1h"])
+            try await backup.claim(1)
+            _ = try await withClient([server.endpoint]) { client in
+                try await client.put("k", "", lease: client.grantLease(timeToLive: .seconds(900)).id)
+            }
+            try await Task.sleep(for: .seconds(1))
+            await server.crash()
+            try await backup.reach(2)
+            #expect(backup.log.contains("no answer about leases"))
+            await backup.kill()
+            server = try await TestServer.start(server.program, server.options)
+            let revision = try await put("abc", into: server)
+            if afterGap { _ = try await server.ctl("compact \(revision)") }
+            backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(revision)
+            #expect(backup.log.contains("beginning a new history") == afterGap)
+            #expect(try await leases(in: path, ["--revision=2"], on: server.program) == [900])
         }
     }
 

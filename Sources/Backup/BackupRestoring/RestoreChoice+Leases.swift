@@ -18,8 +18,9 @@ extension RestoreChoice {
             guard let state = try line.state(in: mark), state.revision >= point.revision else { continue }
             var seconds: [Int64: Int64] = [:]
             for row in state.rows where row.bucket == BackendBucket.lease.nameBytes {
-                let lease = try WireMessage(row.value)
-                seconds[try lease.signed(1)] = try lease.signed(2)
+                // The cluster may have been damaged after the target, which must restore all the same.
+                guard let lease = try? WireMessage(row.value), let id = try? lease.signed(1) else { continue }
+                seconds[id] = try? lease.signed(2)
             }
             return seconds
         }

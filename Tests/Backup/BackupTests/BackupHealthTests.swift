@@ -93,18 +93,24 @@ import Testing
         }
     }
 
+    /// Revision 2 has a lease of 900 s, and the server crashes before the backup asks for that TTL.
+    private func backUpUnansweredLease(of server: TestServer, to path: String) async throws -> RunningBackup {
+        let backup = try RunningBackup(path, of: [server.endpoint], ["--flush-interval=1h"])
+        try await backup.claim(1)
+        _ = try await withClient([server.endpoint]) { client in
+            try await client.put("k", "", lease: client.grantLease(timeToLive: .seconds(900)).id)
+        }
+        try await Task.sleep(for: .seconds(1))
+        await server.crash()
+        // The last change of a cluster that may be gone is written, but not called whole.
+        try await backup.reach(2)
+        #expect(try await backup.metric("revision") == 1 && backup.log.contains("no answer about leases"))
+        return backup
+    }
+
     @Test(arguments: [false, true]) func aLeaseWithoutAnAnswerGetsASnapshot(restarting: Bool) async throws {
         try await withMember { server, path in
-            var backup = try RunningBackup(path, of: [server.endpoint], ["--flush-interval=1h"])
-            try await backup.claim(1)
-            _ = try await withClient([server.endpoint]) { client in
-                try await client.put("k", "", lease: client.grantLease(timeToLive: .seconds(900)).id)
-            }
-            try await Task.sleep(for: .seconds(1))
-            await server.crash()
-            // The last change of a cluster that may be gone is written, but not called whole.
-            try await backup.reach(2)
-            #expect(try await backup.metric("revision") == 1 && backup.log.contains("no answer about leases"))
+            var backup = try await backUpUnansweredLease(of: server, to: path)
             if restarting {
                 await backup.kill()
                 backup = try RunningBackup(path, of: [server.endpoint])
@@ -118,15 +124,7 @@ import Testing
     /// The target lies between the change without an answer and that snapshot. A gap puts it into the next history.
     @Test(arguments: [false, true]) func aLeaseWithoutAnAnswerHasItsTimeBeforeTheSnapshot(afterGap: Bool) async throws {
         try await withMember { server, path in
-            var backup = try RunningBackup(path, of: [server.endpoint], ["--flush-interval=1h"])
-            try await backup.claim(1)
-            _ = try await withClient([server.endpoint]) { client in
-                try await client.put("k", "", lease: client.grantLease(timeToLive: .seconds(900)).id)
-            }
-            try await Task.sleep(for: .seconds(1))
-            await server.crash()
-            try await backup.reach(2)
-            #expect(backup.log.contains("no answer about leases"))
+            var backup = try await backUpUnansweredLease(of: server, to: path)
             await backup.kill()
             server = try await TestServer.start(server.program, server.options)
             let revision = try await put("abc", into: server)

@@ -14,7 +14,9 @@ import Testing
         let server = try await TestServer.start(program, options)
         kill(server.pid, SIGILL)
         #expect(await server.waitForEnd()?.signalled == true)
-        #expect(await becomesTrue { server.log.contains("Program crashed: SIGILL\nBacktrace:") }, "\(server.log)")
+        // Each line is one write, so another thread's log lines can come between them.
+        let report = try Regex("(?s)\nProgram crashed: SIGILL\n(.*\n)?Backtrace:( 0x[0-9a-f]+)+\n")
+        #expect(await becomesTrue { server.log.contains(report) }, "\(server.log)")
         #expect(!server.log.contains("Registers:") && !server.log.contains("rax"))
     }
 }

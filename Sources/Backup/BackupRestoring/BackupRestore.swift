@@ -171,7 +171,7 @@ package struct BackupRestore {
         if let state = point.marked { try replay.adopt(state, usersOnly: false) }
         if let state = point.users { try replay.adopt(state, usersOnly: true) }
         try choice.advance(&point, progress: progress, interrupt: interrupt) { try replay.add($0, of: $1) }
-        (point.unknownLeases, point.leaseChecksum) = try replay.finish(
-            later: choice.laterTimesToLive(than: point), fallbackSeconds: fallbackLeaseSeconds)
+        let later = try choice.laterTimesToLive(than: point)
+        try replay.finish(&point, later: later, fallbackSeconds: fallbackLeaseSeconds)
     }
 }

@@ -47,12 +47,11 @@ struct ChangeReplay {
         if rows.bytes.count >= Self.commitBytes { try commit { _ in } }
     }
 
-    /// Grants the leases of the changed keys.
+    /// Grants the leases of the changed keys, and notes in `point` where their seconds come from.
     /// - Parameter later: the seconds by lease ID, for leases that neither the changes nor the snapshot know.
-    /// - Returns: how many have got `fallbackSeconds`, because theirs are unknown; and a checksum of all grants.
-    mutating func finish(later: [Int64: Int64], fallbackSeconds: Int64) throws -> (unknown: Int, checksum: UInt32) {
+    mutating func finish(_ point: inout RestoredPoint, later: [Int64: Int64], fallbackSeconds: Int64) throws {
         let leases: [(id: Int64, seconds: Int64)] = Set(leased.values).sorted().map { ($0, granted[$0] ?? 0) }
-        var (unknown, checksum): (Int, CRC32C) = (0, CRC32C())
+        var (unknown, inferred, checksum): (Int, Int, CRC32C) = (0, 0, CRC32C())
         try commit { transaction in
             let bucket: WritableBucket = try transaction.createBucketIfMissing(BackendBucket.lease.nameBytes)
             for (lease, seconds) in leases {
@@ -60,13 +59,13 @@ struct ChangeReplay {
                 key.append(bigEndian: UInt64(bitPattern: lease))
                 if seconds == 0, try bucket.get(key) != nil { continue }
                 let known: Int64? = seconds > 0 ? seconds : later[lease]
-                if known == nil { unknown += 1 }
+                if known == nil { unknown += 1 } else if seconds == 0 { inferred += 1 }
                 let row: [UInt8] = ChangeBatch.leaseRow(lease, seconds: known ?? fallbackSeconds)
                 checksum.update(row)
                 try bucket.put(key, row)
             }
         }
-        return (unknown, checksum.value)
+        (point.unknownLeases, point.inferredLeases, point.leaseChecksum) = (unknown, inferred, checksum.value)
     }
 
     func close() { try? database.close() }

@@ -2,6 +2,7 @@ internal import Base
 internal import MartletBackend
 package import MartletBackupFormat
 package import MartletBolt
+internal import MartletEtcdProto
 
 extension MarkedState {
     /// The buckets that a restore keeps, and that no change records.
@@ -20,6 +21,18 @@ extension MarkedState {
         let accounts = rows.filter { [BackendBucket.authRoles, .authUsers].map(\.nameBytes).contains($0.bucket) }
         let names = UInt16(truncatingIfNeeded: CRC32C.checksum(accounts.flatMap(\.key)))
         return UsersChecksum(CRC32C.checksum(accounts.flatMap(\.value)), names: names, at: users)
+    }
+
+    /// The seconds by lease ID. Damaged rows are left out: a target before the damage must restore all the same.
+    package var timesToLive: [Int64: Int64] {
+        var seconds: [Int64: Int64] = [:]
+        for row in rows where row.bucket == BackendBucket.lease.nameBytes {
+            guard let lease = try? WireMessage(row.value), let id = try? lease.signed(1),
+                let granted = try? lease.signed(2), (1...StoredChanges.longestLease).contains(granted)
+            else { continue }
+            seconds[id] = granted
+        }
+        return seconds
     }
 
     package static func rows(of database: Database) throws -> [Row] {

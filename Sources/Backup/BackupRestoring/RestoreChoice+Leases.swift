@@ -1,6 +1,4 @@
-internal import MartletBackend
 internal import MartletBackupFormat
-internal import MartletEtcdProto
 
 // The watch does not report the TTLs of leases. The backup asks for them, and takes a snapshot if it gets no answer.
 extension RestoreChoice {
@@ -10,20 +8,16 @@ extension RestoreChoice {
         guard replicas.contains(where: { $0.position?.lacksLeasesAt ?? 0 > point.snapshot.revision }) else {
             return [:]
         }
-        let marks = linesOfCluster.flatMap { line in
-            line.chain.filter { $0.kind == .mark && $0.revision >= point.revision && $0.time >= point.time }
-                .map { (name: $0, line: line) }
+        let next = try linesOfCluster.compactMap { try firstState(in: $0, after: point) }
+        return next.min { $0.time < $1.time }?.timesToLive ?? [:]
+    }
+
+    private func firstState(in line: BackupLine, after point: RestoredPoint) throws -> MarkedState? {
+        // Clocks can be set back. They decide only for an earlier history, which may be of a cluster before a restore.
+        let isOrdered = line.start > head.line.start || replicas.contains { $0.line.isSame(as: line) }
+        for mark in line.chain where mark.revision >= point.revision && (isOrdered || mark.time >= point.time) {
+            if let state = try line.state(in: mark), state.revision >= point.revision { return state }
         }
-        for (mark, line) in marks.sorted(by: { $0.name.time < $1.name.time }) {
-            guard let state = try line.state(in: mark), state.revision >= point.revision else { continue }
-            var seconds: [Int64: Int64] = [:]
-            for row in state.rows where row.bucket == BackendBucket.lease.nameBytes {
-                // The cluster may have been damaged after the target, which must restore all the same.
-                guard let lease = try? WireMessage(row.value), let id = try? lease.signed(1) else { continue }
-                seconds[id] = try? lease.signed(2)
-            }
-            return seconds
-        }
-        return [:]
+        return nil
     }
 }

@@ -22,6 +22,8 @@ package struct RestoredPoint {
     package internal(set) var users: MarkedState?
     /// Leases that have got the time to live for unknown ones.
     package internal(set) var unknownLeases: Int = 0
+    /// Leases that have got the time to live of a later snapshot. Their IDs may have been granted again by then.
+    package internal(set) var inferredLeases: Int = 0
     var leaseChecksum: UInt32 = 0
 
     init(_ snapshot: BackupName, of line: BackupLine) {

@@ -66,6 +66,11 @@ struct Backup: ParsableCommand {
                 Terminal.note(
                     "warning: leases with an unknown time to live have got --lease-ttl: \(point.unknownLeases)")
             }
+            if point.inferredLeases > 0 {
+                Terminal.note(
+                    "warning: leases with an unknown time to live have got that of the next snapshot: "
+                        + "\(point.inferredLeases)")
+            }
             Terminal.print(format == .json ? json(point, founded).text : text(point, founded, settings.dataDirectory))
         }
 

@@ -1,4 +1,6 @@
 import Foundation
+import MartletBackupFormat
+import MartletBackupRestoring
 import MartletClient
 import TestSupport
 import Testing
@@ -134,6 +136,47 @@ import Testing
             #expect(backup.log.contains("beginning a new history") == afterGap)
             #expect(try await leases(in: path, ["--revision=2"], on: server.program) == [900])
         }
+    }
+
+    @Test(arguments: [false, true]) func aClockSetBackHidesNoLaterTimeToLive(afterGap: Bool) async throws {
+        try await withMember { server, path in
+            let folder = URL(fileURLWithPath: path).deletingLastPathComponent().path
+            guard let clock = try await ClockStep.make(in: folder, for: "backup") else { return }
+            var backup = try await backUpUnansweredLease(of: server, to: path)
+            await backup.kill()
+            server = try await TestServer.start(server.program, server.options)
+            let revision = try await put("abc", into: server)
+            if afterGap { _ = try await server.ctl("compact \(revision)") }
+            try clock.set(path, ahead: -3600)
+            backup = try RunningBackup(path, of: [server.endpoint], environment: clock.environment(path))
+            try await backup.claim(revision)
+            #expect(try await leases(in: path, ["--revision=2"], on: server.program) == [900])
+        }
+    }
+
+    /// A client may have granted the ID again meanwhile, with another TTL.
+    @Test func aTimeToLiveFromALaterSnapshotGetsAWarning() async throws {
+        try await withMember { server, path in
+            var backup = try await backUpUnansweredLease(of: server, to: path)
+            await backup.kill()
+            server = try await TestServer.start(server.program, server.options)
+            let revision = try await put("abc", into: server)
+            backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(revision)
+            for target in [2, revision] {
+                let restore = try await utl(
+                    ["backup", "restore", path, "--revision=\(target)", "--data-dir", "\(path)-\(target)"])
+                try restore.succeeded()
+                #expect(restore.errorText.contains("have got that of the next snapshot: 1") == (target == 2))
+            }
+        }
+    }
+
+    @Test func damagedLeasesOfAMarkLendNoTimeToLive() {
+        let (cut, negative): ([UInt8], [UInt8]) = ([0x08], [0x08, 4, 0x10] + Array(repeating: 0xFF, count: 9) + [1])
+        let values = [cut, negative] + [(1, 900), (2, 0), (3, .max)].map { ChangeBatch.leaseRow($0, seconds: $1) }
+        let rows = values.map { MarkedState.Row(bucket: Array("lease".utf8), key: [1], value: $0) }
+        #expect(MarkedState(revision: 2, time: 0, steps: 0, rows: rows).timesToLive == [1: 900])
     }
 
     @Test(arguments: ["missing", "damaged", "directory"]) func healsALossBehindItsSnapshot(loss: String) async throws {

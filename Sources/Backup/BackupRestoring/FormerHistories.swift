@@ -57,6 +57,7 @@ package struct FormerHistories {
         // A backup whose snapshots fail records only that the users changed. A replica may have their only copy.
         if newest.users != nil { kept += choice.replicas.map(\.line) }
         let outdated = try head.outdated(among: ends, before: horizon).map(\.line)
+        let witnesses = try head.witnesses(among: ends)
         for end in ends where !kept.contains(where: end.line.isSame) {
             let (line, isNamed) = (end.line, names.contains(where: end.line.answers))
             if isNamed,
@@ -64,7 +65,10 @@ package struct FormerHistories {
             {
                 throw OperationError("a backup is still writing to \(line.name); nothing was removed")
             }
-            let doubt = try isNamed || line.lastContact < horizon ? head.doubt(replacing: end, among: ends) : nil
+            var doubt = try isNamed || line.lastContact < horizon ? head.doubt(replacing: end, among: ends) : nil
+            if isNamed, doubt == nil, let former = witnesses.first(where: { $0.line.isSame(as: line) })?.former {
+                doubt = "shows that \(former.name) is of a former cluster, which may expire without it"
+            }
             if let doubt { doubts.append("\(line.name) \(doubt)") }
             if !(isNamed || outdated.contains(where: line.isSame)) || (doubt != nil && !force) { kept.append(line) }
         }
@@ -98,13 +102,7 @@ extension LineEnd {
     /// The timelines of this one's cluster that no restore to `horizon` or later needs.
     func outdated(among ends: [LineEnd], before horizon: Int64) throws -> [LineEnd] {
         let own = try ends.filter { try continues($0, among: ends) }
-        // Unless this timeline shows that a former cluster was restored, the first that does stays, or else the one
-        // that tells the clusters apart.
-        let heirs = try ends.filter { try !continues($0, among: ends) && !showsRestore(of: $0, among: ends) }
-            .map { former in
-                let witness = try own.first { try $0.showsRestore(of: former, among: ends) }
-                return try (witness ?? inheritor(against: former, among: ends) ?? heir(of: former, among: ends)).line
-            }
+        let witnesses = try witnesses(among: ends).map(\.line)
         return own.filter { old in
             // Restores need a history up to a successor's snapshot, if the cluster was idle until then. A successor
             // with a shorter `--keep` has expired that snapshot.
@@ -113,8 +111,20 @@ extension LineEnd {
                 return next.lastContact > old.line.lastContact && next.start <= horizon
                     && bases.contains { $0.time <= horizon || next.firstTime > horizon }
             }
-            return hasSuccessor && old.line.lastContact < horizon && !heirs.contains(where: old.line.isSame)
+            return hasSuccessor && old.line.lastContact < horizon && !witnesses.contains(where: old.line.isSame)
         }
+    }
+
+    /// The timelines without which a former cluster would pass for this one's past, and expire. Unless this timeline
+    /// shows that the former one was restored, that is the first that does, or else the one that tells them apart.
+    fileprivate func witnesses(among ends: [LineEnd]) throws -> [(line: BackupLine, former: BackupLine)] {
+        let own = try ends.filter { try continues($0, among: ends) }
+        return try ends.filter { try !continues($0, among: ends) && !showsRestore(of: $0, among: ends) }
+            .map { former in
+                let first = try own.first { try $0.showsRestore(of: former, among: ends) }
+                let witness = try first ?? inheritor(against: former, among: ends) ?? heir(of: former, among: ends)
+                return (witness.line, former.line)
+            }
     }
 
     private func showsRestore(of former: LineEnd, among ends: [LineEnd]) throws -> Bool {

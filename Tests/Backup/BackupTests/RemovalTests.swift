@@ -268,10 +268,42 @@ import Testing
         for _ in 0..<2 {
             gap()
             try outlastKeep(second)
-            try? plan(.before(.max)).remove { _, _ in }
+            let named = try BackupLocation(world.store).lines().map { FormerHistories.Selection.named([$0.name]) }
+            for selection in named + [.before(.max)] { try? plan(selection).remove { _, _ in } }
             #expect(try world.restore(.newest, named: name) == former)
         }
         #expect(try BackupLocation(world.store).lines().count == 3)
+    }
+
+    /// The cluster goes back under its own ID, and has overtaken its old revision when the second host comes.
+    @Test(arguments: [0, 5]) func pruneByNameKeepsTheHistoryThatShowsAFormerCluster(restoredPuts: Int) throws {
+        let former = world.cluster.state
+        world.stop(host)
+        world.wait(2 * Heartbeat.timeout)
+        world.become(
+            BackupWorld.Cluster(raftIndex: restoredPuts > 0 ? 1 : 4, puts: Array(former.puts[..<restoredPuts])))
+        let first = try world.boot()
+        try world.write(1, with: first)
+        let witness = first.history
+        try world.beat(first, isFinal: true)
+        world.stop(first)
+        world.wait(2 * Heartbeat.timeout)
+        for _ in 0..<20 {
+            world.changeUsers()
+            world.put()
+        }
+        world.compact()
+        let second = try world.boot()
+        try world.write(1, with: second)
+
+        #expect(try plan(.named([witness])).doubts.map { $0.contains(name) } == [true])
+        #expect(try plan(.named([witness], force: true)).histories.map(\.name) == [witness])
+        try plan(.named([witness])).remove { _, _ in }
+        try outlastKeep(second)
+        #expect(try world.restore(.newest, named: name) == former)
+
+        try plan(.named([name], force: true)).remove { _, _ in }
+        #expect(try plan(.named([witness])).histories.map(\.name) == [witness])
     }
 
     @Test func pruneByAgeKeepsTheReplicaThatSuppliesTheUsers() throws {

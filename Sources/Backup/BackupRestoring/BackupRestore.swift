@@ -141,7 +141,7 @@ package struct BackupRestore {
         try choice.restore(
             acceptingOlderUsers: acceptsOlderUsers, warn,
             load: { try Self.extract($0, to: database, interrupt, progress) },
-            replay: { try advance(&$0, in: database, choice, progress) })
+            replay: { try advance(&$0, in: database, choice, warn: warn, progress) })
     }
 
     private static func extract(
@@ -160,9 +160,10 @@ package struct BackupRestore {
     }
 
     /// After an error `point` is the end of the last sound file.
-    private func advance(_ point: inout Point, in database: String, _ choice: RestoreChoice, _ progress: Progress)
-        throws
-    {
+    private func advance(
+        _ point: inout Point, in database: String, _ choice: RestoreChoice, warn: (String) -> Void = { _ in },
+        _ progress: Progress
+    ) throws {
         var replay: ChangeReplay = try ChangeReplay(onto: database)
         defer { replay.close() }
         guard replay.revision == point.revision else {
@@ -171,7 +172,12 @@ package struct BackupRestore {
         if let state = point.marked { try replay.adopt(state, usersOnly: false) }
         if let state = point.users { try replay.adopt(state, usersOnly: true) }
         try choice.advance(&point, progress: progress, interrupt: interrupt) { try replay.add($0, of: $1) }
-        let later = try choice.laterTimesToLive(than: point)
-        try replay.finish(&point, later: later, fallbackSeconds: fallbackLeaseSeconds)
+        try replay.finish(&point, fallbackSeconds: fallbackLeaseSeconds) { [point] in
+            // Files behind the target must not keep it from being restored.
+            do { return try choice.laterTimesToLive(than: point) } catch {
+                warn("the leases of later snapshots cannot be read: \(error)")
+                return [:]
+            }
+        }
     }
 }

@@ -48,17 +48,20 @@ struct ChangeReplay {
     }
 
     /// Grants the leases of the changed keys, and notes in `point` where their seconds come from.
-    /// - Parameter later: the seconds by lease ID, for leases that neither the changes nor the snapshot know.
-    mutating func finish(_ point: inout RestoredPoint, later: [Int64: Int64], fallbackSeconds: Int64) throws {
+    /// - Parameter lookUp: gives the seconds by lease ID. It is called once, and only if there is a lease that neither
+    ///   the changes nor the snapshot know.
+    mutating func finish(_ point: inout RestoredPoint, fallbackSeconds: Int64, lookUp: () -> [Int64: Int64]) throws {
         let leases: [(id: Int64, seconds: Int64)] = Set(leased.values).sorted().map { ($0, granted[$0] ?? 0) }
         var (unknown, inferred, checksum): (Int, Int, CRC32C) = (0, 0, CRC32C())
+        var later: [Int64: Int64]?
         try commit { transaction in
             let bucket: WritableBucket = try transaction.createBucketIfMissing(BackendBucket.lease.nameBytes)
             for (lease, seconds) in leases {
                 var key: [UInt8] = []
                 key.append(bigEndian: UInt64(bitPattern: lease))
                 if seconds == 0, try bucket.get(key) != nil { continue }
-                let known: Int64? = seconds > 0 ? seconds : later[lease]
+                if seconds == 0, later == nil { later = lookUp() }
+                let known: Int64? = seconds > 0 ? seconds : later?[lease]
                 if known == nil { unknown += 1 } else if seconds == 0 { inferred += 1 }
                 let row: [UInt8] = ChangeBatch.leaseRow(lease, seconds: known ?? fallbackSeconds)
                 checksum.update(row)

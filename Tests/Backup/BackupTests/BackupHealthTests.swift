@@ -2,6 +2,7 @@ import Foundation
 import MartletBackupFormat
 import MartletBackupRestoring
 import MartletClient
+import Synchronization
 import TestSupport
 import Testing
 
@@ -169,6 +170,32 @@ import Testing
                 try restore.succeeded()
                 #expect(restore.errorText.contains("have got that of the next snapshot: 1") == (target == 2))
             }
+        }
+    }
+
+    @Test func aStoreThatFailsOnALaterMarkStillRestores() async throws {
+        try await withMember { server, path in
+            var backup = try await backUpUnansweredLease(of: server, to: path)
+            await backup.kill()
+            server = try await TestServer.start(server.program, server.options)
+            let revision = try await put("abc", into: server)
+            backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(revision)
+            await backup.kill()
+            let store = MemoryStore()
+            for name in try FileManager.default.subpathsOfDirectory(atPath: path) {
+                guard let bytes = try? Data(contentsOf: URL(fileURLWithPath: "\(path)/\(name)")) else { continue }
+                store.contents.withLock { $0.objects[name] = Array(bytes) }
+            }
+            let marks = Set(store.list().filter { $0.contains("/mark-") })
+            var (restore, warnings) = (BackupRestore(BackupLocation(store)), [String]())
+            restore.target = .revision(2)
+            let (point, entries) = try restore.entries(from: [0], to: [0], warn: { warnings.append($0) }) { _, total in
+                // The one change has been replayed. The check of the users, which comes before, needs the marks too.
+                if total == 1 { store.contents.withLock { $0.failing = marks } }
+            }
+            #expect(entries.count == 1 && point.unknownLeases == 1)
+            #expect(warnings.contains { $0.contains("later snapshots cannot be read") })
         }
     }
 

@@ -42,6 +42,8 @@ final class MemoryStore: FileStore {
         var isDenying: Bool = false
         /// The histories that began before this time are encrypted for a key that the reader lacks.
         var lockedBefore: Int64 = 0
+        /// Reading these fails as the whole store would, which is no damage of the file.
+        var failing: Set<String> = []
         var refusals: Int = 0
         var opened: Int = 0
 
@@ -83,6 +85,7 @@ final class MemoryStore: FileStore {
     func open(_ path: String) throws -> any ByteSource {
         try contents.withLock { all in
             all.opened += 1
+            if all.failing.contains(path) { throw Refusal() }
             if all.isDenying || BackupName.history(of: path) ?? 0 < all.lockedBefore {
                 throw BackupDamage(path: path, reason: "access is denied", isDenied: true)
             }

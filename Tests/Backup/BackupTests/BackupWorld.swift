@@ -303,7 +303,8 @@ final class BackupWorld {
         try store.locked(before: isEncrypted ? .max : 0) {
             try position.judge(after: copier.localLines(), copier.state.foreign) { end, fork in
                 if fork == nil, let last = end.position, last.revision > cluster.compacted,
-                    let known = last.checksums.last, known != changes(at: last.revision).checksum
+                    last.revision <= cluster.head.revision, let known = last.checksums.last,
+                    known != changes(at: last.revision).checksum
                 {
                     return true
                 }

@@ -124,17 +124,26 @@ import Testing
         }
     }
 
+    /// The server returns and takes more puts. A second backup, which gets `environment`, adds them and a snapshot.
+    /// - Returns: the last revision.
+    @discardableResult private func backUpPastUnansweredLease(
+        of server: inout TestServer, to path: String, afterGap: Bool = false, environment: [String: String] = [:]
+    ) async throws -> Int64 {
+        try await backUpUnansweredLease(of: server, to: path).kill()
+        server = try await TestServer.start(server.program, server.options)
+        let revision = try await put("abc", into: server)
+        if afterGap { _ = try await server.ctl("compact \(revision)") }
+        let backup = try RunningBackup(path, of: [server.endpoint], environment: environment)
+        try await backup.claim(revision)
+        #expect(backup.log.contains("beginning a new history") == afterGap)
+        await backup.kill()
+        return revision
+    }
+
     /// The target lies between the change without an answer and that snapshot. A gap puts it into the next history.
     @Test(arguments: [false, true]) func aLeaseWithoutAnAnswerHasItsTimeBeforeTheSnapshot(afterGap: Bool) async throws {
         try await withMember { server, path in
-            var backup = try await backUpUnansweredLease(of: server, to: path)
-            await backup.kill()
-            server = try await TestServer.start(server.program, server.options)
-            let revision = try await put("abc", into: server)
-            if afterGap { _ = try await server.ctl("compact \(revision)") }
-            backup = try RunningBackup(path, of: [server.endpoint])
-            try await backup.claim(revision)
-            #expect(backup.log.contains("beginning a new history") == afterGap)
+            try await backUpPastUnansweredLease(of: &server, to: path, afterGap: afterGap)
             #expect(try await leases(in: path, ["--revision=2"], on: server.program) == [900])
         }
     }
@@ -143,14 +152,9 @@ import Testing
         try await withMember { server, path in
             let folder = URL(fileURLWithPath: path).deletingLastPathComponent().path
             guard let clock = try await ClockStep.make(in: folder, for: "backup") else { return }
-            var backup = try await backUpUnansweredLease(of: server, to: path)
-            await backup.kill()
-            server = try await TestServer.start(server.program, server.options)
-            let revision = try await put("abc", into: server)
-            if afterGap { _ = try await server.ctl("compact \(revision)") }
             try clock.set(path, ahead: -3600)
-            backup = try RunningBackup(path, of: [server.endpoint], environment: clock.environment(path))
-            try await backup.claim(revision)
+            try await backUpPastUnansweredLease(
+                of: &server, to: path, afterGap: afterGap, environment: clock.environment(path))
             #expect(try await leases(in: path, ["--revision=2"], on: server.program) == [900])
         }
     }
@@ -158,12 +162,7 @@ import Testing
     /// A client may have granted the ID again meanwhile, with another TTL.
     @Test func aTimeToLiveFromALaterSnapshotGetsAWarning() async throws {
         try await withMember { server, path in
-            var backup = try await backUpUnansweredLease(of: server, to: path)
-            await backup.kill()
-            server = try await TestServer.start(server.program, server.options)
-            let revision = try await put("abc", into: server)
-            backup = try RunningBackup(path, of: [server.endpoint])
-            try await backup.claim(revision)
+            let revision = try await backUpPastUnansweredLease(of: &server, to: path)
             for target in [2, revision] {
                 let restore = try await utl(
                     ["backup", "restore", path, "--revision=\(target)", "--data-dir", "\(path)-\(target)"])
@@ -175,13 +174,7 @@ import Testing
 
     @Test func aStoreThatFailsOnALaterMarkStillRestores() async throws {
         try await withMember { server, path in
-            var backup = try await backUpUnansweredLease(of: server, to: path)
-            await backup.kill()
-            server = try await TestServer.start(server.program, server.options)
-            let revision = try await put("abc", into: server)
-            backup = try RunningBackup(path, of: [server.endpoint])
-            try await backup.claim(revision)
-            await backup.kill()
+            try await backUpPastUnansweredLease(of: &server, to: path)
             let store = MemoryStore()
             for name in try FileManager.default.subpathsOfDirectory(atPath: path) {
                 guard let bytes = try? Data(contentsOf: URL(fileURLWithPath: "\(path)/\(name)")) else { continue }

@@ -38,6 +38,17 @@ import Testing
         #expect(try plan(.named([name], force: true)).histories.map(\.name) == [name])
     }
 
+    /// Restores the cluster under its own ID, or empties it if no put is left.
+    /// - Returns: a new host, which has recorded one more put.
+    private func goBack(toPuts count: Int) throws -> BackupWorld.Host {
+        world.stop(host)
+        world.wait(2 * Heartbeat.timeout)
+        world.become(BackupWorld.Cluster(raftIndex: count > 0 ? 1 : 4, puts: Array(world.cluster.puts[..<count])))
+        let next = try world.boot()
+        try world.write(1, with: next)
+        return next
+    }
+
     private func outlastKeep(_ host: BackupWorld.Host) throws {
         for _ in 0..<3 {
             try world.record(host, snapshot: true)
@@ -240,12 +251,7 @@ import Testing
     func aFormerClusterStaysWhileAnInheritedOriginShowsIt(restoredPuts: Int, isEncrypted: Bool) throws {
         let former = world.cluster.state
         world.isEncrypted = isEncrypted
-        world.stop(host)
-        world.wait(2 * Heartbeat.timeout)
-        world.become(
-            BackupWorld.Cluster(raftIndex: restoredPuts > 0 ? 1 : 4, puts: Array(former.puts[..<restoredPuts])))
-        let first = try world.boot()
-        try world.write(1, with: first)
+        let first = try goBack(toPuts: restoredPuts)
         let firstName = first.history
         func gap() {
             for _ in 0..<10 {
@@ -278,12 +284,7 @@ import Testing
     /// The cluster goes back under its own ID, and has overtaken its old revision when the second host comes.
     @Test(arguments: [0, 5]) func pruneByNameKeepsTheHistoryThatShowsAFormerCluster(restoredPuts: Int) throws {
         let former = world.cluster.state
-        world.stop(host)
-        world.wait(2 * Heartbeat.timeout)
-        world.become(
-            BackupWorld.Cluster(raftIndex: restoredPuts > 0 ? 1 : 4, puts: Array(former.puts[..<restoredPuts])))
-        let first = try world.boot()
-        try world.write(1, with: first)
+        let first = try goBack(toPuts: restoredPuts)
         let witness = first.history
         try world.beat(first, isFinal: true)
         world.stop(first)

@@ -79,7 +79,7 @@ struct BackupSource: Sendable {
             let status: Etcdserverpb_AuthStatusResponse = try await client.call(
                 "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .repeatable)
             return UsersVersion(revision: status.authRevision, isEnabled: status.enabled)
-        } catch let error as ClientError where error.message.contains("unknown method") {
+        } catch let error as ClientError where error.answer == .anyUnknownMethod {
             return try await (client.users() + client.roles()).isEmpty ? UsersVersion() : nil
         }
     }

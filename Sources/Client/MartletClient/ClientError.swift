@@ -1,3 +1,5 @@
+package import MartletEtcdProto
+
 /// Why a call of an ``EtcdClient`` has failed.
 public struct ClientError: Error, Hashable, CustomStringConvertible {
     /// What a program may want to tell apart. Later versions may add codes.
@@ -38,6 +40,8 @@ public struct ClientError: Error, Hashable, CustomStringConvertible {
     /// Whether a change may have been applied, or may still be. The client never repeats such a change: read to find
     /// out, or guard the next attempt with a ``Condition``.
     public internal(set) var isOutcomeUnknown: Bool
+    /// The last attempt's answer, if it is in the table of errors. Code decides by this, not by the message.
+    package private(set) var answer: EtcdError?
 
     /// An error as the client throws it, for tests of a program.
     public init(_ code: Code, _ message: String, isOutcomeUnknown: Bool = false) {
@@ -46,16 +50,33 @@ public struct ClientError: Error, Hashable, CustomStringConvertible {
         self.isOutcomeUnknown = isOutcomeUnknown
     }
 
+    package init(_ code: Code, _ message: String, answer: EtcdError?) {
+        self.init(code, message)
+        self.answer = answer
+    }
+
+    /// Compares the public properties, so that a program's tests can make an equal error.
+    public static func == (a: ClientError, b: ClientError) -> Bool {
+        a.code == b.code && a.message == b.message && a.isOutcomeUnknown == b.isOutcomeUnknown
+    }
+
+    public func hash(into hasher: inout Hasher) {
+        hasher.combine(code)
+        hasher.combine(message)
+        hasher.combine(isOutcomeUnknown)
+    }
+
     public var description: String { isOutcomeUnknown ? "\(message) (the change may have been applied)" : message }
 
     /// Whether the same call may succeed later.
     package var isPassing: Bool { code == .unavailable || code == .timedOut }
 
     /// Whether users or roles have changed between a member's look at the user and its check of the permissions.
-    package var isOldAuthRevision: Bool { Self.namesOldAuthRevision(message) }
+    package var isOldAuthRevision: Bool { answer == .oldAuthRevision }
 
-    /// Older versions of etcd pass on their internal text.
-    static func namesOldAuthRevision(_ text: String) -> Bool {
-        text.contains("revision of auth store is old") || text.contains("revision in header is old")
+    /// Whether the request or its response was too large, so that a smaller one may succeed.
+    package var isAboutSize: Bool {
+        [.tooManyOps, .requestTooLarge, .anyRequestTooLarge, .anyResponseTooLarge, .anyProxiedResponseTooLarge]
+            .contains(answer)
     }
 }

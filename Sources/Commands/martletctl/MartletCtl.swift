@@ -5,6 +5,7 @@ internal import FoundationEssentials
 internal import Glibc
 internal import MartletClient
 internal import MartletCommandSupport
+internal import MartletEtcdProto
 internal import MartletPlatformLinux
 internal import NIOCore
 
@@ -93,9 +94,9 @@ extension CommandFailure {
     init(_ error: ClientError, _ code: Code = .failed) {
         switch error.code {
         case .configuration: self.init(.arguments, "\(error)")
-        case .unauthenticated where error.message.contains("authentication failed"):
+        case .unauthenticated where error.answer == .authFailed || error.answer == .noPasswordUser:
             self.init(.noConnection, "\(error)\nCheck the user's name and password.")
-        case .unauthenticated where error.message.contains("user name is empty"):
+        case .unauthenticated where error.answer == .userEmpty:
             self.init(code, "\(error)\nName a user: --user NAME:PASSWORD, or --cert and --key.")
         case .unauthenticated:
             self.init(code, "\(error)\nTry again; with --auth-jwt-token, get a new token first.")

@@ -14,7 +14,7 @@ final class MemberProbe {
     }.bytes
     /// etcd ignores it, and Martlet names it in a refusal.
     private static let marker: (name: String, value: String) = ("martlet-max-staleness-ms", "probe")
-    private static let missingUser: [String] = ["etcdserver: user name is empty", "etcdserver: permission denied"]
+    private static let missingUser: [EtcdError?] = [.userEmpty, .permissionDenied]
 
     let url: ServerURL
     let connection: GRPCClientConnection
@@ -48,7 +48,7 @@ final class MemberProbe {
             return call("/etcdserverpb.Auth/AuthStatus", [], [leader], until: end) { finish($0.failure) }
         }
         call("/etcdserverpb.KV/Range", Self.range, [leader, Self.marker], until: end) { [self] result in
-            guard let status = result.failure, !Self.missingUser.contains(status.message) else { return finish(nil) }
+            guard let status = result.failure, !Self.missingUser.contains(status.answer) else { return finish(nil) }
             guard status.code == GRPCStatus.invalidArgument, status.message.contains(Self.marker.name) else {
                 return finish(status)
             }

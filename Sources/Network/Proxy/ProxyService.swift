@@ -88,9 +88,7 @@ final class ProxyService: GRPCService {
     /// Clients take it for the former.
     func clientStatus(for status: GRPCStatus) -> GRPCStatus {
         let limit: Int = settings.client.maxMessageBytes
-        guard status.code == GRPCStatus.resourceExhausted, status.message.hasPrefix("grpc: received message larger"),
-            status.message.hasSuffix(" vs. \(limit))")
-        else { return status }
+        guard status.message.hasSuffix(" vs. \(limit))"), status.answer == .anyRequestTooLarge else { return status }
         return GRPCStatus(
             code: status.code,
             message: "grpc-proxy: the response is larger than max (\(limit)); a change may have been applied")
@@ -120,7 +118,8 @@ final class ProxyService: GRPCService {
             let isLasting: Bool = definition.serverStreaming || ["Lock", "Campaign"].contains(definition.name)
             let bytes: Int = request.count + ClientLimits.callBytes
             guard !isLasting || lastingBytes[connection.id, default: 0] + bytes <= memory.level.unaskedShare else {
-                downstream.end(GRPCStatus(code: GRPCStatus.resourceExhausted, message: "etcdserver: too many requests"))
+                downstream.end(
+                    GRPCStatus(code: GRPCStatus.resourceExhausted, message: EtcdError.tooManyRequests.message))
                 continue
             }
             if isLasting {

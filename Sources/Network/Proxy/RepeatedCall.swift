@@ -1,3 +1,4 @@
+internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
@@ -69,7 +70,7 @@ final class RepeatedCall {
             }
         }
         // No other attempt mends these: the client or the operator has to.
-        let lasts: Bool = status.isOverQuota || GRPCStatus.namesStaleToken(status.message)
+        let lasts: Bool = status.isOverQuota || status.answer?.isStaleLogin == true
         if status.isPassing, !lasts { retry(after: status) } else { complete(.failure(status)) }
     }
 

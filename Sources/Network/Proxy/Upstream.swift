@@ -1,4 +1,5 @@
 internal import Logging
+internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
@@ -193,16 +194,13 @@ extension GRPCStatus {
         GRPCStatus(code: GRPCStatus.unavailable, message: message)
     }
 
-    var isLackOfLeader: Bool { message == "etcdserver: no leader" }
-    var isRefusalOfLearner: Bool { message == "etcdserver: rpc not supported for learner" }
-    var isTooLarge: Bool { message.contains("larger than max") }
-    var isOverQuota: Bool { message.hasSuffix("database space exceeded") }
+    /// The error of the table that it stands for, if any.
+    var answer: EtcdError? { GRPCCode(rawValue: code).flatMap { EtcdError.recognized(code: $0, message: message) } }
 
-    /// Whether it is a refusal after which a client with a password logs in again.
-    static func namesStaleToken(_ text: String) -> Bool {
-        ["invalid auth token", "auth store is old", "revision in header is old", "user name is empty"]
-            .contains(where: text.contains)
-    }
+    var isLackOfLeader: Bool { answer == .noLeader }
+    var isRefusalOfLearner: Bool { answer == .notSupportedForLearner }
+    var isTooLarge: Bool { [.anyRequestTooLarge, .anyResponseTooLarge, .anyProxiedResponseTooLarge].contains(answer) }
+    var isOverQuota: Bool { answer == .noSpace }
 
     /// Whether the member or the connection is at fault, and not the request or its user.
     var isPassing: Bool { Self.passingCodes.contains(code) && !isTooLarge }

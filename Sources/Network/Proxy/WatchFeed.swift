@@ -215,7 +215,8 @@ final class WatchFeed {
     }
 
     private func cancelled(_ response: Etcdserverpb_WatchResponse) {
-        if GRPCStatus.namesStaleToken(response.cancelReason) { return endStreams(Self.stale) }
+        let answer: EtcdError? = EtcdError.recognized(cancelReason: response.cancelReason)
+        if answer?.isStaleLogin == true { return endStreams(Self.stale) }
         dissolve(as: response, keepingFrom: response.compactRevision == 0 ? nil : response.compactRevision)
     }
 

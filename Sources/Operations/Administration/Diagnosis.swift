@@ -150,7 +150,7 @@ extension Examination {
                 .note, "learner", "is a learner, and does not vote",
                 "Unless it is a standby: `martletctl member promote \(id)`.")
         }
-        if status.errors.contains(where: { $0.contains("has not caught up") }) {
+        if status.errors.contains(EtcdError.notCaughtUp.message) {
             add(
                 .warning, "start", "has not caught up since its start, and gives its clients no connection",
                 "It needs a leader. If the others have one, check the network to its peers.")

@@ -49,12 +49,15 @@ package actor Inspector {
         guard response.status != 404, let json = try? JSON.parse(response.body) else { throw NotServed() }
         if response.status == 200 { return json }
         let message: String = json["message"]?.string ?? "HTTP status \(response.status)"
-        let lacksUser: Bool = response.status == 401 || message.contains("user name is empty")
-        if !isFresh, lacksUser || message.contains("auth store is old") {
+        let answer: EtcdError? = EtcdError.recognized(code: .unknown, message: message)
+        let lacksUser: Bool = response.status == 401 || answer == .userEmpty
+        if !isFresh, lacksUser || answer == .oldAuthRevision {
             token = nil
             return try await get(target, at: endpoint, within: timeout)
         }
-        throw ClientError(lacksUser ? .unauthenticated : response.status == 403 ? .permissionDenied : .refused, message)
+        let code: ClientError.Code =
+            lacksUser ? .unauthenticated : response.status == 403 ? .permissionDenied : .refused
+        throw ClientError(code, message, answer: answer)
     }
 
     /// - Returns: nil if the member lacks the method.
@@ -66,7 +69,7 @@ package actor Inspector {
                 try await $0.call(KeyUsage.method, Google_Protobuf_StringValue(target), as: .local)
             }
             return try JSON.parse(response.value.utf8)
-        } catch let error as ClientError where error.message.contains("unknown service") {
+        } catch let error as ClientError where error.answer == .anyUnknownService {
             return nil
         }
     }
@@ -81,7 +84,7 @@ package actor Inspector {
                 let response: Etcdserverpb_AuthenticateResponse = try await client.call(
                     "Auth/Authenticate", request, as: .local)
                 return response.token
-            } catch let error as ClientError where error.message.contains("authentication is not enabled") {
+            } catch let error as ClientError where error.answer == .authNotEnabled {
                 return nil
             }
         }
@@ -100,7 +103,7 @@ extension KeyUsage {
         while true {
             let page: Etcdserverpb_RangeResponse
             do { page = try await client.range(keys, at: revision) { $0.limit = Int64(limit) } } catch let error
-                as ClientError where limit > 1 && (error.code == .timedOut || error.message.contains("larger than max"))
+                as ClientError where limit > 1 && (error.code == .timedOut || error.isAboutSize)
             {
                 // Large values follow small ones, unless the cluster is gone.
                 _ = try await client.range(keys, at: revision) { $0.limit = 1 }

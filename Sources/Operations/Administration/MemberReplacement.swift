@@ -121,13 +121,12 @@ package struct MemberReplacement: Sendable {
     private func repeating(until deadline: ContinuousClock.Instant, _ step: () async throws -> Member?) async throws
         -> Member
     {
-        let passing: [String] = [
-            "in sync with leader", "can only promote a learner", "member not found", "Peer URLs already exists",
-            "server stopped", "permanently removed",
+        let passing: [EtcdError?] = [
+            .learnerNotReady, .memberNotLearner, .memberNotFound, .peerURLExists, .notEnoughStartedMembers,
         ]
         while true {
             do { if let result = try await step() { return result } } catch let error as ClientError
-                where error.isPassing || error.isOutcomeUnknown || passing.contains(where: error.message.contains)
+                where error.isPassing || error.isOutcomeUnknown || passing.contains(error.answer)
             {
                 guard ContinuousClock.now < deadline else { throw error }
             }

@@ -203,9 +203,3 @@ extension Undo {
         try await commit(indices.dropFirst(indices.count / 2))
     }
 }
-
-extension ClientError {
-    fileprivate var isAboutSize: Bool {
-        ["too many operations", "request is too large", "larger than max"].contains { message.contains($0) }
-    }
-}

@@ -140,3 +140,32 @@ extension EtcdError {
     public static let malformedRequest = EtcdError(
         .internal, "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data")
 }
+
+/// The errors that only Martlet's members and proxies send.
+extension EtcdError {
+    /// For a call that has had no effect. etcd's Go client repeats a change or a transaction at another member only
+    /// after this code with exactly this text.
+    package static let retryElsewhere: EtcdError = EtcdError(.unavailable, "there is no connection available")
+    /// Clients retry at another member on this code.
+    public static let quarantined: EtcdError = EtcdError(
+        .unavailable, "martlet: this member is in quarantine: its data differ from those of the other members")
+    /// Only a member's status lists this.
+    package static let notCaughtUp: EtcdError = EtcdError(
+        .unavailable, "martlet: this member has not caught up since its start")
+    package static let diskStalled: EtcdError = EtcdError(
+        .unavailable, "martlet: the disk of this member is stalled or full; use another member")
+    package static let logStalled: EtcdError = EtcdError(
+        .unavailable, "martlet: the WAL of this member is stalled or full, so it counts for no quorum")
+    /// Not `UNAVAILABLE`, after which `etcdctl snapshot save` asks the same member again, without an end.
+    package static let fileBehindOnFullDisk: EtcdError = EtcdError(
+        .resourceExhausted,
+        "martlet: the disk of this member is full, and its database file lacks the newest changes; free space, "
+            + "use another member, or start this one from a copy of its data directory on another disk")
+    package static let zeroByteInPassword: EtcdError = EtcdError(
+        .invalidArgument, "martlet: a password must not hold a zero byte")
+
+    /// For a change that has been applied, when the rest of its response cannot be sent.
+    package static func lostResponse(because cause: EtcdError) -> EtcdError {
+        EtcdError(.resourceExhausted, "martlet: the change was applied, but its response is lost: \(cause.message)")
+    }
+}

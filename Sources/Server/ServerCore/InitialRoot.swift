@@ -100,7 +100,7 @@ struct InitialRoot {
     private func advance(_ member: any MemberHandle) async throws -> Bool {
         let status: Etcdserverpb_AuthStatusResponse
         do { status = try .init(serializedBytes: await member.response(to: .auth(.status))) } catch let error
-            as EtcdError where error.message.contains("user name is empty")
+            as EtcdError where error == .userEmpty
         {
             status = .with { $0.enabled = true }
         }

@@ -53,7 +53,9 @@ import Testing
                 }
                 var response = Etcdserverpb_WatchResponse.with { ($0.created, $0.watchID) = (true, create.watchID) }
                 if stream.hasStaleToken {
-                    (response.canceled, response.watchID, response.cancelReason) = (true, -1, "invalid auth token")
+                    (response.canceled, response.watchID, response.cancelReason) = (
+                        true, -1, EtcdError.invalidAuthToken.textInGo
+                    )
                 } else {
                     stream.watches[create.watchID] = create.startRevision
                 }

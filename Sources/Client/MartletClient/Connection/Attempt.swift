@@ -273,7 +273,8 @@ final class Attempt: Sendable {
         let bytes: [UInt8] = try request.serializedBytes()
         guard bytes.count <= maxRequestBytes else {
             throw ClientError(
-                .refused, "trying to send message larger than max (\(bytes.count) vs. \(maxRequestBytes))")
+                .refused, "trying to send message larger than max (\(bytes.count) vs. \(maxRequestBytes))",
+                answer: .anyRequestTooLarge)
         }
         return bytes
     }

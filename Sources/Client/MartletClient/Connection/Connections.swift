@@ -108,7 +108,8 @@ package final class Connections: Sendable {
             try Task.checkCancellation()
             guard !lifetime.isStopped else { throw Lifetime.stopped }
             guard ContinuousClock.now < deadline else {
-                throw ClientError(.timedOut, "context deadline exceeded" + (last.map { "; last error: \($0)" } ?? ""))
+                let cause: String = last.map { "; last error: \($0)" } ?? ""
+                throw ClientError(.timedOut, "context deadline exceeded" + cause, answer: last?.answer)
             }
             var metadata: Metadata = kind.needsLeader ? ["hasleader": "true"] : [:]
             telemetry.propagate(into: &metadata)
@@ -228,7 +229,7 @@ package final class Connections: Sendable {
                 .local, within: timeout, at: nil, isAnonymous: true, firstLimit: .seconds(1)
             ) { try await $0.unary("Auth/Authenticate", request) }
             return response.token
-        } catch let error as ClientError where error.message.contains("authentication is not enabled") {
+        } catch let error as ClientError where error.answer == .authNotEnabled {
             return nil
         }
     }

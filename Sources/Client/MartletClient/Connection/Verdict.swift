@@ -1,4 +1,5 @@
 internal import GRPCCore
+internal import MartletEtcdProto
 
 /// What a call needs of a member, and whether it may be made twice.
 package enum CallKind: Sendable {
@@ -16,7 +17,7 @@ package enum CallKind: Sendable {
     var needsLeader: Bool { self != .local && self != .maintenance }
 }
 
-/// What a failed attempt means. Servers tell their errors apart by text only.
+/// What a failed attempt means. A change may have been applied unless the answer is one of `EtcdError.refusals`.
 struct Verdict {
     enum Remedy {
         case none
@@ -26,26 +27,6 @@ struct Verdict {
 
     /// The text of an attempt that `Monitor` has ended.
     fileprivate static let overtaken: String = "no response, while another member answers"
-    private static let staleTokens: [String] = ["invalid auth token", "user name is empty"]
-    /// Answers of a member that has not proposed the request.
-    private static let unserved: [String] = [
-        "etcdserver: no leader", "rpc not supported for learner", "too many requests", "raft proposal dropped",
-        "etcdserver: not capable", "there is no connection available",
-        // grpc-swift's text for REFUSED_STREAM.
-        "RST_STREAM frame (0x7:",
-    ]
-    /// etcd's proxy passes these on without their status.
-    private static let passing: [String] = [
-        "etcdserver: request timed out", "etcdserver: leader changed", "etcdserver: server stopped", "context canceled",
-    ]
-    private static let codes: KeyValuePairs<String, ClientError.Code> = [
-        "required revision has been compacted": .compacted, "requested lease not found": .leaseNotFound,
-        "authentication failed": .unauthenticated, "permission denied": .permissionDenied,
-    ]
-    private static let refusals: [RPCError.Code] = [
-        .invalidArgument, .notFound, .alreadyExists, .outOfRange, .failedPrecondition, .permissionDenied,
-        .unauthenticated, .unimplemented,
-    ]
 
     let error: ClientError
     var remedy: Remedy
@@ -55,39 +36,63 @@ struct Verdict {
     let isSilent: Bool
 
     init(_ status: RPCError, from endpoint: String) {
+        var innermost: RPCError = status
+        while let cause = innermost.cause as? RPCError { innermost = cause }
+        // Any other cause is a failure in this process, and its text is no server's answer.
+        let code: GRPCCode? = innermost.cause == nil ? GRPCCode(rawValue: UInt8(innermost.code.rawValue)) : nil
+        self.init(status, code.flatMap { EtcdError.recognized(code: $0, message: innermost.message) }, from: endpoint)
+    }
+
+    /// For a response that cancels a watch.
+    init(cancelReason reason: String) {
+        self.init(RPCError(code: .unknown, message: reason), EtcdError.recognized(cancelReason: reason), from: "watch")
+    }
+
+    private init(_ status: RPCError, _ answer: EtcdError?, from endpoint: String) {
         let text: String = innermostCause(of: status)
-        let (code, remedy, isUnapplied): (ClientError.Code, Remedy, Bool) =
-            if Self.staleTokens.contains(where: text.contains) || ClientError.namesOldAuthRevision(text) {
-                (.unauthenticated, .newToken, true)
-            } else if Self.unserved.contains(where: text.contains) {
-                (.unavailable, .anotherMember, true)
-            } else if let known = Self.codes.first(where: { text.contains($0.key) }) {
-                (known.value, .none, true)
-            } else if text.contains("database space exceeded") {
-                // etcd applies the change that crosses its quota, and then answers with this.
-                (.noSpace, .none, false)
-            } else if text.contains("the disk of this member is full") {
-                (.refused, .anotherMember, true)
-            } else if Self.passing.contains(where: text.contains) {
-                (.unavailable, .anotherMember, false)
-            } else if Self.refusals.contains(status.code) || text.contains("received message larger than max") {
-                (.refused, .none, true)
-            } else if status.code == .deadlineExceeded || text == "context deadline exceeded" {
-                (.timedOut, .anotherMember, false)
-            } else if [.unavailable, .cancelled].contains(status.code) || status.cause != nil {
-                (.unavailable, .anotherMember, false)
-            } else {
-                (.refused, .none, false)
-            }
+        let (code, remedy): (ClientError.Code, Remedy) = answer.map(Self.meaning(of:)) ?? Self.meaning(of: status)
         let message: String =
             switch code {
             case .timedOut: "context deadline exceeded at \(endpoint)"
             case .unavailable: "\(endpoint): \(text)"
             default: text
             }
-        (error, self.remedy, self.isUnapplied) = (ClientError(code, message), remedy, isUnapplied)
-        isSilent = code == .timedOut || text == Self.overtaken || text.contains("request timed out")
+        error = ClientError(code, message, answer: answer)
+        self.remedy = remedy
+        isUnapplied = answer.map(EtcdError.refusals.contains) ?? false
+        isSilent = code == .timedOut || text == Self.overtaken || answer.map(Self.timeouts.contains) ?? false
     }
+
+    private static func meaning(of answer: EtcdError) -> (ClientError.Code, Remedy) {
+        switch answer {
+        case _ where answer.isStaleLogin: (.unauthenticated, .newToken)
+        case .authFailed, .noPasswordUser: (.unauthenticated, .none)
+        case .permissionDenied: (.permissionDenied, .none)
+        case .compacted: (.compacted, .none)
+        case .leaseNotFound: (.leaseNotFound, .none)
+        case .noSpace: (.noSpace, .none)
+        case .deadlineExceeded: (.timedOut, .anotherMember)
+        case .fileBehindOnFullDisk: (.refused, .anotherMember)
+        // The cluster does not allow the change of its members now, whichever of them is asked.
+        case .unhealthy: (.unavailable, .none)
+        case .tooManyRequests, .notSupportedForLearner, .notCapable, .proposalDropped, .leaderTransferTimeout:
+            (.unavailable, .anotherMember)
+        case _ where answer.code == .unavailable || answer.code == .cancelled: (.unavailable, .anotherMember)
+        default: (.refused, .none)
+        }
+    }
+
+    /// For an answer that the table of errors lacks, and for a failure of the transport.
+    private static func meaning(of status: RPCError) -> (ClientError.Code, Remedy) {
+        if status.code == .deadlineExceeded { return (.timedOut, .anotherMember) }
+        let isPassing: Bool = status.code == .unavailable || status.code == .cancelled || status.cause != nil
+        return isPassing ? (.unavailable, .anotherMember) : (.refused, .none)
+    }
+
+    private static let timeouts: [EtcdError] = [
+        .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost, .timeoutDueToAppliedIndex,
+        .leaderTransferTimeout,
+    ]
 }
 
 extension RPCError {

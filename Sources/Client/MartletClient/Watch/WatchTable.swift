@@ -246,7 +246,7 @@ package struct WatchTable {
     }
 
     private static func verdict(_ cancellation: Etcdserverpb_WatchResponse) -> Verdict {
-        Verdict(RPCError(code: .failedPrecondition, message: cancellation.cancelReason), from: "watch")
+        Verdict(cancelReason: cancellation.cancelReason)
     }
 
     private mutating func progressed(_ response: Etcdserverpb_WatchResponse, on stream: StreamID) {

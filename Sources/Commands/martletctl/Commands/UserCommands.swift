@@ -24,9 +24,7 @@ struct AuthCommands: ParsableCommand {
                 let _: Etcdserverpb_AuthEnableResponse = try await client.call(
                     "Auth/AuthEnable", Etcdserverpb_AuthEnableRequest(), as: .change)
             }
-            do { try await enable() } catch let error as ClientError
-                where error.message.contains("does not have root role")
-            {
+            do { try await enable() } catch let error as ClientError where error.answer == .rootRoleMissing {
                 // It may exist.
                 let _: Etcdserverpb_AuthRoleAddResponse? = try? await client.call(
                     "Auth/RoleAdd", Etcdserverpb_AuthRoleAddRequest.with { $0.name = "root" }, as: .change)

@@ -74,7 +74,7 @@ struct Watch: ClientCommand {
                     }
                 }
             }
-        } catch let error as ClientError where !error.message.contains("authentication failed") {
+        } catch let error as ClientError where error.answer != .authFailed && error.answer != .noPasswordUser {
             Terminal.note("watch was canceled (\(error))")
         }
     }

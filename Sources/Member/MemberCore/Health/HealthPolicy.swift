@@ -1,5 +1,4 @@
 internal import Base
-package import MartletEtcdProto
 internal import Platform
 internal import RaftCore
 
@@ -150,14 +149,4 @@ struct HealthPolicy {
             return report.isMeasured && !report.isDiskFull && !report.isStrained && delay <= starvation
         }
     }
-}
-
-extension EtcdError {
-    package static let diskStalled: EtcdError = EtcdError(
-        .unavailable, "martlet: the disk of this member is stalled or full; use another member")
-    package static let logStalled: EtcdError = EtcdError(
-        .unavailable, "martlet: the WAL of this member is stalled or full, so it counts for no quorum")
-    /// For a call that has had no effect. etcd's Go client repeats a change or a transaction at another member only
-    /// after this code with exactly this text.
-    package static let retryElsewhere: EtcdError = EtcdError(.unavailable, "there is no connection available")
 }

@@ -2,7 +2,7 @@ package import Base
 internal import MartletAdmission
 internal import MartletApply
 package import MartletBackend
-public import MartletEtcdProto
+internal import MartletEtcdProto
 package import MartletIntegrity
 internal import MartletMVCC
 internal import MartletMembership
@@ -289,12 +289,6 @@ extension Quarantine {
         assert(Quarantine(mark: mark).reason == reason, "after a restart the quarantine would have another reason")
         backend.put(MartletKey.quarantine, mark, in: .martlet)
     }
-}
-
-extension EtcdError {
-    /// Clients retry at another member on this code.
-    public static let quarantined = EtcdError(
-        .unavailable, "martlet: this member is in quarantine: its data differ from those of the other members")
 }
 
 // MARK: - Log

@@ -2,7 +2,7 @@ package import Base
 internal import MartletAdmission
 internal import MartletApply
 package import MartletBackend
-package import MartletEtcdProto
+internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
 internal import RaftCore
@@ -220,12 +220,4 @@ struct BackendCommits {
         for order in copies { context.responses.refuse(order.address, error) }
         copies = []
     }
-}
-
-extension EtcdError {
-    /// Not `UNAVAILABLE`, after which `etcdctl snapshot save` asks the same member again, without an end.
-    package static let fileBehindOnFullDisk: EtcdError = EtcdError(
-        .resourceExhausted,
-        "martlet: the disk of this member is full, and its database file lacks the newest changes; free space, "
-            + "use another member, or start this one from a copy of its data directory on another disk")
 }

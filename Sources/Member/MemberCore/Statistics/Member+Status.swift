@@ -29,9 +29,7 @@ extension Member {
         response.downgradeInfo.targetVersion = context.applier.cluster.downgrade.targetText
         if context.node.leader == .none { response.errors.append(EtcdError.noLeader.message) }
         for alarm in alarms { response.errors.append("memberID:\(alarm.member.rawValue) alarm:\(alarm.kind.name)") }
-        if !context.startup.isCaughtUp {
-            response.errors.append("martlet: this member has not caught up since its start")
-        }
+        if !context.startup.isCaughtUp { response.errors.append(EtcdError.notCaughtUp.message) }
         if let quarantine = context.quarantine {
             response.errors.append("\(EtcdError.quarantined.message): \(quarantine.reason)")
         }

@@ -29,7 +29,7 @@ final class PasswordWorkers: Sendable {
             throw UnlistedError(.invalidArgument, "bcrypt: password length exceeds \(Self.longestPassword) bytes")
         }
         guard !password.contains(0) else {
-            throw EtcdError(.invalidArgument, "martlet: a password must not hold a zero byte")
+            throw EtcdError.zeroByteInPassword
         }
         return try await threads.runIfActive { [passwords, cost] in
             var random = SystemRandomNumberGenerator()

@@ -119,7 +119,7 @@ struct EtcdDiscoveryService: DiscoveryService {
         do {
             let response: Etcdserverpb_AuthenticateResponse = try await call("Auth/Authenticate", request, connection)
             return response.token
-        } catch let status as GRPCStatus where status.message.contains("authentication is not enabled") {
+        } catch let status as GRPCStatus where status.message == EtcdError.authNotEnabled.message {
             return nil
         }
     }

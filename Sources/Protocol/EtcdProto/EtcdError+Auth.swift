@@ -1,5 +1,3 @@
-public import MartletEtcdProto
-
 /// The errors of changes of users and roles, and of requests without permission.
 extension EtcdError {
     public static let userEmpty = EtcdError(.invalidArgument, "etcdserver: user name is empty")

@@ -123,8 +123,8 @@ import Testing
         #expect(connection.events.contains(.end(1)))
     }
 
-    /// Go's client reads the status only behind a valid message.
-    @Test(arguments: 0..<16) func aResponseThatFailsIsPaddedAtEachDepth(after parts: Int) throws {
+    /// Java's stubs take a call's first message for its result, and drop an error that follows it.
+    @Test(arguments: 0..<16) func aResponseThatFailsStaysIncompleteAtEachDepth(after parts: Int) throws {
         let read = Etcdserverpb_RequestOp.with { $0.requestRange = Self.range }
         let txn = Etcdserverpb_TxnRequest.with {
             $0.success = [read, .with { $0.requestTxn.success = [read, read] }, read]
@@ -136,10 +136,8 @@ import Testing
         }
         service.drained(1, on: connection)
         try answer(.failure(.compacted))
-        #expect(failure == nil)
         for _ in 0..<4 { service.drained(1, on: connection) }
-        #expect(try received.count == (real.txn(txn).serializedBytes() as [UInt8]).count)
-        _ = try Etcdserverpb_TxnResponse(serializedBytes: received)
+        #expect(try received.count < (real.txn(txn).serializedBytes() as [UInt8]).count)
         // A nested transaction goes through the log, like a change.
         #expect(failure?.hasPrefix("martlet: the change was applied") == true && connection.workBytes == 0)
     }
@@ -148,8 +146,7 @@ import Testing
         try begin(.range, Self.range.serializedBytes())
         service.drained(1, on: connection)
         try answer(.failure(.compacted))
-        #expect(try Etcdserverpb_RangeResponse(serializedBytes: received).more && failure == nil)
-        service.drained(1, on: connection)
+        #expect(try received.count < (real.range(Self.range).serializedBytes() as [UInt8]).count)
         #expect(failure == EtcdError.compacted.message && service.counters.finished(.range, .outOfRange) == 1)
     }
 }

@@ -96,14 +96,6 @@ import Testing
         #expect(takeEvents() == [.send(1, [2]), .end(1)])
     }
 
-    @Test(arguments: Array(2...9) + [133, 134, 20_000] + (-1...8).map { 64 << 10 + $0 } + [1_000_000])
-    func paddingIsAValidMessageOfAnyLength(length: Int) throws {
-        var message: [UInt8] = []
-        while message.count < length { message += RangePadding.piece(of: length - message.count) }
-        let response = try Etcdserverpb_RangeResponse(serializedBytes: message)
-        #expect(message.count == length && response.more && response.kvs.isEmpty)
-    }
-
     /// `etcdctl get --stream --sort-by=CREATE`: etcd sends another order as one message.
     @Test func sendsSortedRangesAtOnce() throws {
         let service = makeService(loop, member)

@@ -6,7 +6,7 @@ package import NIOCore
 
 /// The interface between the services and a client's connection.
 package protocol CallConnection: AnyObject, SendableMetatype {
-    /// Whether a message's length is sent before it, so that one that fails midway has to be padded.
+    /// Whether a message's length is sent before it, so that its client takes no piece for the whole.
     static var announcesLengths: Bool { get }
     /// Identifies the connection on its event loop.
     var id: UInt32 { get }

@@ -51,11 +51,7 @@ final class ReadCalls<Connection: CallConnection> {
     }
 
     fileprivate enum Step {
-        case awaitingMember, awaitingClient, awaitingRoom
-        /// It has failed inside its message, which ``RangePadding`` completes first.
-        /// - ends: the bytes that are missing at the end of each open message, innermost first.
-        case padding(EtcdError, missing: Int, ends: ArraySlice<Int>)
-        case ended
+        case awaitingMember, awaitingClient, awaitingRoom, ended
     }
 
     /// The other event loops learn of the reads in progress when their number has changed by so many.
@@ -203,7 +199,6 @@ final class ReadCalls<Connection: CallConnection> {
         case .awaitingClient:
             if reader.isRecalled { reserveRest(of: reader) }
             readNext(reader)
-        case .padding: pad(reader)
         case .awaitingMember, .awaitingRoom, .ended: break
         }
         return true
@@ -258,38 +253,15 @@ final class ReadCalls<Connection: CallConnection> {
 
     // MARK: Ends
 
-    /// Ends a call with an error, behind the rest of its message.
+    /// Ends a call with an error. A message that has begun stays shorter than its prefix says, so that no client can
+    /// decode it: some take a call's first message for its result, and ignore the status that follows.
     func fail(_ reader: Reader, _ error: EtcdError) {
         if case .ended = reader.step { return }
-        let error: EtcdError = reader.call.isChange ? Self.lostResponse(error) : error
-        let cursor: RangeCursor? = reader.cursor.take()
-        // A server that shuts down does not wait for a slow client.
-        let isPadded: Bool = reader.sentBytes > 0 && Connection.announcesLengths && !service.isDraining
-        let ends: [Int] = (cursor?.bytesBehindOpenMessages ?? []) + [0]
-        reader.step = .padding(error, missing: isPadded ? cursor?.left ?? 0 : 0, ends: ends[...])
-        pad(reader)
-    }
-
-    /// The member's reason would tell the client that its change has failed.
-    private static func lostResponse(_ error: EtcdError) -> EtcdError {
-        EtcdError(.resourceExhausted, "martlet: the change was applied, but its response is lost: \(error.message)")
-    }
-
-    private func pad(_ reader: Reader) {
-        guard case .padding(let error, let missing, let ends) = reader.step else { return }
         let call: CallService<Connection>.Call = reader.call
-        let open: ArraySlice<Int> = ends.drop { $0 >= missing }
-        // No field has a single byte.
-        if let behind = open.first, missing - behind > 1 {
-            let piece: [UInt8] = RangePadding.piece(of: missing - behind, isRange: call.method == .range)
-            // The error waits for the last piece, too, since it drops what has not been sent.
-            reader.step = .padding(error, missing: missing - piece.count, ends: open)
-            call.connection.hold(piece.count, for: call.stream)
-            call.connection.send(call.stream, piece: piece[...], left: missing - piece.count)
-        } else {
-            call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
-            end(reader, error.code)
-        }
+        // The member's reason alone would tell the client that its change has failed.
+        let error: EtcdError = call.isChange ? .lostResponse(because: error) : error
+        call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
+        end(reader, error.code)
         call.connection.flush()
     }
 

@@ -4,6 +4,17 @@ public import MartletEtcdProto
 
 /// The progress of a range read.
 struct RangeWalk: Sendable {
+    /// When the keys of the range are counted.
+    enum Counting: Sendable, Equatable {
+        /// As they are visited, and those beyond the limit after the last result.
+        case alongside
+        /// Before the first result, and that count is under way. A stream has to know its last result when it reaches
+        /// it, because the message with that result must also have the header, `more` and `count`.
+        case ahead
+        /// The count before the first result has found so many keys.
+        case finished(Int)
+    }
+
     /// It sees everything through this revision.
     let revision: Revision
     /// Existing keys, including those beyond the limit.
@@ -21,11 +32,24 @@ struct RangeWalk: Sendable {
     var measured: Int?
     /// The mean size of the last part's results, by which the next part is planned; 0 if it is not to be planned.
     var rowBytes: Int = 0
+    var counting: Counting = .alongside
 
     init(_ command: RangeCommand, at revision: Revision) {
         self.revision = revision
         onlyCounts = command.countOnly
         if command.needsSort, !command.countOnly { sorter = ResultSorter(limit: command.resultLimit) }
+    }
+
+    /// Begins a range whose results are sent in several messages.
+    init(streaming command: RangeCommand, at revision: Revision) {
+        self.init(command, at: revision)
+        if !command.countOnly, !command.rangeEnd.isEmpty { (counting, onlyCounts) = (.ahead, true) }
+    }
+
+    /// The number of results, if the keys have been counted ahead.
+    func resultCount(of command: RangeCommand) -> Int? {
+        guard case .finished(let keys) = counting else { return nil }
+        return min(keys, command.resultLimit)
     }
 }
 
@@ -155,6 +179,9 @@ extension KeyValueStore {
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget,
         into out: inout [UInt8]
     ) throws(StoreError) -> Bool {
+        if walk.counting != .alongside {
+            return try appendNextOfStream(&walk, command, in: request, &budget, into: &out)
+        }
         if var sorter = walk.sorter.take() {
             defer { walk.sorter = sorter }
             guard try sortNext(&walk, &sorter, command, in: request, &budget, into: &out) else { return false }
@@ -170,6 +197,31 @@ extension KeyValueStore {
 
     // MARK: Results in key order
 
+    /// Like `appendNext`, for a walk that counts ahead. The call that appends the last result also appends the
+    /// remaining fields, however little budget is left.
+    private func appendNextOfStream(
+        _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget,
+        into out: inout [UInt8]
+    ) throws(StoreError) -> Bool {
+        if walk.counting == .ahead {
+            let isFirstSlice: Bool = walk.next == nil
+            guard countNext(&walk, command, in: request, &budget) else { return false }
+            let keys: Int = walk.count
+            walk = RangeWalk(command, at: walk.revision)
+            walk.counting = .finished(keys)
+            // A slice that begins with a count has not had its rows brought into memory: see `RowsAhead`.
+            guard isFirstSlice else { return false }
+        }
+        guard case .finished(let keys) = walk.counting else { preconditionFailure("the keys have not been counted") }
+        if walk.admitted != walk.resultCount(of: command) {
+            guard try appendNextInKeyOrder(&walk, command, in: request, field: 2, &budget, into: &out) else {
+                return false
+            }
+        }
+        appendTail(more: keys > command.resultLimit, count: keys, to: &out)
+        return true
+    }
+
     /// Appends the next results in key order, each as field `field`.
     /// - Returns: whether that was all.
     func appendNextInKeyOrder(
@@ -179,6 +231,7 @@ extension KeyValueStore {
         assert(walk.sorter == nil, "sorted results are not in key order")
         let limit = command.resultLimit
         let hasFilter = command.hasFilter
+        let lastResult: Int = walk.resultCount(of: command) ?? .max
         var (admitted, measured): (Int, Int?) = (walk.admitted, walk.measured)
         defer { (walk.admitted, walk.measured) = (admitted, measured) }
         return try visitNext(&walk, command, in: request, &budget) {
@@ -200,12 +253,12 @@ extension KeyValueStore {
             }
             try appendKeyValue(visible, at: position, command, field: field, to: &out)
             budget.read(out.count - start)
-            return true
+            return admitted < lastResult
         }
     }
 
     /// Passes the next existing keys of a range to `body`, numbered from 1, until the budget is spent. After `body`
-    /// returns false the remaining keys are only counted.
+    /// returns false the remaining keys are only counted, unless that has been done ahead.
     /// - Returns: whether that were all.
     @inline(__always)
     private func visitNext(
@@ -247,6 +300,7 @@ extension KeyValueStore {
         budget = left
         // A single key has no successor in the range. Otherwise continue at the smallest possible next key.
         guard let last, !command.rangeEnd.isEmpty else { return true }
+        if !goesOn, case .finished = walk.counting { return true }
         walk.next = Array(index.leaves[last.leaf].keys.key(at: last.slot)) + [0]
         walk.onlyCounts = !goesOn
         return goesOn ? false : countNext(&walk, command, in: request, &budget)

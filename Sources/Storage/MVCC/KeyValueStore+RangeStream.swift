@@ -25,8 +25,6 @@ public final class RangeCursor: Sendable {
     public var isBeginning: Bool { left == nil && pin != nil }
     /// Bytes that it keeps in memory for the order of sorted results.
     public var orderBytes: Int { response.orderBytes }
-    /// For each nested message that is open here, the bytes of the response behind its end; innermost first.
-    public var bytesBehindOpenMessages: [Int] { response.bytesBehindOpenParts(at: position, header) }
 
     init(
         _ request: [UInt8], _ header: ResponseHeader, _ response: ResponseParts, at position: ResponseParts.Position,
@@ -39,12 +37,11 @@ public final class RangeCursor: Sendable {
 
     /// Before the first result of a range.
     convenience init(
-        _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, at revision: Revision, pin: RevisionPin?
+        _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, from walk: RangeWalk, pin: RevisionPin?
     ) {
         var response: ResponseParts = ResponseParts()
-        response.parts = [.range(command, sees: revision, revision: header.revision)]
-        self.init(
-            request, header, response, at: ResponseParts.Position(walk: RangeWalk(command, at: revision)), pin: pin)
+        response.parts = [.range(command, sees: walk.revision, revision: header.revision)]
+        self.init(request, header, response, at: ResponseParts.Position(walk: walk), pin: pin)
     }
 
     /// The range that it stands in, and the progress there; nil between two operations, and in other operations.
@@ -63,7 +60,8 @@ public final class RangeCursor: Sendable {
     }
 
     /// Appends the part that begins here: a piece of a unary response, or a `RangeStreamResponse`. Only a stream's
-    /// last message has header, `more` and `count`.
+    /// last message has header, `more` and `count`. It also has the last result: Kubernetes stops reading at the
+    /// message that fills its page, and takes the revision and the count from that.
     /// - Parameters:
     ///   - header: for a stream's last message.
     ///   - window: a part that overflows both this and ``partBytes`` is dropped; the next cursor has its size.
@@ -128,8 +126,9 @@ extension KeyValueStore {
     /// - Parameter request: a `RangeRequest` for which ``RangeCommand/checkStream()`` holds.
     public func beginStream(_ request: [UInt8]) throws(StoreError) -> RangeCursor {
         let command = try decoding { () throws(WireError) in try RangeCommand(request) }
+        let walk: RangeWalk = RangeWalk(streaming: command, at: try resolve(command.revision))
         let cursor: RangeCursor = RangeCursor(
-            request, ResponseHeader(revision: currentRevision), command, at: try resolve(command.revision), pin: nil)
+            request, ResponseHeader(revision: currentRevision), command, from: walk, pin: nil)
         precondition(
             cursor.position.walk?.sorter == nil && !command.hasFilter, "a stream in another order than that of the keys"
         )

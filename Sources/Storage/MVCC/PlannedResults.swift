@@ -191,9 +191,10 @@ extension KeyValueStore {
     ) throws(StoreError) -> PlannedResults {
         var plan: PlannedResults = PlannedResults(command, from: walk)
         var hasEnded: Bool = true
-        if !command.rangeEnd.isEmpty, !walk.onlyCounts, walk.admitted < command.resultLimit {
+        let limit: Int = walk.resultCount(of: command) ?? command.resultLimit
+        if !command.rangeEnd.isEmpty, !walk.onlyCounts, walk.admitted < limit {
             let start: [UInt8] = walk.next ?? Array(request[command.key])
-            var left: Int = min(most, command.resultLimit - walk.admitted)
+            var left: Int = min(most, limit - walk.admitted)
             let wanted: Int = left
             try index.forEachRun(from: start.span.bytes, to: request.span.bytes.extracting(command.rangeEnd)) {
                 (leaf, slots) throws(StoreError) -> Bool in
@@ -206,7 +207,7 @@ extension KeyValueStore {
                 plan.end.next = Array(plan.leaves[last.leaf].keys.key(at: last.slots.upperBound - 1)) + [0]
             }
         }
-        guard hasEnded || plan.end.admitted >= command.resultLimit else { return plan }
+        guard hasEnded || plan.end.admitted >= limit else { return plan }
         var (end, tail): (RangeWalk, [UInt8]) = (plan.end, [])
         plan.isLast = try appendNext(&end, command, in: request, &budget, into: &tail)
         (plan.end, plan.tail) = (end, tail)

@@ -111,7 +111,7 @@ extension KeyValueStore {
         var header: ResponseHeader = header
         header.revision = currentRevision
         let beginning: RangeCursor = RangeCursor(
-            request, header, command, at: revision, pin: RevisionPin(revision.main))
+            request, header, command, from: RangeWalk(command, at: revision), pin: RevisionPin(revision.main))
         guard let plan = plan(beginning, rows: rows, &budget) else { return nil }
         counters.ranges += 1
         return plan

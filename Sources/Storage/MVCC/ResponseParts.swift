@@ -130,20 +130,6 @@ struct ResponseParts: Sendable {
         return out
     }
 
-    /// For each nested message that is open at a position, the bytes of the response behind its end; innermost first.
-    func bytesBehindOpenParts(at position: Position, _ header: ResponseHeader) -> [Int] {
-        guard case .txn = parts[0] else { return [] }
-        // The bytes of the response from each part on.
-        var rests: [Int] = [sizes[0]]
-        for part in parts.indices {
-            var beginning: [UInt8] = []
-            appendBeginning(of: part, header, to: &beginning)
-            rests.append(rests[part] - beginning.count - body(part).count)
-        }
-        let begun: Range<Int> = 0..<(position.walk == nil ? position.part : position.part + 1)
-        return begun.dropFirst().filter { next(after: $0) > position.part }.reversed().map { rests[next(after: $0)] }
-    }
-
     /// A nested transaction has an empty header.
     private func header(of part: Int, _ header: ResponseHeader) -> ResponseHeader {
         part == 0 ? header : ResponseHeader(revision: 0)

@@ -1,3 +1,4 @@
+import Base
 import Foundation
 import MartletEtcdProto
 import MartletMVCC
@@ -65,6 +66,12 @@ import Testing
         return whole
     }
 
+    /// Kubernetes stops reading at the message that fills its page, and takes the revision and the count from that.
+    private func hasItsTotalsWithTheLastKeys(_ parts: [Etcdserverpb_RangeResponse]) -> Bool {
+        parts.last?.hasHeader == true && parts.dropLast().allSatisfy { !$0.hasHeader && !$0.more && $0.count == 0 }
+            && (parts.count == 1 || parts.allSatisfy { !$0.kvs.isEmpty })
+    }
+
     private static func keys(
         from key: String = "key", through end: String = "\0", _ change: (inout Etcdserverpb_RangeRequest) -> Void
     ) -> Etcdserverpb_RangeRequest {
@@ -106,20 +113,46 @@ import Testing
                 if step % 7 == 0 { try real.commit() }
             }
             #expect(try merged(parts) == expected, "\(request)")
-            #expect(parts.last?.hasHeader == true)
-            #expect(parts.dropLast().allSatisfy { !$0.hasHeader && !$0.more && $0.count == 0 && !$0.kvs.isEmpty })
+            #expect(hasItsTotalsWithTheLastKeys(parts), "\(request)")
             #expect(slice < 100_000 || parts.count == 1)
         }
     }
 
-    @Test func countsOnBehindTheLimitWithoutMessages() throws {
+    /// A slice, a window or a plan may end anywhere: at the last result, at the limit, or among deleted keys.
+    @Test(arguments: UInt64(1)...12) func theLastKeysComeWithTheTotals(seed: UInt64) throws {
+        var random = SeededGenerator(seed: seed)
+        let real = try TestStore()
+        func key(_ number: Int) -> String { "key/\(1000 + number)" }
+        for number in 0..<400 {
+            try real.put(
+                key(number), String(repeating: "v", count: random.chance(1, in: 30) ? 3000 : random.next(below: 90)))
+        }
+        for _ in 0..<4 {
+            let first = random.next(below: 400)
+            try real.delete(key(first), to: key(first + random.next(below: 120)))
+            if random.chance(1, in: 2) { try real.commit() }
+            try real.put(key(random.next(below: 450)), "later")
+        }
+        for _ in 0..<60 {
+            let request = Self.keys(from: key(random.next(below: 400)), through: key(random.next(below: 500))) {
+                $0.limit = Int64(random.chance(1, in: 3) ? 0 : random.next(below: 80))
+                $0.revision = random.chance(1, in: 2) ? 0 : real.store.currentRevision - Int64(random.next(below: 200))
+                $0.keysOnly = random.chance(1, in: 4)
+            }
+            let (parts, _) = try stream(real, request, slice: 1 + random.next(below: 30))
+            #expect(try merged(parts) == real.range(request), "seed \(seed): \(request)")
+            #expect(hasItsTotalsWithTheLastKeys(parts), "seed \(seed): \(request), \(parts.map(\.kvs.count))")
+        }
+    }
+
+    @Test func countsTheKeysBehindTheLimitWithoutMessages() throws {
         let real = try TestStore()
         for i in 0..<20_000 { try real.put("key/\(i)", "") }
         // Keys that came later have to be looked at one by one.
         let revision = real.store.currentRevision
         for i in stride(from: 0, to: 20_000, by: 100) { try real.put("key/\(i)/later", "") }
         let (parts, empty) = try stream(real, Self.keys { ($0.limit, $0.revision) = (2, revision) }, slice: 2)
-        #expect(parts.map(\.kvs.count) == [2, 0])
+        #expect(parts.map(\.kvs.count) == [2])
         #expect(parts.last?.count == 20_000 && parts.last?.more == true)
         #expect(empty > 3)
     }

@@ -12,6 +12,11 @@ public enum ClientCredentials: Sendable, Equatable {
     case invalidToken
     /// The common name in a client certificate, which has been verified; empty if it has none.
     case certificate(commonName: String)
+    /// For the later steps of a call whose client was identified on arrival. They have the user's current rights, until
+    /// the user is deleted or gets another password.
+    case authenticated(ClientIdentity)
+    /// For a request that the server makes by itself.
+    case root
 }
 
 /// The result of identifying a client.
@@ -39,6 +44,8 @@ extension AuthStore {
         case .none: return .known(.anonymous)
         case .claims(let identity): return .known(identity)
         case .certificate(let name): return .known(ClientIdentity(user: Array(name.utf8), revision: revision))
+        case .authenticated(let identity): return .known(renewed(identity))
+        case .root: return .known(ClientIdentity(user: Self.rootUser, revision: revision))
         case .invalidToken: throw .invalidAuthToken
         case .simpleToken(let token):
             if let user = tokens.use(token, at: now, timeToLive: timeToLive) {

@@ -1,5 +1,6 @@
 import Base
 import Foundation
+import MartletAuth
 import MartletClientAPI
 import MartletEtcdProto
 import MartletHTTP2
@@ -52,6 +53,23 @@ import Testing
         }
     }
 
+    /// The response to a transaction that has found the call's predecessor, or none.
+    private static func queue(behind created: Int64?, at revision: Int64) -> Etcdserverpb_TxnResponse {
+        .with {
+            $0.header.revision = revision
+            $0.succeeded = true
+            $0.responses = [.with { $0.responseRange = range(created, at: revision) }]
+        }
+    }
+
+    private func answerWatch(_ request: ClientRequest, _ response: FeedResponse) throws {
+        guard case .watch(.revision(let question, _, _)) = request.body else { throw EtcdError.malformedRequest }
+        var batch = ResponseBatch()
+        let header = ResponseHeader(clusterID: ClusterID(1), memberID: MemberID(1), term: Term(1))
+        batch.watches = [.answer(response, to: question, header)]
+        member.deliver(batch)
+    }
+
     private func withClient(_ body: (GRPCClientConnection) async throws -> Void) async throws {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let server = ClientServer(
@@ -89,24 +107,22 @@ import Testing
         }
     }
 
-    @Test(arguments: [true, false]) func aFailedReadDeletesOnlyANewKey(isNew: Bool)
-        async throws
-    {
+    /// The key would block all behind it for as long as its lease is renewed.
+    @Test func theCleanUpOutlastsItsCallAndActsAsRoot() async throws {
         try await withClient { client in
             let request = V3lockpb_LockRequest.with { ($0.name, $0.lease) = (Data("l".utf8), 7) }
             let lock = client.call(path: "/v3lockpb.Lock/Lock", message: try request.serializedBytes() as [UInt8])
             var taken = 0
-            try answer(
-                try await next(&taken),
-                Etcdserverpb_TxnResponse.with {
-                    $0.succeeded = isNew
-                    $0.responses = [.with { $0.responseRange = Self.range(5, at: 9) }]
-                })
-            member.answer([(try await next(&taken).callID, .failure(.leaderChanged))])
-            if isNew { try answer(try await next(&taken), Etcdserverpb_DeleteRangeResponse()) }
+            try answer(try await next(&taken), Self.queue(behind: 3, at: 5))
+            try answerWatch(try await next(&taken), .unavailable(.leaderChanged))
+            member.answer([(try await next(&taken).callID, .failure(.timeout))])
             await #expect(throws: GRPCStatus.self) { try await lock.get() }
-            let deletions = member.submissions.joined().count { if case .deleteRange = $0.body { true } else { false } }
-            #expect(deletions == (isNew ? 1 : 0))
+            let repeated = try await next(&taken)
+            guard case .txn(let bytes, .write) = repeated.body else { throw EtcdError.malformedRequest }
+            #expect(
+                try Etcdserverpb_TxnRequest(serializedBytes: bytes).success.first?.requestDeleteRange.key.count == 3)
+            #expect(repeated.credentials == .root)
+            try answer(repeated, Etcdserverpb_TxnResponse.with { $0.succeeded = true })
         }
     }
 
@@ -135,9 +151,10 @@ import Testing
             let request = V3lockpb_LockRequest.with { ($0.name, $0.lease) = (Data("l".utf8), 7) }
             let call = client.call(path: path, message: try request.serializedBytes() as [UInt8])
             var taken = 0
+            try answer(try await next(&taken), Self.queue(behind: 3, at: 5))
+            try answerWatch(try await next(&taken), .unavailable(refusal))
+            // The deletion of the key.
             try answer(try await next(&taken), Etcdserverpb_TxnResponse.with { $0.succeeded = true })
-            // The read of the queue, and the deletion of the key.
-            for _ in 0..<2 { member.answer([(try await next(&taken).callID, .failure(refusal))]) }
             let status = await #expect(throws: GRPCStatus.self) { try await call.get() }
             #expect(status?.message == EtcdError.timeout.message)
         }
@@ -155,29 +172,11 @@ import Testing
         }
         let lock = client.call(path: "/v3lockpb.Lock/Lock", message: try request.serializedBytes() as [UInt8])
         var taken = 0
-        try answer(
-            try await next(&taken),
-            Etcdserverpb_TxnResponse.with {
-                $0.header.revision = 5
-                $0.succeeded = true
-            })
-        // Somebody came before.
-        try answer(try await next(&taken), Self.range(3, at: 5))
-        let watch = try await next(&taken)
-        guard case .watch(.revision(let question, _, _)) = watch.body else {
-            Issue.record("\(watch)")
-            return
-        }
-        var batch = ResponseBatch()
-        batch.watches = [
-            .answer(
-                .revision(current: 10, compacted: 9, published: 10), to: question,
-                ResponseHeader(clusterID: ClusterID(1), memberID: MemberID(1), term: Term(1)))
-        ]
-        member.state.withLock { $0.sinks.last }?.deliver(batch)
-        // He has gone meanwhile.
-        try answer(try await next(&taken), Self.range(nil, at: 10))
-        try answer(try await next(&taken), Self.range(5, at: 10))
+        // Another call came before.
+        try answer(try await next(&taken), Self.queue(behind: 3, at: 5))
+        try answerWatch(try await next(&taken), .revision(current: 10, compacted: 9, published: 10))
+        // Its key has gone meanwhile.
+        try answer(try await next(&taken), Self.queue(behind: nil, at: 10))
         let response = try V3lockpb_LockResponse(serializedBytes: try await lock.get())
         #expect(response.key == Data("l/7".utf8) && response.header.revision == 10)
     }

@@ -106,7 +106,12 @@ extension EtcdClient {
                 while let state = try await states.next() {
                     let oldest = state.entries.values.min { $0.createRevision < $1.createRevision }
                     let leader = state.lostContact == nil ? oldest : nil
-                    guard reported != .some(leader) else { continue }
+                    // A candidate that repeats its campaign at a server writes its key without changing it.
+                    if let reported, reported?.createRevision == leader?.createRevision,
+                        (reported?.key, reported?.value) == (leader?.key, leader?.value)
+                    {
+                        continue
+                    }
                     reported = .some(leader)
                     return reported
                 }

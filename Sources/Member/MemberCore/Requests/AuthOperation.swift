@@ -25,6 +25,8 @@ public enum AuthOperation: Sendable {
     case localAdministrator
     /// The name of the client's user, by this member's state; empty while authentication is off.
     case userName
+    /// The client's ``ClientIdentity``, encoded, if its credentials are current; anonymous while authentication is off.
+    case identity
     /// The data to check a user's password against, for the server itself: an encoded ``Account``.
     case account([UInt8])
     /// A token for a user whose password was correct. The response is `AuthenticateResponse`.
@@ -54,6 +56,21 @@ public struct Account: Sendable, Equatable {
     }
 }
 
+extension ClientIdentity {
+    /// Reads the response to ``AuthOperation/identity``, which never leaves the process.
+    package init(encoded bytes: [UInt8]) throws(WireError) {
+        let message: WireMessage = try WireMessage(bytes)
+        self.init(user: try message.byteString(1), revision: try message.unsigned(2))
+    }
+
+    package var encoded: [UInt8] {
+        var out: [UInt8] = []
+        Wire.appendBytesField(1, user, to: &out)
+        Wire.appendVarintField(2, revision, to: &out)
+        return out
+    }
+}
+
 extension AuthOperation {
     /// - Throws: the reason why this client may not send the request.
     func authorize(_ identity: ClientIdentity, in auth: inout AuthStore) throws(EtcdError) {
@@ -66,6 +83,7 @@ extension AuthOperation {
         case .role(let name):
             if auth.user(identity.user)?.roles.contains(name) ?? false { return }
             try auth.checkAdministrator(identity)
+        case .identity: try auth.checkIdentity(identity)
         case .status, .account, .authenticate, .userName: break
         }
     }
@@ -74,7 +92,7 @@ extension AuthOperation {
     func answer(from auth: AuthStore, to out: inout [UInt8]) throws(EtcdError) {
         switch self {
         case .change, .authenticate: preconditionFailure("a change is not answered without a log entry")
-        case .administrator, .localAdministrator, .userName: break
+        case .administrator, .localAdministrator, .userName, .identity: break
         case .status:
             if auth.isEnabled { Wire.appendVarintField(2, 1, to: &out) }
             Wire.appendVarintField(3, auth.revision, to: &out)
@@ -100,7 +118,7 @@ extension AuthOperation {
     /// Whether the response to a client starts with the member's header.
     var hasHeader: Bool {
         switch self {
-        case .administrator, .localAdministrator, .userName, .account: false
+        case .administrator, .localAdministrator, .userName, .identity, .account: false
         default: true
         }
     }

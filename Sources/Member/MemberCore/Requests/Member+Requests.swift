@@ -120,6 +120,7 @@ extension Member {
             try propose(.authenticate, command.encoded, request, address, deadline)
         case .auth(.localAdministrator): answer(request.body, to: address, of: request.caller, until: deadline)
         case .auth(.userName): context.responses.answer(address, with: request.identity.user[...])
+        case .auth(.identity): context.responses.answer(address, with: request.identity.encoded[...])
         case .auth: awaitReadIndex(request, address, deadline)
         case .watch, .cancel: preconditionFailure("handled before")
         }

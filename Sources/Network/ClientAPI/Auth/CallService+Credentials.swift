@@ -1,5 +1,5 @@
 internal import FoundationEssentials
-internal import MartletAuth
+package import MartletAuth
 package import MartletHTTP2
 internal import MartletTLS
 
@@ -25,12 +25,12 @@ extension CallService where Connection == ServerConnection {
     package func connectionClosed(_ connection: ServerConnection) { certificateNames[connection.id] = nil }
 }
 
-/// The credentials of a call. A stream or a lock may outlast its signed token, so each of its requests asks anew.
-struct CallCredentials: Sendable {
-    private(set) var credentials: ClientCredentials
+/// The credentials of a call. A stream may outlast its signed token, so each of its requests asks anew.
+package struct CallCredentials: Sendable {
+    package private(set) var credentials: ClientCredentials
     private var expires: Date?
 
-    init(_ credentials: ClientCredentials = .none) { self.credentials = credentials }
+    package init(_ credentials: ClientCredentials = .none) { self.credentials = credentials }
 
     /// - Returns: nil without a token in the metadata.
     init?(_ metadata: CallMetadata, _ tokens: Authentication.Tokens) {
@@ -43,6 +43,14 @@ struct CallCredentials: Sendable {
             let verified = tokens.verify(text)
             credentials = verified.map { .claims($0.identity) } ?? .invalidToken
             expires = verified?.expires
+        }
+    }
+
+    /// Whether they are a token, which can expire.
+    var hasToken: Bool {
+        switch credentials {
+        case .simpleToken, .claims, .invalidToken: true
+        case .none, .certificate, .authenticated, .root: false
         }
     }
 

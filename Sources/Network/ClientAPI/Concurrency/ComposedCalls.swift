@@ -15,12 +15,15 @@ final class ComposedCalls<Connection: CallConnection> {
     private var tasks: [CallKey: Task<Void, Never>] = [:]
     /// The calls whose clients require a leader, until their first request: etcd checks that once, on arrival.
     private var awaitingLeader: Set<CallKey> = []
+    /// The clean-ups that have outlasted their calls, by number. Each is that of a key which this member has written.
+    private var cleanUps: [UInt64: Task<Void, Never>] = [:]
+    private var lastCleanUp: UInt64 = 0
 
     init(_ service: CallService<Connection>) { (self.service, eventLoop) = (service, service.eventLoop) }
 
-    var runningTasks: [Task<Void, Never>] { Array(tasks.values) }
+    var runningTasks: [Task<Void, Never>] { Array(tasks.values) + cleanUps.values }
 
-    func cancelAll() { for task in tasks.values { task.cancel() } }
+    func cancelAll() { for task in runningTasks { task.cancel() } }
 
     /// The client has ended the call.
     /// - Returns: false when the call is of another kind.
@@ -121,19 +124,20 @@ final class ComposedCalls<Connection: CallConnection> {
     private func localMember(_ credentials: CallCredentials, for call: CallKey, of client: UInt32) -> LocalMember {
         let (eventLoop, bound) = (eventLoop, NIOLoopBound(service, eventLoop: eventLoop))
         return LocalMember(
-            call: { method, message in
+            credentials,
+            call: { method, message, credentials in
                 try await eventLoop.flatSubmit {
                     bound.value.composed.submit(for: call, of: client, credentials) { service throws(EtcdError) in
                         try service.requestBody(method, message)
                     }
                 }.get()
             },
-            auth: { operation in
+            auth: { operation, credentials in
                 try await eventLoop.flatSubmit {
                     bound.value.composed.submit(for: call, of: client, credentials) { _ in .auth(operation) }
                 }.get()
             },
-            watch: { key, rangeEnd, revision in
+            watch: { key, rangeEnd, revision, credentials in
                 let range = KeyRange(key: Array(key), rangeEnd: Array(rangeEnd))
                 let (events, continuation) = LocalMember.Events.makeStream()
                 // 0 when its reader has ended before the watch began.
@@ -148,7 +152,19 @@ final class ComposedCalls<Connection: CallConnection> {
                     local.value = bound.value.watches.open(range, from: revision, for: credentials, continuation)
                 }
                 return events
-            })
+            },
+            keepTrying: { attempt in eventLoop.execute { bound.value.composed.keepTrying(attempt) } })
+    }
+
+    private func keepTrying(_ attempt: @escaping LocalMember.Attempt) {
+        guard !service.isDraining else { return }
+        lastCleanUp += 1
+        let (number, eventLoop, bound) = (lastCleanUp, eventLoop, NIOLoopBound(service, eventLoop: eventLoop))
+        cleanUps[number] = Task.detached {
+            var pause: Duration = .milliseconds(100)
+            while (try? await Task.sleep(for: pause)) != nil, await !attempt() { pause = min(pause * 2, .seconds(2)) }
+            eventLoop.execute { bound.value.composed.cleanUps[number] = nil }
+        }
     }
 
     /// Submits one request of an internal service, which is checked like a client's: its keys come from clients, too.

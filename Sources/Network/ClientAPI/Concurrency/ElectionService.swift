@@ -3,57 +3,42 @@ internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 /// `v3electionpb.Election`, made of transactions, ranges and watches.
-struct ElectionService: Sendable {
+package struct ElectionService: Sendable {
     private static let notLeader = UnlistedError(.failedPrecondition, "election: not leader")
     private static let noLeader = UnlistedError(.notFound, "election: no leader")
     private static let missingLeader = UnlistedError(.invalidArgument, #""leader" field must be provided"#)
 
-    let member: LocalMember
+    private let member: LocalMember
+
+    package init(member: LocalMember) { self.member = member }
 
     /// Responds when the client leads. A call that ends earlier withdraws its candidacy.
-    func campaign(_ message: [UInt8]) async throws -> [UInt8] {
+    package func campaign(_ message: [UInt8]) async throws -> [UInt8] {
         let request = try V3electionpb_CampaignRequest(serializedBytes: message)
-        let candidacy = try await Candidacy(request.name, lease: request.lease, member)
-        let place = try await candidacy.enter(value: request.value)
-        let leader = V3electionpb_LeaderKey.with {
-            $0.name = request.name
-            $0.key = candidacy.key
-            $0.rev = place.revision
-            $0.lease = candidacy.lease
-        }
-        // A key that was there before may be that of the holder, who must not lose it to a failed read.
-        var isWaiting = place.former == nil
-        do {
-            if let former = place.former, former != request.value { _ = try await proclaim(request.value, by: leader) }
-            try await candidacy.awaitPredecessors(of: place.revision, isWaiting: &isWaiting)
-            return try V3electionpb_CampaignResponse.with {
-                // As in etcd, the header is that of the entry into the queue, not of the election.
-                $0.header = place.header
-                $0.leader = leader
-            }.serializedBytes()
-        } catch {
-            if isWaiting { await Task.detached { await candidacy.withdraw() }.value }
-            throw Candidacy.failure(afterEntry: error)
-        }
+        let candidacy = try await Candidacy(request.name, value: request.value, lease: request.lease, member)
+        let turn: Candidacy.Turn = try await candidacy.awaitTurn()
+        return try V3electionpb_CampaignResponse.with {
+            // As in etcd, the header is that of the entry into the queue, not of the election.
+            $0.header = turn.entered
+            $0.leader = .with {
+                $0.name = request.name
+                $0.key = candidacy.key
+                $0.rev = turn.createRevision
+                $0.lease = candidacy.lease
+            }
+        }.serializedBytes()
     }
 
     func proclaim(_ message: [UInt8]) async throws -> [UInt8] {
         let request = try V3electionpb_ProclaimRequest(serializedBytes: message)
         guard request.hasLeader else { throw Self.missingLeader }
-        let header = try await proclaim(request.value, by: request.leader)
-        return try V3electionpb_ProclaimResponse.with { $0.header = header }.serializedBytes()
-    }
-
-    private func proclaim(
-        _ value: Data, by leader: V3electionpb_LeaderKey
-    ) async throws -> Etcdserverpb_ResponseHeader {
         let response = try await member.txn(
             .with {
-                $0.compare = [.createRevision(of: leader.key, is: leader.rev)]
-                $0.success = [.put(leader.key, value, lease: leader.lease)]
+                $0.compare = [.createRevision(of: request.leader.key, is: request.leader.rev)]
+                $0.success = [.put(request.leader.key, request.value, lease: request.leader.lease)]
             })
         guard response.succeeded else { throw Self.notLeader }
-        return response.header
+        return try V3electionpb_ProclaimResponse.with { $0.header = response.header }.serializedBytes()
     }
 
     /// Resigns leadership; without effect for a client that does not lead.
@@ -89,10 +74,22 @@ struct ElectionService: Sendable {
             })
     }
 
-    /// Sends the leader, each value that it proclaims, and its successors, until the call ends.
+    /// Sends the leader, each new value that it proclaims, and its successors, until the call ends.
     func observe(_ message: [UInt8], _ send: @Sendable ([UInt8]) async -> Void) async throws {
         let prefix = try V3electionpb_LeaderRequest(serializedBytes: message).name + Data("/".utf8)
+        try await ElectionService(member: member.authenticatedOnce()).observe(below: prefix, send)
+    }
+
+    private func observe(below prefix: Data, _ send: @Sendable ([UInt8]) async -> Void) async throws {
+        var sent: Mvccpb_KeyValue?
         func sendLeader(_ leader: Mvccpb_KeyValue, _ header: Etcdserverpb_ResponseHeader) async throws {
+            // A repeated campaign writes the leader's key without changing it.
+            if let sent,
+                (sent.key, sent.createRevision, sent.value) == (leader.key, leader.createRevision, leader.value)
+            {
+                return
+            }
+            sent = leader
             await send(
                 try V3electionpb_LeaderResponse.with {
                     $0.header = header
@@ -107,7 +104,7 @@ struct ElectionService: Sendable {
                 continue
             }
             try await sendLeader(leader, response.header)
-            follow: for try await change in member.watch(leader.key, Data(), response.header.revision + 1) {
+            follow: for try await change in member.watch(leader.key, to: Data(), from: response.header.revision + 1) {
                 for event in change.events {
                     if event.type == .delete { break follow }
                     try await sendLeader(event.kv, change.header)
@@ -117,7 +114,7 @@ struct ElectionService: Sendable {
     }
 
     private func awaitCandidate(below prefix: Data, from revision: Int64) async throws {
-        for try await change in member.watch(prefix, Candidacy.end(of: prefix), revision)
+        for try await change in member.watch(prefix, to: Candidacy.end(of: prefix), from: revision)
         where change.events.contains(where: { $0.type == .put }) {
             return
         }

@@ -1,20 +1,68 @@
-internal import FoundationEssentials
-internal import MartletEtcdProto
-internal import MartletMemberCore
+package import FoundationEssentials
+internal import MartletAuth
+package import MartletEtcdProto
+package import MartletMemberCore
 internal import SwiftProtobuf
 
-/// The interface of the Lock and Election services to the member: internal calls and watches on behalf of one client.
-/// Usable from any task.
-struct LocalMember: Sendable {
-    typealias Events = AsyncThrowingStream<Etcdserverpb_WatchResponse, any Error>
+/// The interface of the Lock, Election and Auth services to the member: internal calls and watches on behalf of one
+/// client. Usable from any task.
+package struct LocalMember: Sendable {
+    package typealias Events = AsyncThrowingStream<Etcdserverpb_WatchResponse, any Error>
+    package typealias Call = @Sendable (Method, [UInt8], CallCredentials) async throws -> [UInt8]
+    package typealias AuthCall = @Sendable (AuthOperation, CallCredentials) async throws -> [UInt8]
+    package typealias Watch = @Sendable (_ key: Data, _ rangeEnd: Data, _ revision: Int64, CallCredentials) -> Events
+    /// Returns true when no further attempt is to be made.
+    package typealias Attempt = @Sendable () async -> Bool
+
+    private var credentials: CallCredentials
+    private let submit: Call
+    private let submitAuth: AuthCall
+    private let openWatch: Watch
+    /// Repeats an attempt in the background, with pauses, until it returns true or the server stops.
+    let keepTrying: @Sendable (@escaping Attempt) -> Void
+
+    package init(
+        _ credentials: CallCredentials, call: @escaping Call, auth: @escaping AuthCall, watch: @escaping Watch,
+        keepTrying: @escaping @Sendable (@escaping Attempt) -> Void
+    ) {
+        self.credentials = credentials
+        submit = call
+        submitAuth = auth
+        openWatch = watch
+        self.keepTrying = keepTrying
+    }
+
+    /// For a call that may outlast its token. The token is checked now, and all later requests have the rights that its
+    /// user has at their time.
+    func authenticatedOnce() async throws -> LocalMember {
+        guard credentials.hasToken else { return self }
+        let identity: ClientIdentity = try ClientIdentity(encoded: await auth(.identity))
+        // While authentication is off, the token has not been checked.
+        return identity == .anonymous ? self : acting(as: .authenticated(identity))
+    }
+
+    /// For the clean-up after a call, which must not depend on its user's rights.
+    var asRoot: LocalMember { acting(as: .root) }
+
+    private func acting(as credentials: ClientCredentials) -> LocalMember {
+        var member: LocalMember = self
+        member.credentials = CallCredentials(credentials)
+        return member
+    }
 
     /// Submits an encoded request; the result is the encoded response.
-    let call: @Sendable (Method, [UInt8]) async throws -> [UInt8]
+    func call(_ method: Method, _ message: [UInt8]) async throws -> [UInt8] {
+        try await submit(method, message, credentials)
+    }
+
     /// Submits a request about users and roles.
-    let auth: @Sendable (AuthOperation) async throws -> [UInt8]
+    func auth(_ operation: AuthOperation) async throws -> [UInt8] { try await submitAuth(operation, credentials) }
+
     /// Watches keys from a revision on, until the task that reads the stream ends or is cancelled, or a compaction has
     /// removed changes that the watch needs: the stream ends then, and its reader has to look at the keys again.
-    let watch: @Sendable (_ key: Data, _ rangeEnd: Data, _ revision: Int64) -> Events
+    func watch(_ key: Data, to rangeEnd: Data, from revision: Int64) -> Events {
+        openWatch(key, rangeEnd, revision, credentials)
+    }
 
     func range(_ request: Etcdserverpb_RangeRequest) async throws -> Etcdserverpb_RangeResponse {
         try Etcdserverpb_RangeResponse(serializedBytes: await call(.range, request.serializedBytes()))

@@ -3,26 +3,20 @@ internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 /// `v3lockpb.Lock`, made of transactions, ranges and watches.
-struct LockService: Sendable {
-    let member: LocalMember
+package struct LockService: Sendable {
+    private let member: LocalMember
+
+    package init(member: LocalMember) { self.member = member }
 
     /// Responds when the client holds the lock; until then the call waits. A call that ends earlier leaves the queue.
-    func lock(_ message: [UInt8]) async throws -> [UInt8] {
+    package func lock(_ message: [UInt8]) async throws -> [UInt8] {
         let request = try V3lockpb_LockRequest(serializedBytes: message)
-        let candidacy = try await Candidacy(request.name, lease: request.lease, member)
-        let place = try await candidacy.enter(value: Data())
-        // A key that was there before may be that of the holder, who must not lose it to a failed read.
-        var isWaiting = place.former == nil
-        do {
-            let header = try await candidacy.awaitPredecessors(of: place.revision, isWaiting: &isWaiting)
-            return try V3lockpb_LockResponse.with {
-                $0.header = header
-                $0.key = candidacy.key
-            }.serializedBytes()
-        } catch {
-            if isWaiting { await Task.detached { await candidacy.withdraw() }.value }
-            throw Candidacy.failure(afterEntry: error)
-        }
+        let candidacy = try await Candidacy(request.name, value: nil, lease: request.lease, member)
+        let turn: Candidacy.Turn = try await candidacy.awaitTurn()
+        return try V3lockpb_LockResponse.with {
+            $0.header = turn.confirmed
+            $0.key = candidacy.key
+        }.serializedBytes()
     }
 
     func unlock(_ message: [UInt8]) async throws -> [UInt8] {

@@ -105,7 +105,7 @@ package struct StatusOptions: ParsableArguments {
             .init("hash", "hash", "Hash", status.hash, shown: String(status.hash, radix: 16)),
             .init("revision", "revision", "Revision", status.revision),
             .init("total keys", "totalKey", "Keys", status.keys),
-            .init("total size", "totalSize", "Size", status.bytes, shown: Table.size(status.bytes)),
+            .init("total size", "totalSize", "Size", status.bytes, shown: ByteCount.text(status.bytes)),
             .init("version", "version", "Version", text: status.version),
         ])
     }

@@ -44,11 +44,25 @@ package struct LogLine: Sendable, Equatable {
     package struct Field: Sendable, Equatable {
         package var name: String
         package var value: String
+        /// The value as an integer, if the log is to show it without quotes, as etcd's does.
+        package var number: Int64?
     }
 
     package init(_ level: Level, _ message: String, _ fields: KeyValuePairs<String, String> = [:]) {
         self.level = level
         self.message = message
         self.fields = fields.map { Field(name: $0.key, value: $0.value) }
+    }
+
+    mutating func add(_ name: String, number: some BinaryInteger) {
+        fields.append(Field(name: name, value: "\(number)", number: Int64(number)))
+    }
+
+    /// Adds the size of the database in the four fields that scripts read from etcd's log.
+    mutating func addDatabaseSize(_ size: Int, inUse: Int) {
+        for (name, bytes) in [("current-db-size", size), ("current-db-size-in-use", inUse)] {
+            add(name + "-bytes", number: bytes)
+            fields.append(Field(name: name, value: ByteCount.text(Int64(bytes))))
+        }
     }
 }

@@ -242,7 +242,9 @@ extension Logger {
             case .error: .error
             }
         var metadata: Logger.Metadata = [:]
-        for field in line.fields { metadata[field.name] = "\(field.value)" }
+        for field in line.fields {
+            metadata[field.name] = field.number.map { .stringConvertible($0) } ?? .string(field.value)
+        }
         log(level: level, "\(line.message)", metadata: metadata)
     }
 }

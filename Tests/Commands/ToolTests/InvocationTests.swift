@@ -64,7 +64,7 @@ import Testing
     @Test(arguments: [
         (9, "9 B"), (999, "999 B"), (1000, "1.0 kB"), (9950, "10 kB"), (24_576, "25 kB"), (1 << 31, "2.1 GB"),
     ])
-    func sizes(bytes: Int, text: String) { #expect(Table.size(Int64(bytes)) == text) }
+    func sizes(bytes: Int, text: String) { #expect(ByteCount.text(Int64(bytes)) == text) }
 }
 
 @Suite struct GoStringTests {

@@ -42,7 +42,7 @@ struct BackupPrune: ClientCommand {
             let bytes = old.paths.reduce(0) { $0 + (sizes[$1] ?? 0) }
             Terminal.print(
                 "\(old.name): up to revision \(old.lastRevision) of \(RFC3339.text(milliseconds: old.endTime)), "
-                    + "\(counted(old.paths.count, "file")), \(Table.size(bytes))")
+                    + "\(counted(old.paths.count, "file")), \(ByteCount.text(bytes))")
         }
         Terminal.print(
             "The newest state stays: revision \(plan.newest.revision) of "

@@ -34,11 +34,7 @@ struct EndpointChoice: ParsableArguments {
         var (answers, hasFailed): ([(String, Answer)], Bool) = ([], false)
         for (endpoint, result) in try await ask(session, question) {
             do {
-                let answer: Answer = try result.get()
-                answers.append((endpoint, answer))
-                // etcd gives no status then, and scripts wait for the exit code before they restart the next member.
-                let errors: [String] = (answer as? Etcdserverpb_StatusResponse)?.errors ?? []
-                if errors.contains(where: { $0.contains("has not caught up") }) { hasFailed = true }
+                answers.append((endpoint, try result.get()))
             } catch {
                 Terminal.note(
                     "Failed to get the \(name == "Status" ? "status" : "hash") of endpoint \(endpoint) (\(error))")
@@ -135,8 +131,8 @@ struct EndpointCommands: ParsableCommand {
                 "downgrade target version", "downgrade enabled",
             ]
             try await choice.report(
-                "Status", session, question: { try await MemberHTTP($0, session.settings).status(by: $1) },
-                columns: columns, row: Self.row
+                "Status", session, question: { try await Self.status(of: $0, $1, session) }, columns: columns,
+                row: Self.row
             ) { output, endpoint, status in
                 output.fields(status.header)
                 let fields: KeyValuePairs<String, Line> = [
@@ -154,12 +150,25 @@ struct EndpointCommands: ParsableCommand {
             }
         }
 
+        /// A member that has not caught up since its start has no status, as in etcd. Scripts wait for the exit code
+        /// before they restart the next member, and agents force a new cluster when a status shows no leader.
+        private static func status(
+            of endpoint: String, _ client: EtcdClient, _ session: Session
+        ) async throws -> Etcdserverpb_StatusResponse {
+            let status: Etcdserverpb_StatusResponse = try await MemberHTTP(endpoint, session.settings).status(
+                by: client)
+            guard !status.errors.contains(EtcdError.notCaughtUp.message) else {
+                throw ClientError(.unavailable, "the member runs, but has not caught up since its start; see `doctor`")
+            }
+            return status
+        }
+
         private static func row(_ endpoint: String, _ status: Etcdserverpb_StatusResponse) -> [String] {
             [
                 endpoint, String(status.header.memberID, radix: 16), status.version, status.storageVersion,
-                Table.size(status.dbSize), Table.size(status.dbSizeInUse),
+                ByteCount.text(status.dbSize), ByteCount.text(status.dbSizeInUse),
                 "\(100 - Int128(status.dbSizeInUse) * 100 / Int128(max(status.dbSize, 1)))%",
-                Table.size(status.dbSizeQuota),
+                ByteCount.text(status.dbSizeQuota),
                 "\(status.leader == status.header.memberID)", "\(status.isLearner)", "\(status.raftTerm)",
                 "\(status.raftIndex)",
                 "\(status.raftAppliedIndex)", status.errors.joined(separator: ", "), status.downgradeInfo.targetVersion,

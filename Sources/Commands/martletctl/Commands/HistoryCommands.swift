@@ -33,7 +33,7 @@ struct History: ClientCommand {
                     "\(row.modRevision)", row.version == 1 ? "create" : "put", "\(row.version)",
                     row.lease == 0 ? "-" : String(row.lease, radix: 16),
                     (globals.hex ? Hexadecimal.text(start) : SafeText.word(start))
-                        + (start.count < row.value.count ? "… (\(Table.size(Int64(row.value.count))))" : ""),
+                        + (start.count < row.value.count ? "… (\(ByteCount.text(Int64(row.value.count))))" : ""),
                 ]
             })
         try session.printer.show(

@@ -92,7 +92,7 @@ struct Top: ClientCommand {
         }
         func cells(_ load: Activity.Load) -> [String] {
             [rate(load.reads), rate(load.writes)]
-                + [load.requestBytes, load.responseBytes].map { Table.size(Int64($0 / 100)) }
+                + [load.requestBytes, load.responseBytes].map { ByteCount.text(Int64($0 / 100)) }
         }
         let (header, total): ([String], [String]) = (["Reads/s", "Writes/s", "In/s", "Out/s"], cells(sum.total))
         let clients: [[String]] = Activity.busiest(connections ? sum.connections : sum.clients, limit: Int(limit)).map {

@@ -4,6 +4,7 @@ internal import FoundationEssentials
 internal import MartletAdministration
 internal import MartletClient
 internal import MartletCommandSupport
+internal import MartletEtcdProto
 internal import MartletUsage
 
 struct Ls: ClientCommand {
@@ -62,7 +63,9 @@ struct Du: ClientCommand {
             throw CommandFailure(.arguments, "--depth must be from 1 to 64, and --limit from 1 to 1000")
         }
         let usage: KeyUsage = try await usage(query, session)
-        func row(_ bytes: Int, _ keys: Int, _ name: String) -> [String] { [Table.size(Int64(bytes)), "\(keys)", name] }
+        func row(_ bytes: Int, _ keys: Int, _ name: String) -> [String] {
+            [ByteCount.text(Int64(bytes)), "\(keys)", name]
+        }
         var rows: [[String]] = usage.parts.map {
             row($0.bytes, $0.keys, globals.hex ? Hexadecimal.text($0.name) : SafeText.word($0.name))
         }
@@ -95,7 +98,7 @@ struct Du: ClientCommand {
             let timeout: Duration = session.hasCommandTimeout ? globals.commandTimeout.duration : patience
             do { return try await inspector.usage(query, at: endpoint, within: timeout) } catch {
                 // Reading the keys would load a busy member still more.
-                if (error as? ClientError)?.message.contains("too many requests") == true { throw error }
+                if (error as? ClientError)?.answer == .tooManyRequests { throw error }
             }
         }
         return try await KeyUsage(reading: query, at: try session.client)

@@ -11,8 +11,8 @@ struct Compaction {
     /// Responses to physical compactions, ascending by revision. They wait until the history is gone from the backend
     /// file: before that a crash would restore it, and a backup would hold it.
     private var waiting: [(revision: Int64, address: RequestToken, message: [UInt8])] = []
-    /// When the current removal of history began.
-    private var begun: Instant?
+    /// When the current removal of history began, and how many rows the store had removed until then.
+    private var begun: (time: Instant, removedRows: Int)?
     private var automatic: AutoCompactor?
     private var nextSlice: Instant
 
@@ -46,11 +46,11 @@ struct Compaction {
         let store = context.applier.store
         guard store.isCompacting, context.now >= nextSlice else { return }
         nextSlice = context.now + context.configuration.compactionPause
-        let begun = begun ?? context.now
+        let begun = begun ?? (time: context.now, removedRows: store.counters.compactedRows)
         self.begun = begun
         if let revision = store.compactingRevision, !context.configuration.has(.compactPastReader) {
             let isAwaited: Bool = isAwaited || !waiting.isEmpty
-            if isUrgent || isAwaited || context.now - begun >= MemberLimits.pinDuration {
+            if isUrgent || isAwaited || context.now - begun.time >= MemberLimits.pinDuration {
                 let patience: Duration = isAwaited ? MemberLimits.awaitedPinDuration : MemberLimits.pinDuration
                 ranges.recallResponses(before: revision, patience: isUrgent ? .zero : patience, context)
             }
@@ -60,13 +60,28 @@ struct Compaction {
         do throws(StoreError) {
             guard case .finished(let revision) = try store.compactStep(limit: context.configuration.compactionSlice)
             else { return }
-            context.log(.info, "finished scheduled compaction", ["compact-revision": "\(revision)"])
-            context.metrics.compactionTotal.observe((context.now - begun).inSeconds * 1e3)
+            let took: Duration = context.now - begun.time
+            logEnd(at: revision, took: took, rows: store.counters.compactedRows - begun.removedRows, context)
+            context.metrics.compactionTotal.observe(took.inSeconds * 1e3)
             context.metrics.lastCompaction = Double(context.time.unixMilliseconds) / 1e3
             self.begun = nil
         } catch {
             _ = context.clientError(error)
         }
+    }
+
+    /// Writes etcd's line with etcd's fields, which operators' scripts read.
+    private func logEnd(at revision: Int64, took: Duration, rows: Int, _ context: MemberContext) {
+        var line: LogLine = LogLine(.info, "finished scheduled compaction", ["took": GoDuration.format(took)])
+        line.add("compact-revision", number: revision)
+        line.add("number-of-keys-compacted", number: rows)
+        // A hash reads the whole store, so a compaction has one only if a corruption check needs it.
+        if let hash = context.applier.store.compactionHashes.last, hash.revision == revision {
+            line.add("hash", number: hash.hash)
+        }
+        let sizes = context.applier.backend.expectedSizes
+        line.addDatabaseSize(sizes.size, inUse: sizes.inUse)
+        context.lines.append(line)
     }
 
     /// Proposes the compaction that is due. One that is lost or refused is due again.

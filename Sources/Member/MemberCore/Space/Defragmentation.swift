@@ -25,6 +25,8 @@ struct Defragmentation {
     }
 
     private var stage: Stage = .idle
+    /// The sizes of the file when the present run began.
+    private var sizesBefore: (size: Int, inUse: Int) = (0, 0)
     /// Those that the present run answers.
     private var served: [RequestToken] = []
     /// Those that came later: the present copy may hold values that have been compacted since.
@@ -52,7 +54,8 @@ struct Defragmentation {
         if case .awaitingCommit(let number) = stage,
             backend.commits >= number || !backend.isCommitting && !backend.hasChanges
         {
-            context.log(.info, "defragmenting", Self.sizes(backend))
+            sizesBefore = (backend.size, backend.sizeInUse)
+            context.lines.append(Self.line("defragmenting", context))
             stage = .copying(since: context.now, hasStep: false)
         }
         guard case .copying(let since, hasStep: false) = stage else { return false }
@@ -69,7 +72,7 @@ struct Defragmentation {
         case .finished(let version):
             context.applier.backend.move(to: version)
             context.metrics.defragmentation.observe((context.now - since).inSeconds)
-            context.log(.info, "finished defragmenting directory", Self.sizes(context.applier.backend))
+            logEnd(took: context.now - since, context)
             for address in served { context.responses.answer(address, with: []) }
         case .failed(let error):
             context.log(.warn, "failed to defragment", ["error": "\(error)"])
@@ -92,7 +95,21 @@ struct Defragmentation {
         (served, waiting) = ([], [])
     }
 
-    private static func sizes(_ backend: BufferedBackend) -> KeyValuePairs<String, String> {
-        ["current-db-size-bytes": "\(backend.size)", "current-db-size-in-use-bytes": "\(backend.sizeInUse)"]
+    // MARK: Log
+
+    /// Writes etcd's line with etcd's fields, which operators' scripts read.
+    private func logEnd(took: Duration, _ context: MemberContext) {
+        let backend: BufferedBackend = context.applier.backend
+        var line: LogLine = Self.line("finished defragmenting directory", context)
+        line.fields.append(LogLine.Field(name: "took", value: GoDuration.format(took)))
+        line.add("current-db-size-bytes-diff", number: backend.size - sizesBefore.size)
+        line.add("current-db-size-in-use-bytes-diff", number: backend.sizeInUse - sizesBefore.inUse)
+        context.lines.append(line)
+    }
+
+    private static func line(_ message: String, _ context: MemberContext) -> LogLine {
+        var line: LogLine = LogLine(.info, message, ["path": context.configuration.backendPath])
+        line.addDatabaseSize(context.applier.backend.size, inUse: context.applier.backend.sizeInUse)
+        return line
     }
 }

@@ -273,7 +273,8 @@ package final class Member {
     /// When the next iteration is due even if no event arrives.
     private var nextIteration: Instant {
         let hasWork =
-            hasWorkForWatches || !entries.isEmpty && !isBackendAtBound || hasReleasableRequests || leases.isPromoting
+            hasWorkForWatches || !entries.isEmpty && !isBackendAtBound && !isMembershipChangeHeld
+            || hasReleasableRequests || leases.isPromoting
             || leases.hasUnfinishedLists || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
             || !admission.awaitingWindow.isEmpty && isWindowOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }

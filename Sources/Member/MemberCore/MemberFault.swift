@@ -60,6 +60,10 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case forgetTransfers
     /// Drops the proposals that followers forward during a transfer.
     case dropForwardedProposals
+    /// Applies and answers a change of the membership before the commit index that covers it is durable.
+    case applyChangeBeforeSync
+    /// Ends as soon as its own removal is committed, although the remaining member may not know of the commit.
+    case leaveBeforeOthersKnow
 
     /// The corresponding fault of the applier, if it is one.
     package var inApplier: ApplyFault? {

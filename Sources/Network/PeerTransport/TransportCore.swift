@@ -35,7 +35,8 @@ final class TransportCore {
     private(set) var isStopped = false
     /// See ``RaftTransport/memberStops()``.
     var memberStops = false
-    private var hasReportedRemoval = false
+    /// The peers that have refused this member as a removed one.
+    private var reportersOfRemoval: Set<MemberID> = []
     /// The apply checksums for Martlet members that request them.
     private(set) var checksumHeader: ChecksumHeader
     /// Metrics of senders without an ID.
@@ -293,10 +294,9 @@ final class TransportCore {
 
     /// A peer reports that this member has been removed.
     func removed(reportedBy peer: MemberID) {
-        guard !hasReportedRemoval else { return }
-        hasReportedRemoval = true
+        guard reportersOfRemoval.insert(peer).inserted else { return }
         logger.error("the member has been permanently removed from the cluster", metadata: ["reported-by": "\(peer)"])
-        report(.removedFromCluster)
+        report(.removedFromCluster(reportedBy: peer))
     }
 
     // MARK: Senders

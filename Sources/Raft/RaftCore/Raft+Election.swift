@@ -33,7 +33,7 @@ extension Raft {
             guard let entries = try? log.slice(from: next, to: end, maxSize: page), let last = entries.last else {
                 preconditionFailure("committed entries from \(next) on were compacted before they were applied")
             }
-            if entries.contains(where: { $0.type != .normal }) { return true }
+            if entries.contains(where: { $0.type != .normal && $0.index != deferredConfChange }) { return true }
             next = last.index.next()
         }
         return false

@@ -64,6 +64,8 @@ public struct ReadState: Sendable, Hashable {
     /// See `Raft+Received.swift`.
     var reportsReceivedEntries = false
     var hasRejectedAppend = false
+    /// See ``RawNode/deferredConfChange``.
+    var deferredConfChange: LogIndex?
 
     var tracker: Tracker
     var readOnly = ReadOnly()

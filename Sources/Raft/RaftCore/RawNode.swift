@@ -52,6 +52,14 @@ public struct RawNode<S: Storage>: Sendable {
         @_specialize(where S == MemoryStorage) set { raft.reportsReceivedEntries = newValue }
     }
 
+    /// The index of a committed configuration change that the application holds back. Unlike other unapplied changes,
+    /// it does not keep this node from campaigning. That is as safe as not knowing of the commit: the node's
+    /// configuration is one change behind, and a second committed change still stops it.
+    package var deferredConfChange: LogIndex? {
+        @_specialize(where S == MemoryStorage) get { raft.deferredConfChange }
+        @_specialize(where S == MemoryStorage) set { raft.deferredConfChange = newValue }
+    }
+
     // MARK: Events
 
     /// Advances the node's time by one tick.

@@ -8,7 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses, delays, runaway, renewals, holders, priorities
+    case sicknesses, delays, runaway, renewals, holders, priorities, pairs
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -39,6 +39,8 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .versionChanges:
             "The cluster's version is lowered, and raised by rolling restarts; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
+        case .pairs:
+            "One of two voters is replaced, and members end just after each change; the number has no meaning."
         }
     }
 }
@@ -246,6 +248,7 @@ package struct Scenario: Codable, Sendable {
             case .runaway: return Runaway(group(.milliseconds(60)), world)
             case .versionChanges: return VersionChanges(group(.seconds(1)), world)
             case .replacements: return Replacements(group(.milliseconds(500)), world)
+            case .pairs: return Pairs(group(.milliseconds(200)), world)
             }
         }
     }

@@ -117,6 +117,13 @@
   workloads: {replacements: 1, registers: 5, lists: 2, watches: 4}
   faults: {kill: 9, isolate: 9, powerLoss: 12, crashInMembershipChange: 4, crashInStart: 6, crashInRestore: 6}
 
+- name: pairs
+  about: One of two members is removed, and the other ends just then, while disks and links are slow.
+  members: 2
+  workloads: {pairs: 1, registers: 3, lists: 1}
+  faults: {slowDisk: 3, slowNetwork: 5, lossyNetwork: 7, kill: 9, crashInMembershipChange: 5}
+  faultLength: [0.02, 2]
+
 - name: strangers
   about: Authentication is on, and clients without credentials call members that join, return, or are cut off.
   settings: dense

@@ -304,6 +304,13 @@ package final class SimulatedCluster {
         for case .add(let id, _) in work.changes where responder(id, for: sender) != nil {
             members[sender]?.receive(.activity(of: id, since: memberClocks[sender].now()))
         }
+        // A removed member loses its streams, dials again, and is refused.
+        for case .remove(let id) in work.changes {
+            guard let removed = responder(id, for: sender) else { continue }
+            try transmit(.request, from: sender, to: removed) { [self] in
+                members[removed]?.receive(.removedFromCluster(reportedBy: ids[sender]))
+            }
+        }
     }
 
     private func transmit(

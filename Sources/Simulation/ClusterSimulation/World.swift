@@ -66,6 +66,8 @@ package final class World {
     private var entries = SentEntries()
     /// Called when a member has become the leader.
     var onElection: ((Int) -> Void)?
+    /// Called when a member has ended because it was removed.
+    var onRemoval: (() -> Void)?
     /// Called with each line that a member logs.
     var onLine: ((Int, LogLine) throws -> Void)?
     /// Since when no process has begun or ended, and there has been no fault; nil during one.
@@ -166,7 +168,11 @@ package final class World {
             log.record(UInt64(i), text: "m\(i) \(line.message) \(line.fields.map { "\($0.name)=\($0.value)" })")
         }
         if let failure = member.failure { return try processFailed(i, failure) }
-        if member.isRemoved { return retire(i) }
+        if member.isRemoved {
+            retire(i)
+            onRemoval?()
+            return
+        }
         try watchLeader(i, member)
         try cluster.sendOutput(of: i)
         try cluster.returnForwardedResponses()
@@ -277,7 +283,7 @@ package final class World {
                     return
                 }
                 if cluster.members[to]?.core.applier.cluster.isRemoved(cluster.id(from)) ?? false {
-                    if machines[from].process == processes.0 { reportRemoval(of: from) }
+                    if machines[from].process == processes.0 { reportRemoval(of: from, by: to) }
                     return
                 }
                 try transmission.arrive()
@@ -290,18 +296,17 @@ package final class World {
         cluster.exchangeChecksums()
         for i in members where cluster.members[i] != nil {
             // Who connects to a member that knows of its removal is told so.
-            let isRemoved = members.contains { other in
-                !areSeparated(i, other)
-                    && cluster.members[other]?.core.applier.cluster.isRemoved(cluster.id(i)) ?? false
+            for other in members where !areSeparated(i, other) {
+                guard cluster.members[other]?.core.applier.cluster.isRemoved(cluster.id(i)) ?? false else { continue }
+                reportRemoval(of: i, by: other)
             }
-            if isRemoved { reportRemoval(of: i) }
             wake(i)
         }
         scheduler.schedule(after: SimulatedCluster.probeInterval) { [unowned self] in exchangeChecksums() }
     }
 
-    private func reportRemoval(of i: Int) {
-        cluster.members[i]?.receive(.removedFromCluster)
+    private func reportRemoval(of i: Int, by other: Int) {
+        cluster.members[i]?.receive(.removedFromCluster(reportedBy: cluster.id(other)))
         wake(i)
     }
 

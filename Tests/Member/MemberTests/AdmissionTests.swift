@@ -158,7 +158,8 @@ import Testing
 
     @Test(arguments: [MemberState.Condition.removed, .stopping]) func leaving(how: MemberState.Condition) throws {
         let (cluster, _, follower) = try started()
-        if how == .removed { cluster[follower].receive(.removedFromCluster) } else { cluster[follower].leave() }
+        let removal = PeerReport.removedFromCluster(reportedBy: cluster.id((follower + 1) % 3))
+        if how == .removed { cluster[follower].receive(removal) } else { cluster[follower].leave() }
         try cluster.step()
         try expect(how, at: follower, cluster) { $0 == .housekeeping ? .served : .refused(.stopped) }
     }

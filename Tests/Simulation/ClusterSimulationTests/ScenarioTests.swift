@@ -43,6 +43,7 @@ import Testing
         "replacements": [
             "members added", "learners promoted", "members removed", "additions repeated", "crashInMembershipChange",
         ],
+        "pairs": ["members added", "learners promoted", "members removed", "kills after a change"],
         "strangers": [
             "strangers refused", "watches refused", "keys found at new members", "strangers at joining",
             "strangers at returning", "strangers at learner", "strangers at cutOff", "strangers at installingSnapshot",
@@ -100,6 +101,17 @@ import Testing
         let scenario = try #require(Scenario.standard.first { $0.name == "holders" })
         let violation = (1...20).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
         #expect("\(try #require(violation))".contains("from an acknowledged renewal"))
+    }
+
+    @Test(
+        .enabled(if: SeededBug.areAvailable, "debug builds only"),
+        arguments: [MemberFault.applyChangeBeforeSync, .leaveBeforeOthersKnow])
+    func aForgottenRemovalIsFound(fault: MemberFault) throws {
+        var options = SimulationRun.Options()
+        options.bug = .member(fault)
+        let scenario = try #require(Scenario.standard.first { $0.name == "pairs" })
+        let seed = try #require((1...30).first { SimulationRun.run(scenario, seed: $0, options).violation != nil })
+        try expectSuccess("pairs", seed: seed)
     }
 
     /// A candidate that times out during its own sync needs more runs, for which `martlet-sim bugs` has the time.

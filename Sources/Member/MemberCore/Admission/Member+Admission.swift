@@ -15,7 +15,7 @@ extension Member {
             state.insert(condition)
         }
         if transfers.isStopping { state.insert(.stopping) }
-        if reconfiguration.isRemoved { state.insert(.removed) }
+        if reconfiguration.isRemoved || isAwaitingOwnRemoval { state.insert(.removed) }
         if !context.hasLeader { state.insert(context.leader.isExpected(at: context.now) ? .electing : .cutOff) }
         if context.quarantine != nil { state.insert(.quarantined) }
         if health.policy.refusesClients { state.insert(.diskStalled) }

@@ -53,7 +53,7 @@ extension Member {
         case .promoted(let number, let error): reconfiguration.forwardedAnswer(number, error, context)
         case .leasesAnswered(let all):
             for (number, answer) in all { leases.forwardedAnswer(number, answer, &rounds, context) }
-        case .removedFromCluster: reconfiguration.leave(context)
+        case .removedFromCluster(let peer): removalReported(by: peer)
         }
     }
 

@@ -34,6 +34,7 @@ extension Member {
                 applyCommitted()
             }
         }
+        prepareMembershipChange(&output)
     }
 
     private func leadershipChanged(_ state: SoftState) {

@@ -105,7 +105,7 @@ public enum PeerReport: Sendable {
     /// The leader's responses to lease requests; nil when it could not be reached, or is not the leader.
     case leasesAnswered([(number: UInt64, answer: LeaseResponse?)])
     /// A peer reports that this member was removed from the cluster: it must stop.
-    case removedFromCluster
+    case removedFromCluster(reportedBy: MemberID)
 
     /// Whether an overloaded member may drop the report: raft sends such messages again. All other reports are sent
     /// once, and a request waits for them.

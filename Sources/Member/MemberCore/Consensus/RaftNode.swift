@@ -22,6 +22,10 @@ package struct RaftNode {
     private var heldState: HardState?
     /// One that the log has been given, and no sync has followed.
     private var unsyncedState: HardState?
+    /// A commit index that a restart is sure to find. It rises only by ``secureCommitIndex()``.
+    private(set) var securedCommit: LogIndex
+    /// The commit index that is secured when the work with this number is durable.
+    private var securing: (commit: LogIndex, sequence: UInt64)?
     /// About the memory of `appending`.
     private(set) var backlogBytes = 0
     /// The entries that were handed out for applying are in this member's log once this work is durable.
@@ -46,7 +50,11 @@ package struct RaftNode {
         package var committed: ApplyWork?
     }
 
-    package init(_ raw: RawNode<MemoryStorage>) { self.raw = raw }
+    package init(_ raw: RawNode<MemoryStorage>) {
+        self.raw = raw
+        // The start has read this from the log, or has made it from settings that the next start has, too.
+        securedCommit = raw.committed
+    }
 
     // MARK: Observation
 
@@ -72,6 +80,11 @@ package struct RaftNode {
     var reportsReceivedEntries: Bool {
         get { raw.reportsReceivedEntries }
         set { raw.reportsReceivedEntries = newValue }
+    }
+
+    var deferredConfChange: LogIndex? {
+        get { raw.deferredConfChange }
+        set { raw.deferredConfChange = newValue }
     }
 
     // MARK: Events
@@ -178,6 +191,23 @@ package struct RaftNode {
         return .append(sequence: lastSequence, hardState: state, entries: [], sync: true)
     }
 
+    /// Begins to raise ``securedCommit`` to the commit index, unless an earlier call still waits for the disk.
+    /// - Returns: the work that this needs beyond what the WAL thread has already.
+    mutating func secureCommitIndex() -> WALWork? {
+        assert(!raw.hasReady, "the log has not been given the commit index")
+        guard securing == nil else { return nil }
+        let work: WALWork? = syncCommitIndex()
+        securing = (raw.committed, lastSequence)
+        finishSecuring()
+        return work
+    }
+
+    private mutating func finishSecuring() {
+        guard let (commit, sequence) = securing, isDurable(sequence) else { return }
+        securedCommit = commit
+        securing = nil
+    }
+
     /// Work that writes and syncs the hard state, whether it has changed or not.
     mutating func rewriteHardState() -> WALWork {
         assert(!raw.hasReady, "the hard state would overtake the entries that it commits")
@@ -200,6 +230,7 @@ package struct RaftNode {
         precondition(sequence <= lastSequence, "the WAL thread reports work \(sequence), which it was not given")
         assert(sequence >= durable, "the WAL thread reports work \(sequence) after \(durable)")
         durable = max(durable, sequence)
+        finishSecuring()
         var messages: [Message] = []
         var done = 0
         for item in appending {

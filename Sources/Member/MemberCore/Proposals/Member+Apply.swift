@@ -11,7 +11,8 @@ internal import RaftCore
 extension Member {
     func applyCommitted(isBounded: Bool = true) {
         while context.failure == nil, let entry = entries.next,
-            !(isBounded && (isBackendAtBound || entries.yieldsToCommit))
+            !(isBounded
+                && (isBackendAtBound || entries.yieldsToCommit || entry.type == .confChange && isMembershipChangeHeld))
         {
             precondition(
                 entry.index == context.appliedIndex.next(),

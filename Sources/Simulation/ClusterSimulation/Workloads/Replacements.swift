@@ -10,16 +10,18 @@ internal import SwiftProtobuf
 ///
 /// A change without a response may happen at any later time, so each step follows from the list of members.
 package final class Replacements: Workload {
-    /// The number of voters between two replacements.
-    private static let voters = 3
-
     package let group: ClientGroup
     private let machines: any MachineHost
+    /// The number of voters between two replacements.
+    private let voters: Int
+    /// Called when a change has been acknowledged.
+    var onChange: (() -> Void)?
     private var removed: Set<UInt64> = []
 
-    package init(_ group: ClientGroup, _ machines: any MachineHost) {
+    package init(_ group: ClientGroup, _ machines: any MachineHost, voters: Int = 3) {
         self.group = group
         self.machines = machines
+        self.voters = voters
     }
 
     package func start() { group.later { [unowned self] in act() } }
@@ -32,9 +34,9 @@ package final class Replacements: Workload {
             if group.isStopped { return }
             try machines.startNewMembers(of: JoinedCluster(list.header, list.members))
             if let learner = list.members.first(where: \.isLearner) { return promote(learner.id) }
-            // Fewer voters would lose their quorum to a new one that does not run yet.
-            if list.members.count <= Self.voters {
-                let isLearner = list.members.count < Self.voters || group.random.chance(1, in: 2)
+            if list.members.count <= voters {
+                // Fewer than three voters would lose their quorum to a new one that does not run yet.
+                let isLearner = list.members.count < 3 || group.random.chance(1, in: 2)
                 return add(machines.makePeerURL(), isLearner: isLearner)
             }
             remove(list.members[group.random.next(below: list.members.count)].id) { [unowned self] in
@@ -55,6 +57,7 @@ package final class Replacements: Workload {
             guard case .success(let bytes) = result else { return start() }
             let response = try Requests.decoded(Etcdserverpb_MemberAddResponse.self, bytes)
             try check(response.members)
+            onChange?()
             if isLearner, !group.isStopped, group.random.chance(1, in: 4) {
                 // An ID follows from the URL and the second: this often asks for the ID that has just been removed.
                 return remove(response.member.id) { [unowned self] in
@@ -70,7 +73,10 @@ package final class Replacements: Workload {
 
     private func promote(_ id: UInt64) {
         group.call(.memberPromote(MemberID(id), forwarded: false)) { [unowned self] result in
-            if case .success = result { group.count("learners promoted") }
+            if case .success = result {
+                group.count("learners promoted")
+                onChange?()
+            }
             start()
         }
     }
@@ -80,6 +86,7 @@ package final class Replacements: Workload {
         group.call(.memberRemove(MemberID(id))) { [unowned self] result in
             guard case .success = result else { return start() }
             removed.insert(id)
+            onChange?()
             done()
         }
     }

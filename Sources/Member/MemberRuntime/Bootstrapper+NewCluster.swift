@@ -14,6 +14,9 @@ extension Bootstrapper {
     mutating func leaveOthers(
         _ log: inout WriteAheadLog, _ contents: inout WALContents, _ hardState: inout HardState, _ applier: Applier
     ) throws(MemberError) {
+        if let checkForcedStart {
+            try checkForcedStart(otherMembers(in: contents, applier), contents.metadata.clusterID)
+        }
         let known = hardState.commit
         let commit = contents.entries.drop { $0.index <= known }.prefix { $0.type == .normal }.last?.index ?? known
         let uncommitted = contents.entries.count { $0.index > commit }
@@ -49,6 +52,20 @@ extension Bootstrapper {
                     "commit-index": "\(hardState.commit)",
                     "removed": "\(changes.filter { $0.type == .removeNode }.map { "\($0.nodeID)" })",
                 ]))
+    }
+
+    /// The members that a forced start cuts off, ordered by ID. An addition counts although the log's commit index may
+    /// not cover it, and a removal only if it does.
+    private func otherMembers(in contents: WALContents, _ applier: Applier) -> [ClusterMember] {
+        var replay = MembershipReplay(from: applier.cluster, learnerLimit: configuration.learnerLimit)
+        var members: [MemberID: ClusterMember] = [:]
+        func note() { for member in replay.cluster.members { members[member.id] = member } }
+        for entry in contents.entries where entry.index > applier.backend.consistentIndex && entry.type == .confChange {
+            if entry.index > contents.hardState.commit { note() }
+            replay.apply(entry)
+        }
+        note()
+        return members.values.filter { $0.id != applier.cluster.localID }.sorted { $0.id < $1.id }
     }
 
     /// The changes that make the local member the only one, and a voter. Its promotion comes first: there is always a

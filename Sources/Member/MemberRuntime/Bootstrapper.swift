@@ -1,10 +1,10 @@
-internal import Base
+package import Base
 internal import MartletApply
 internal import MartletAuth
 package import MartletBackend
 internal import MartletMVCC
 package import MartletMemberCore
-internal import MartletMembership
+package import MartletMembership
 internal import MartletSnapshotStore
 internal import MartletWAL
 package import Platform
@@ -28,12 +28,16 @@ package struct OpenFiles {
 /// Restores a member from its data directory, or creates a new one there. Formats and order: docs/formats/backend.md,
 /// "Start".
 package struct Bootstrapper {
+    /// Gets the members that a forced start is about to remove, and throws to refuse the start.
+    package typealias ForcedStartCheck = ([ClusterMember], ClusterID) throws(MemberError) -> Void
+
     let configuration: MemberConfiguration
     let disk: any Disk
     let clock: any Clock
     let seed: UInt64
     let passwords: any Passwords
     let raftLog: LogSink?
+    var checkForcedStart: ForcedStartCheck?
     /// Lines for the log of the process.
     package internal(set) var lines: [LogLine] = []
     /// Of the backend file that was opened last.

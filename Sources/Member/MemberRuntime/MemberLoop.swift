@@ -84,9 +84,11 @@ public final class MemberLoop: PeerHost {
     private static let lockRetryInterval: Duration = .milliseconds(50)
 
     /// Opens a data directory and reads the member's state; starts no threads.
+    /// - Parameter checkForcedStart: called before a forced start removes the other members.
     /// - Throws: why the member cannot start.
-    public static func open(
-        _ configuration: MemberConfiguration, on platform: MemberPlatform, logger: Logger
+    package static func open(
+        _ configuration: MemberConfiguration, on platform: MemberPlatform, logger: Logger,
+        checkForcedStart: Bootstrapper.ForcedStartCheck? = nil
     ) throws(MemberError) -> BootstrappedMember {
         var raftLogger = logger
         raftLogger[metadataKey: "logger"] = "raft"
@@ -96,6 +98,7 @@ public final class MemberLoop: PeerHost {
         var opener = Bootstrapper(
             configuration, disk: platform.disk, clock: platform.clock, seed: platform.entropy.random(),
             passwords: platform.passwords, raftLog: sink)
+        opener.checkForcedStart = checkForcedStart
         let deadline = platform.clock.now() + lockPatience
         let parker = platform.threads.makeParker()
         var warned = false

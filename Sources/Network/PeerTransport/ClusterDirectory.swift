@@ -23,13 +23,32 @@ package struct ClusterDirectory: Sendable {
     /// The cluster as described by the first member that responds; nil when none does.
     package func cluster(at urls: [String]) async -> JoinedCluster? {
         for url in urls {
-            guard let response = await get("/members", from: url), response.status == 200,
-                let text = response.headers.first(name: PeerHeader.clusterID), let id = UInt64(text, radix: 16),
-                let members = Self.members(response.body), !members.isEmpty
-            else { continue }
-            return JoinedCluster(id: ClusterID(id), members: members)
+            if let cluster = await get("/members", from: url).flatMap(Self.cluster(in:)) { return cluster }
         }
         return nil
+    }
+
+    /// Those of the members that run as a part of this cluster: one of their peer URLs answers with the cluster's ID,
+    /// and with a list that has their own ID. All requests are sent at the same time.
+    package func running(_ members: [ClusterMember], in cluster: ClusterID) -> EventLoopFuture<[ClusterMember]> {
+        let answers: [EventLoopFuture<MemberID?>] = members.flatMap { member in
+            member.peerURLs.map { url in
+                request("/members", from: url).map { response in
+                    guard let found = response.flatMap(Self.cluster(in:)), found.id == cluster else { return nil }
+                    return found.members.first { $0.id == member.id }?.id
+                }
+            }
+        }
+        return EventLoopFuture.whenAllSucceed(answers, on: connector.eventLoop).map { ids in
+            members.filter { ids.contains($0.id) }
+        }
+    }
+
+    private static func cluster(in response: ReceivedResponse) -> JoinedCluster? {
+        guard response.status == 200, let text = response.headers.first(name: PeerHeader.clusterID),
+            let id = UInt64(text, radix: 16), let members = Self.members(response.body), !members.isEmpty
+        else { return nil }
+        return JoinedCluster(id: ClusterID(id), members: members)
     }
 
     private static func members(_ body: [UInt8]) -> [ClusterMember]? {
@@ -87,13 +106,18 @@ package struct ClusterDirectory: Sendable {
     private static let oldestVersion = SemanticVersion(major: 3, minor: 0)
 
     private func get(_ path: String, from url: String) async -> ReceivedResponse? {
+        try? await request(path, from: url).get()
+    }
+
+    /// - Returns: nil if there is no response in time.
+    private func request(_ path: String, from url: String) -> EventLoopFuture<ReceivedResponse?> {
         let promise = connector.eventLoop.makePromise(of: ReceivedResponse?.self)
         connector.eventLoop.execute { [connector, timeout] in
             SinglePeerRequest.send(.GET, path, to: url, through: connector, timeout: timeout) { result in
                 promise.succeed(try? result.get())
             }
         }
-        return try? await promise.futureResult.get()
+        return promise.futureResult
     }
 }
 

@@ -1,9 +1,14 @@
+internal import Base
 internal import Logging
+internal import MartletMemberCore
+internal import MartletMembership
+internal import MartletPeerTransport
 internal import MartletPlatformLinux
+internal import NIOCore
 internal import Platform
 
-/// Warns of a `--force-new-cluster` that stays in the settings: it acts at every start, and then removes the members
-/// that were added since. An empty file records that the last start had the flag; etcd ignores it.
+/// Guards against a `--force-new-cluster` that stays in the settings. It acts at every start, and would split a cluster
+/// that has grown again. An empty file records that the last start had the flag; etcd ignores it.
 struct ForcedStart {
     private let isForced: Bool
     private let marker: String
@@ -15,16 +20,32 @@ struct ForcedStart {
         marker = dataDirectory + "/member/forced-new-cluster"
     }
 
-    func warnIfRepeated() {
-        guard isForced, (try? disk.exists(marker)) == true else { return }
+    /// Refuses a repeated forced start while a member runs that has joined since the last one. If none does, the start
+    /// goes on, because agents recover from the loss of a second member in that way. Blocks until the members have
+    /// answered or their time is over.
+    /// - Parameter others: the members that this start would remove. The last forced start has removed all older ones.
+    func check(_ others: [ClusterMember], in cluster: ClusterID, asking directory: ClusterDirectory) throws(MemberError)
+    {
+        guard (try? disk.exists(marker)) == true else { return }
+        let running: [ClusterMember] = (try? directory.running(others, in: cluster).wait()) ?? []
+        guard running.isEmpty else {
+            let names: String = running.map { "\($0.id) at \($0.peerURLs.joined(separator: ","))" }
+                .joined(separator: " and ")
+            throw MemberError(
+                .configuration,
+                "--force-new-cluster was set at the last start, too, and would split the cluster from members that "
+                    + "have joined since and are running: \(names); take the flag out of the settings, or stop those "
+                    + "members if they are to be removed")
+        }
         logger.warning(
             """
-            --force-new-cluster was set at the last start, too: every member that was added since is removed again; \
-            take the flag out of the settings, and add those members again with empty data directories
+            --force-new-cluster was set at the last start, too: every member that was added since is removed again, \
+            and none of them answers; take the flag out of the settings, and add those members again with empty data \
+            directories
             """)
     }
 
-    /// The member has started. A failure here only costs the warning.
+    /// The member has started. A failure here costs the next start its check.
     func record() {
         guard isForced else {
             try? disk.remove(marker)

@@ -153,9 +153,6 @@ package struct MemberServer: Sendable {
         report(.opening)
         let initialRoot: InitialRoot? = try InitialRoot(
             configuration.initialRootPasswordFile, settings, cost: authentication.passwordCost, logger: logger)
-        let forced: ForcedStart = ForcedStart(
-            isForced: settings.forcesNewCluster, dataDirectory: settings.dataDirectory, logger: logger)
-        forced.warnIfRepeated()
         let end: @Sendable (Notice) -> Void = { notice in
             parts.hasEnded.store(true, ordering: .relaxed)
             notify.yield(notice)
@@ -166,7 +163,6 @@ package struct MemberServer: Sendable {
             connectionLimit: ConnectionLimit(maximum: budget.peers, logger: logger),
             onReady: { notify.yield(.ready) }, onFailure: { end(.failed($0)) }, onRemoved: { end(.removed) })
         parts.member = member
-        forced.record()
         parts.tracer = try configuration.tracing.tracer(eventLoop: peerLoop, logger: logger)
         var clientServer: ClientServer.Configuration = configuration.clientServer
         clientServer.tracer = parts.tracer

@@ -99,12 +99,13 @@ enum MemberStart {
                 throw PeerListenError(url: url.description, reason: "address already in use")
             }
         }
-        let opened = try MemberLoop.open(settings, on: platform, logger: logger)
+        func directory(timeout: Duration) -> ClusterDirectory {
+            ClusterDirectory(eventLoop: eventLoop, timeout: timeout, tls: tls.dialling, source: source)
+        }
+        let opened: BootstrappedMember = try open(
+            settings, on: platform, logger, asking: directory(timeout: settings.requestTimeout))
         if configuration.checksDataAtStart {
-            let check: InitialCheck = InitialCheck(settings, logger) { timeout in
-                ClusterDirectory(eventLoop: eventLoop, timeout: timeout, tls: tls.dialling, source: source)
-            }
-            try await check.run(opened)
+            try await InitialCheck(settings, logger, directory: directory).run(opened)
         }
         let member = try MemberLoop.start(
             opened, settings, on: platform, network: transport, logger: logger, onReady: onReady,
@@ -121,6 +122,20 @@ enum MemberStart {
             throw error
         }
         return ClusterMemberProcess(member: member, transport: transport)
+    }
+
+    private static func open(
+        _ settings: MemberConfiguration, on platform: MemberPlatform, _ logger: Logger,
+        asking directory: ClusterDirectory
+    ) throws(MemberError) -> BootstrappedMember {
+        let forced: ForcedStart = ForcedStart(
+            isForced: settings.forcesNewCluster, dataDirectory: settings.dataDirectory, logger: logger)
+        let opened: BootstrappedMember = try MemberLoop.open(settings, on: platform, logger: logger) {
+            (others, cluster) throws(MemberError) in
+            try forced.check(others, in: cluster, asking: directory)
+        }
+        forced.record()
+        return opened
     }
 }
 

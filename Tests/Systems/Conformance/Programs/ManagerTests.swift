@@ -1,3 +1,4 @@
+import Base
 import ClusterSimulation
 import Foundation
 import MartletEtcdProto
@@ -87,6 +88,51 @@ import Testing
         }
     }
 
+    @Test func aForgottenForceNewClusterDoesNotSplitAClusterThatHasGrown() async throws {
+        guard let martlet = Programs.martlet(for: "a repeated forced start") else { return }
+        try await ClusterUnderTest.with([martlet]) { cluster in
+            await cluster.stop(0)
+            try cluster.launch(0) { $0.arguments += ["--force-new-cluster"] }
+            try await cluster.wait("the forced start") { (try? await cluster.put("k", "v", at: 0)) != nil }
+            let joined = try await cluster.join(martlet)
+            // After a kill only the log knows the new member.
+            await cluster.crash(0)
+            for _ in 0..<2 {
+                let refusal = await #expect(throws: TestServer.NotReady.self) { try await cluster.restart(0) }
+                #expect(refusal?.end?.status == 1 && refusal?.log.contains("take the flag out of the settings") == true)
+                #expect(refusal?.log.contains(cluster.members[joined].options.peerURL) == true)
+            }
+            await cluster.crash(joined)
+            try await cluster.restart(0)
+            #expect(try await cluster.get("k", at: 0) == "v")
+        }
+    }
+
+    @Test func scriptsFindEtcdsFieldsInTheLog() async throws {
+        guard let martlet = Programs.martlet(for: "the log of maintenance") else { return }
+        try await withServer(martlet) { server in
+            let tool = EtcdCtl(path: martlet.path + "ctl", endpoint: server.endpoint)
+            for words in [["put", "k", "1"], ["put", "k", "2"], ["compaction", "3", "--physical"], ["defrag"]] {
+                #expect(try await tool.run(words).status == 0)
+            }
+            func line(_ message: String) async throws -> JSON {
+                try #require(await becomesTrue { server.log.contains(message) })
+                return try JSON.parse(
+                    try #require(server.log.split(separator: "\n").first { $0.contains(message) }).utf8)
+            }
+            let compaction = try await line("finished scheduled compaction")
+            #expect(compaction["compact-revision"] == .number("3"))
+            #expect(compaction["number-of-keys-compacted"] == .number("1") && compaction["hash"] != nil)
+            for line in [compaction, try await line("finished defragmenting directory")] {
+                #expect(line["took"]?.string.flatMap(GoDuration.parse) != nil)
+                for name in ["current-db-size", "current-db-size-in-use"] {
+                    #expect(line[name]?.string?.hasSuffix(" kB") == true)
+                    #expect(line[name + "-bytes"] != nil && line[name + "-bytes"]?.string == nil)
+                }
+            }
+        }
+    }
+
     /// Such a member gives gRPC clients no connection. Its probes and its operator still get answers.
     @Test func toolsExplainAMemberThatCannotReturn() async throws {
         guard let martlet = Programs.martlet(for: "a returning member") else { return }
@@ -100,9 +146,11 @@ import Testing
             }
             let tool = EtcdCtl(path: martlet.path + "ctl", endpoint: endpoint)
             try await cluster.wait("its status") {
-                let result = try await tool.run(["--command-timeout=1s", "endpoint", "status"])
-                #expect(result.status == 1)
-                return result.text.contains("has not caught up")
+                let result = try await tool.run(["--command-timeout=1s", "endpoint", "status", "-w", "json"])
+                // An agent of two nodes forces a new cluster when a status shows no leader.
+                #expect(result.status == 1 && !(result.text + result.errorText).contains("no leader"))
+                #expect(!result.text.contains("Status"))
+                return result.errorText.contains("has not caught up")
             }
             try await cluster.wait("the diagnosis") {
                 try await tool.run(["--command-timeout=1s", "doctor"]).text.contains(

@@ -1,4 +1,5 @@
 import Foundation
+import MartletClient
 import TestSupport
 import Testing
 
@@ -67,6 +68,30 @@ import Testing
         let result = try await Subprocess.run("/bin/sh", ["-c", script, tool("martletctl")])
         let error = result.errorText.trimmingPrefix("Password: \n")
         #expect(!result.signalled && result.status != 0 && error.hasPrefix("Error: "), "\(error)")
+    }
+
+    /// Each of these inputs has an empty line too many, which moves requests into another part or out of all.
+    @Test(arguments: [
+        "value(\"k\") = \"me\"\n\n\ndel k\n\nget k\n\n", "value(\"k\") = \"me\"\n\nget k\n\ndel k\n\nget k",
+        "value(\"k\") = \"me\"\r\n\r\n\r\ndel k\r\n\r\n \r\n\r\nget k\r\n\r\n",
+    ])
+    func textBehindATransactionIsRefused(input: String) async throws {
+        try await RunningMember.with { member in
+            try await member.client.put("k", "other")
+            let result = try await member.ctl("txn", input: input)
+            #expect(result.status != 0 && result.errorText.contains("follows the third part"), "\(result.errorText)")
+            #expect(try await member.client.get("k") != nil)
+        }
+    }
+
+    /// The tool's parent may close the pipe only when it has the result.
+    @Test func aTransactionMayBeFollowedByBlankLinesAndAnOpenPipe() async throws {
+        try await RunningMember.with { member in
+            let script = #"coproc "$0" --endpoints "$1" txn; printf '\nput k v\n\n\n \n\n' >&${COPROC[1]}; wait $!"#
+            try await Subprocess.run("/bin/bash", ["-c", script, tool("martletctl"), member.server.endpoint])
+                .succeeded()
+            #expect(try await member.client.get("k")?.value == "v")
+        }
     }
 
     /// Martlet's alarm ends without a defragmentation, and a full disk gives the same error.

@@ -10,7 +10,8 @@ struct Txn: ClientCommand {
         "txn", "Carries out a transaction from standard input.",
         """
         The input has three parts, each ended by an empty line: conditions, the requests for when all hold, and those \
-        for when one does not. A condition compares value, version, create, mod or lease with =, !=, < or >.
+        for when one does not. Only empty lines may follow. A condition compares value, version, create, mod or lease \
+        with =, !=, < or >.
 
           martletctl txn <<'END'
           version("owner") = "0"
@@ -40,6 +41,7 @@ struct Txn: ClientCommand {
         request.compare = try lines("compares:").map(Self.condition)
         for line in try lines("success requests (get, put, del):") { request.success.append(try await Self.step(line)) }
         for line in try lines("failure requests (get, put, del):") { request.failure.append(try await Self.step(line)) }
+        if !interactive { try Self.requireEndOfInput() }
         let response: Etcdserverpb_TxnResponse = try await session.call("KV/Txn", request, as: .change)
         try session.printer.show(response, fields: { $0.fields(.responseTxn(response)) }) {
             $0.simple(.responseTxn(response))
@@ -54,6 +56,16 @@ struct Txn: ClientCommand {
             lines.append(line)
         }
         throw CommandFailure(.invalidInput, "EOF: each of the three parts ends with an empty line; nothing was sent")
+    }
+
+    /// Text behind the third part means that an extra empty line has moved requests into the wrong part.
+    private static func requireEndOfInput() throws {
+        // A program may keep the pipe open while it waits for the result, which etcdctl allows.
+        guard let text = StandardInput.remainingText(unlessSilentFor: .seconds(1)) else { return }
+        throw CommandFailure(
+            .invalidInput,
+            "\(GoString.quote(text)) follows the third part: each empty line ends a part, so there is one too many "
+                + "before it; nothing was sent")
     }
 
     private static func step(_ line: [UInt8]) async throws -> Etcdserverpb_RequestOp {

@@ -27,7 +27,28 @@ enum StandardInput {
         return mayBeOpen && !line.isEmpty ? line : nil
     }
 
-    /// The same, without blocking a thread that tasks need.
+    /// Skips white space, and returns the text that follows it up to the end of its line.
+    /// - Returns: nil if the input ends, or stays silent for `limit`, before any text has come.
+    static func remainingText(unlessSilentFor limit: Duration) -> [UInt8]? {
+        guard let stream else { return nil }
+        var text: [UInt8] = []
+        while hasInput(within: limit), case let byte = getc(stream), byte != EOF {
+            if text.isEmpty, GoString.isSpace(UInt8(byte)) { continue }
+            if byte == 10 { break }
+            text.append(UInt8(byte))
+        }
+        return text.isEmpty ? nil : text
+    }
+
+    /// Whether the next read returns at once, with a byte or with the end of the input.
+    private static func hasInput(within limit: Duration) -> Bool {
+        // The kernel does not know of the bytes in the stream's buffer.
+        if let stream, stream.pointee._IO_read_ptr != stream.pointee._IO_read_end { return true }
+        var descriptor: pollfd = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+        return poll(&descriptor, 1, Int32(limit / .milliseconds(1))) != 0
+    }
+
+    /// Like `line()`, without blocking a thread that tasks need.
     static func nextLine() async -> [UInt8]? {
         await withCheckedContinuation { waiter in
             DispatchQueue(label: "input").async { waiter.resume(returning: line()) }

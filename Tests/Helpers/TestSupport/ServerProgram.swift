@@ -30,6 +30,16 @@ package enum Programs {
         found("etcd 3.5.1", [distro.map { $0 + "/etcd" }], purpose, remedy: "make peers")
     }
 
+    /// etcd 3.5.1 for a test that kills it, relies on its data, and needs that very version.
+    ///
+    /// A periodic commit of that release can store an entry's index without its change, which a kill then loses
+    /// (etcd-io/etcd#13766). With these arguments there is no periodic commit.
+    package static func killableEtcd35(for purpose: String) -> ServerProgram? {
+        var program = etcd35(for: purpose)
+        program?.arguments = ["--backend-batch-interval=10h", "--backend-batch-limit=100000000"]
+        return program
+    }
+
     /// etcd 3.7 from the folder `$MARTLET_ETCD37`.
     package static func etcd37(for purpose: String) -> ServerProgram? { etcd(minor: 7, for: purpose) }
 

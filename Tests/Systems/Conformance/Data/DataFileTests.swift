@@ -77,7 +77,7 @@ import Testing
     ) async throws {
         let purpose = "data directory of etcd \(version)"
         guard let martlet = Programs.martlet(for: purpose),
-            let etcd = version == "3.5" ? Programs.etcd35(for: purpose) : Programs.etcd34(for: purpose)
+            let etcd = version == "3.5" ? Programs.killableEtcd35(for: purpose) : Programs.etcd34(for: purpose)
         else { return }
         let directory = try PackageFiles.temporaryDirectory("takeover")
         defer { try? FileManager.default.removeItem(atPath: directory) }

@@ -18,7 +18,7 @@ import Testing
             switch self {
             case .martlet: Programs.martlet(for: "moves")
             case .etcd34: Programs.etcd34(for: "moves")
-            case .etcd35: Programs.etcd35(for: "moves")
+            case .etcd35: Programs.killableEtcd35(for: "moves")
             case .etcd36, .etcd37, .etcd38: Programs.etcd(minor: minor, for: "moves")
             }
         }

@@ -105,7 +105,7 @@ struct Drill {
     /// The newest at hand.
     private static var etcd: ServerProgram? {
         let hasReference = ProcessInfo.processInfo.environment["MARTLET_ETCD37"]?.isEmpty == false
-        return hasReference ? Programs.etcd37(for: "the drill") : Programs.etcd35(for: "the drill")
+        return hasReference ? Programs.etcd37(for: "the drill") : Programs.killableEtcd35(for: "the drill")
     }
 
     private func enableAuthentication() async throws {

@@ -75,14 +75,14 @@ import Testing
     func mixedWithEtcd(version: String) async throws {
         let purpose = "faults in a mixed cluster"
         guard let martlet = Programs.martlet(for: purpose),
-            let etcd = version == "3.5" ? Programs.etcd35(for: purpose) : Programs.etcd34(for: purpose)
+            let etcd = version == "3.5" ? Programs.killableEtcd35(for: purpose) : Programs.etcd34(for: purpose)
         else { return }
         try await suffer(Self.wanted, [martlet, etcd, etcd], rounds: Self.rounds(3))
     }
 
     /// What etcd takes for the same, to compare with: its times are printed, not judged.
     @Test(.enabled(if: isSoak, "long form only")) func etcdAlone() async throws {
-        guard let etcd = Programs.etcd35(for: "faults in a cluster of etcd's") else { return }
+        guard let etcd = Programs.killableEtcd35(for: "faults in a cluster of etcd's") else { return }
         try await suffer(Self.wanted, [etcd, etcd, etcd], rounds: Self.rounds(3), isComparison: true)
     }
 

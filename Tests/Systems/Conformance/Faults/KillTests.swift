@@ -15,9 +15,10 @@ import Testing
         try await killRepeatedly(martlet, rounds: Self.isSoak ? 50 : 5, seed: 7)
     }
 
-    /// The control: the same test on etcd, so that a failure above is not the test's.
+    /// The control: the same test on etcd, so that a failure above is not the test's. It is not 3.5.1, which can lose
+    /// a write at a kill (etcd-io/etcd#13766).
     @Test func etcdLosesNothingEither() async throws {
-        guard let etcd = Programs.etcd35(for: "killing etcd") else { return }
+        guard let etcd = Programs.etcd34(for: "killing etcd") else { return }
         try await killRepeatedly(etcd, rounds: 2, seed: 8)
     }
 

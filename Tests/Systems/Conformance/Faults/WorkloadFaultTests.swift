@@ -14,7 +14,7 @@ import Testing
 
         var program: ServerProgram? {
             let purpose = "the simulation's clients"
-            return self == .martlet ? Programs.martlet(for: purpose) : Programs.etcd35(for: purpose)
+            return self == .martlet ? Programs.martlet(for: purpose) : Programs.killableEtcd35(for: purpose)
         }
     }
 

@@ -8,6 +8,7 @@ import Platform
 import PlatformSim
 import RaftCore
 import Simulation
+import SwiftProtobuf
 import Testing
 
 /// One of two members is removed. The other one must never be left waiting for it.
@@ -69,6 +70,22 @@ import Testing
         cluster.deaf = []
         try cluster.restart(survivor)
         #expect(try run(cluster, removing: gone) { cluster[survivor].isReady && cluster.members[gone] == nil })
+    }
+
+    /// Agents read from a learner as soon as its promotion has been answered.
+    @Test func aLearnerWaitsForNoSyncToBePromoted() throws {
+        let (cluster, _) = try started(1)
+        let url = "http://joiner:2380"
+        let added = try Etcdserverpb_MemberAddResponse(
+            serializedBytes: try ask(.memberAdd(peerURLs: [url], isLearner: true), at: 0, cluster).get())
+        let members = added.members.map { ClusterMember(id: MemberID($0.id), peerURLs: $0.peerUrls) }
+        let id = MemberID(added.member.id)
+        try cluster.join(id, url: url, cluster: JoinedCluster(id: cluster[0].core.clusterID, members: members))
+        try #require(try cluster.run { $0[1].isReady })
+        try cluster.pass(.seconds(1))
+        cluster.stalled = [1]
+        _ = try ask(.memberPromote(id, forwarded: false), at: 0, cluster).get()
+        #expect(try cluster.run(upTo: .milliseconds(200)) { !$0[1].core.statistics().isLearner })
     }
 
     /// With three members the others are a quorum, and need nothing of the one whose disk hangs.

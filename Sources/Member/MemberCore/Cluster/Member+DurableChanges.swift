@@ -8,7 +8,7 @@ internal import RaftCore
 // A member that restarts without a commit index asks a quorum of the former membership for it. After one of two members
 // has been removed, that quorum no longer exists. So:
 //
-// 1. A member applies a change only when its own log has a durable commit index that covers it.
+// 1. A voter applies a change only when its own log has a durable commit index that covers it.
 // 2. A voter applies its own removal, and ends, only when another voter has applied it. That one says so by refusing
 //    its connections. Until then it serves no clients, but it still votes and can lead.
 extension Member {
@@ -42,7 +42,8 @@ extension Member {
     /// A peer has refused this member as a removed one.
     func removalReported(by peer: MemberID) {
         // A learner cannot tell the remaining voters of the commit.
-        if isAwaitingOwnRemoval, context.applier.cluster[peer]?.isLearner == true { return }
+        let isVoter: Bool = context.confState.voters.contains(context.localID)
+        if isVoter, context.applier.cluster[peer]?.isLearner == true { return }
         reconfiguration.leave(context)
     }
 
@@ -50,6 +51,8 @@ extension Member {
         guard entry.index > context.node.securedCommit, !reconfiguration.isRemoved,
             !context.configuration.has(.applyChangeBeforeSync)
         else { return false }
+        // No quorum depends on a learner, and an agent uses one as soon as its promotion has been answered.
+        guard context.confState.voters.contains(context.localID) else { return false }
         // With more than two voters the others are a quorum, and a member whose log hangs serves what they commit.
         return !health.isLogStalled || context.confState.voters.count <= 2
     }

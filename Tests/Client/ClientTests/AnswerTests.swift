@@ -91,7 +91,7 @@ import Testing
         ]
         let forms = EtcdError.refusals.map { (sent: $0, meant: $0) } + EtcdError.variants
         try await withServer { put in
-            for (form, meant) in forms where EtcdError.refusals.contains(meant) {
+            for (form, meant) in forms where EtcdError.refusals.contains(meant) && meant != .anyRequestTooLarge {
                 for error in [Self.sent(form), EtcdError(.unknown, Self.sent(form).message)] {
                     #expect(await put(error) == (repeated.contains(meant) ? .repeated : .refused), "\(error)")
                 }
@@ -110,6 +110,16 @@ import Testing
         errors += GRPCCode.all.dropFirst().map { EtcdError($0, "an error of a later release") }
         try await withServer { put in
             for error in errors { #expect(await put(error) == .unknown, "\(error.code): \(error)") }
+        }
+    }
+
+    /// etcd's proxy has the same words for a response that is too large.
+    @Test func aMessageThatIsTooLargeIsARefusalOnlyIfItIsTheRequest() async throws {
+        try await withServer { put in
+            for (size, outcome) in [(6, .refused), (5_000_000, .unknown)] as [(Int, Outcome)] {
+                let text = "grpc: received message larger than max (\(size) vs. 2)"
+                #expect(await put(EtcdError(.resourceExhausted, text)) == outcome)
+            }
         }
     }
 

@@ -102,7 +102,12 @@ final class Attempt: Sendable {
         -> Response
     {
         let bytes: [UInt8] = try encode(request)
-        let response: Response = try Self.decode(await perform(method, [bytes], hedge) { _ in true })
+        let response: Response
+        do {
+            response = try Self.decode(await perform(method, [bytes], hedge) { _ in true })
+        } catch let status as RPCError where status.isAboutAnotherMessage(thanOneOf: bytes.count) {
+            throw RPCError(code: status.code, message: "the response may be too large for a proxy: \(status.message)")
+        }
         if let header = (response as? any ResponseWithHeader)?.header { monitor.observe(term: header.raftTerm) }
         return response
     }

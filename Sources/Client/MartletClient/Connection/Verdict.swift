@@ -96,6 +96,15 @@ struct Verdict {
 }
 
 extension RPCError {
+    /// Whether it says that a message was too large, and names another size than the request's. etcd's proxy uses the
+    /// words of a server that refuses a request for a response that it cannot take, too.
+    func isAboutAnotherMessage(thanOneOf bytes: Int) -> Bool {
+        let answer: EtcdError? = GRPCCode(rawValue: UInt8(code.rawValue)).flatMap {
+            EtcdError.recognized(code: $0, message: message)
+        }
+        return answer == .anyRequestTooLarge && !message.split(separator: " ").contains("(\(bytes)")
+    }
+
     /// Nil unless gRPC has thrown the error.
     init?(ofCall error: any Error) {
         switch error {

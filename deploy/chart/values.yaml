@@ -61,10 +61,18 @@ tls:
   extraDnsNames: []
 
 auth:
-  # A secret whose key `password` is root's password, without a line end. A new cluster starts with authentication.
-  # It does not turn authentication on in an existing or restored cluster.
+  # A secret whose key `password` is root's password, without a line end. It turns authentication on in a cluster that
+  # has never had it: a new, an existing or a restored one.
   # Pods join, and the backup runs, with it. After a change of the password, change the secret and restart the pods.
   rootPasswordSecret: ""
+
+# With a root password and without TLS, a NetworkPolicy admits only the release's own pods to the peer port.
+networkPolicy:
+  enabled: true
+  # Who else may reach the other ports: "all", or a list as in a policy's `from`. With [] your own policies decide.
+  # "auto" is [] if Helm sees another policy for the members, and "all" otherwise. A tool that only renders the chart,
+  # such as Argo CD, sees none.
+  clients: auto
 
 backup:
   enabled: false

@@ -22,7 +22,7 @@ package struct CertificateNames: Equatable {
 
     /// Of the first certificate in a PEM file; nil for an empty path.
     package init?(file: String) throws {
-        guard !file.isEmpty, let first = try NIOSSLCertificate.fromPEMFile(file).first else { return nil }
+        guard !file.isEmpty, let first = try NIOSSLCertificate.all(inFile: file).first else { return nil }
         try self.init(first)
     }
 
@@ -77,5 +77,12 @@ package struct CertificateNames: Equatable {
         let mapped = "::ffff:"
         guard let text = address?.ipAddress else { return nil }
         return text.hasPrefix(mapped) && text.contains(".") ? String(text.dropFirst(mapped.count)) : text
+    }
+}
+
+extension NIOSSLCertificate {
+    /// The certificates in a PEM file, which may be a pipe that has been read before.
+    package static func all(inFile path: String) throws -> [NIOSSLCertificate] {
+        try fromPEMBytes(TLSFileSource.system.read(path, TLSLimits.fileBytes))
     }
 }

@@ -23,12 +23,7 @@ package struct TLSFileSource: Sendable {
     }
 
     package init(_ disk: any StampingDisk) {
-        read = { (path, limit) throws(DiskError) in
-            let file = try disk.open(path, .read)
-            let bytes = try file.read(at: 0, count: limit)
-            try file.close()
-            return bytes
-        }
+        read = { (path, limit) throws(DiskError) in try disk.contents(of: path, limit: limit) }
         stamp = { path throws(DiskError) in try disk.stamp(path) }
         list = { path throws(DiskError) in try disk.list(path) }
     }

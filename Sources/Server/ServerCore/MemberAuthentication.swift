@@ -3,9 +3,11 @@ internal import FoundationEssentials
 internal import Logging
 internal import MartletClientAPI
 internal import MartletPlatformLinux
+internal import Platform
 
 extension Authentication {
     private static let passwordCosts: ClosedRange<UInt64> = 4...31
+    private static let keyBytes: Int = 1 << 20
 
     /// The authentication settings from the flags.
     /// - Throws: if a key cannot be read or does not fit the signing method.
@@ -25,7 +27,10 @@ extension Authentication {
         case .signed(let method, let privateKey, let publicKey, let timeToLive, let unknown):
             if !unknown.isEmpty { logger.warning("unknown JWT options", metadata: ["keys": "\(unknown)"]) }
             func read(_ path: String) throws -> Data? {
-                path.isEmpty ? nil : try Data(contentsOf: URL(fileURLWithPath: path))
+                guard !path.isEmpty else { return nil }
+                let bytes: [UInt8] = try LinuxDisk().contents(of: path, limit: Self.keyBytes + 1)
+                guard bytes.count <= Self.keyBytes else { throw ValueError("\(path) is too long for a key") }
+                return Data(bytes)
             }
             do {
                 tokens = .signed(

@@ -1,4 +1,5 @@
 package import Platform
+internal import Synchronization
 
 #if canImport(Glibc)
     internal import Glibc
@@ -8,14 +9,43 @@ package import Platform
 
 /// Reads small files, such as certificates and the resolver's settings.
 package enum SystemFiles {
-    /// The file's first bytes, up to `limit`.
+    /// A pipe, or another file that is not regular. Its path may be used again for another one.
+    private struct Pipe: Hashable {
+        var path: String
+        var inode: UInt64
+    }
+
+    /// What each pipe has held. A second read would find it empty, or wait for ever for a writer.
+    private static let pipes: Mutex<[Pipe: [UInt8]]> = Mutex([:])
+
+    /// The file's first bytes, up to `limit`. One that is no regular file is read only once in a process.
     package static func read(_ path: String, limit: Int) throws(DiskError) -> [UInt8] {
+        let status: stat = try status(of: path)
+        if isRegular(status) { return try readToEnd(path, limit: limit) }
+        let pipe: Pipe = Pipe(path: path, inode: UInt64(status.st_ino))
+        return try pipes.withLock { known throws(DiskError) in
+            if let bytes = known[pipe] { return bytes }
+            let bytes: [UInt8] = try readToEnd(path, limit: limit)
+            known[pipe] = bytes
+            return bytes
+        }
+    }
+
+    private static func status(of path: String) throws(DiskError) -> stat {
+        var status = stat()
+        guard stat(path, &status) == 0 else { throw lastError("stat", path) }
+        return status
+    }
+
+    private static func isRegular(_ status: stat) -> Bool { status.st_mode & S_IFMT == S_IFREG }
+
+    private static func readToEnd(_ path: String, limit: Int) throws(DiskError) -> [UInt8] {
         let descriptor: Int32 = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw lastError("open", path) }
         defer { close(descriptor) }
         var (bytes, piece): ([UInt8], [UInt8]) = ([], [UInt8](repeating: 0, count: 64 << 10))
         while bytes.count < limit {
-            let count: Int = pread(descriptor, &piece, min(piece.count, limit - bytes.count), off_t(bytes.count))
+            let count: Int = readBytes(descriptor, &piece, min(piece.count, limit - bytes.count))
             if count == 0 { break }
             if count > 0 { bytes += piece[..<count] } else if errno != EINTR { throw lastError("read", path) }
         }
@@ -24,8 +54,9 @@ package enum SystemFiles {
 
     /// Follows symbolic links.
     package static func stamp(_ path: String) throws(DiskError) -> FileStamp {
-        var status = stat()
-        guard stat(path, &status) == 0 else { throw lastError("stat", path) }
+        let status: stat = try status(of: path)
+        // A write changes the times of a pipe, but not what has been read from it.
+        guard isRegular(status) else { return FileStamp(inode: UInt64(status.st_ino), size: 0, modified: 0) }
         // A file may have any time, and only equality counts.
         func nanoseconds(_ time: timespec) -> Int64 { Int64(time.tv_sec) &* 1_000_000_000 &+ Int64(time.tv_nsec) }
         var stamp = FileStamp(
@@ -51,4 +82,9 @@ package enum SystemFiles {
         // Swift compares strings by the Unicode scalars of their normal form; file names are bytes.
         return names.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }
     }
+}
+
+/// The C library's `read`, whose name the type's own function hides.
+private func readBytes(_ descriptor: Int32, _ buffer: inout [UInt8], _ count: Int) -> Int {
+    read(descriptor, &buffer, count)
 }

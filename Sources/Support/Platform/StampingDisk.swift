@@ -18,4 +18,16 @@ public struct FileStamp: Hashable, Sendable {
 public protocol StampingDisk: Disk {
     /// The stamp of the file at `path`; follows symbolic links.
     func stamp(_ path: String) throws(DiskError) -> FileStamp
+
+    /// The first bytes of a file that a user has named, up to `limit`. On a real disk it may be a pipe.
+    func contents(of path: String, limit: Int) throws(DiskError) -> [UInt8]
+}
+
+extension StampingDisk {
+    /// Reads a regular file.
+    public func contents(of path: String, limit: Int) throws(DiskError) -> [UInt8] {
+        let file: any DiskFile = try open(path, .read)
+        defer { try? file.close() }
+        return try file.read(at: 0, count: limit)
+    }
 }

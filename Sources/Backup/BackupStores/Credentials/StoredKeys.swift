@@ -1,6 +1,7 @@
 internal import Base
 internal import FoundationEssentials
 internal import MartletOperations
+internal import MartletPlatformLinux
 
 /// Keys in the environment, or else in the shared file of credentials, which a job may replace.
 struct StoredKeys: CredentialSource {
@@ -38,7 +39,7 @@ struct StoredKeys: CredentialSource {
     private func values() throws -> [String: String] {
         guard !isInEnvironment else { return variables }
         guard FileManager.default.fileExists(atPath: path) else { return [:] }
-        guard let bytes = try? Data(contentsOf: URL(filePath: path)) else {
+        guard let bytes = try? LinuxDisk().contents(of: path, limit: 1 << 20) else {
             throw OperationError("cannot read the credentials in \(path)")
         }
         var (values, isInside): ([String: String], Bool) = ([:], false)

@@ -22,16 +22,19 @@ package enum SafeText {
     }
 
     /// One word of a command line that is printed to be copied.
-    package static func shellWord(_ text: String) -> String {
+    package static func shellWord(_ text: String) -> String { shellWord(bytes: Array(text.utf8)) }
+
+    /// It goes by bytes, as a shell does: to `String`, a quote with an accent on it is no quote.
+    package static func shellWord(bytes: [UInt8]) -> String {
         let plain: Set<UInt8> = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=,@".utf8)
-        if !text.isEmpty, text.utf8.allSatisfy(plain.contains) { return text }
-        if text.utf8.allSatisfy({ (0x20..<0x7F).contains($0) }) {
-            return "'" + text.replacing("'", with: #"'\''"#) + "'"
+        if !bytes.isEmpty, bytes.allSatisfy(plain.contains) { return String(decoding: bytes, as: UTF8.self) }
+        if bytes.allSatisfy({ (0x20..<0x7F).contains($0) }) {
+            return "'" + String(decoding: bytes, as: UTF8.self).replacing("'", with: #"'\''"#) + "'"
         }
-        return "$'"
-            + text.utf8.map { plain.contains($0) ? String(Unicode.Scalar($0)) : #"\x"# + Hexadecimal.text([$0]) }
-            .joined()
-            + "'"
+        let escaped: [String] = bytes.map {
+            plain.contains($0) ? String(Unicode.Scalar($0)) : #"\x"# + Hexadecimal.text([$0])
+        }
+        return "$'" + escaped.joined() + "'"
     }
 }
 

@@ -57,14 +57,14 @@ struct RecoveryReport {
     }
 
     func nextSteps(after outcome: Recovery.Outcome, of recovery: Recovery) -> String {
-        let log: String = walDirectory.map { " --wal-dir \(Self.word($0))" } ?? ""
-        let urls: String = Self.word(recovery.peerURLs.joined(separator: ","))
+        let log: String = walDirectory.map { " --wal-dir \(SafeText.shellWord($0))" } ?? ""
+        let urls: String = SafeText.shellWord(recovery.peerURLs.joined(separator: ","))
         var lines: [String] = [
             "\nRecovered revision \(outcome.revision)" + (outcome.founded.revision.map { ", bumped to \($0)" } ?? "")
                 + ": member \(outcome.founded.member) of cluster \(outcome.founded.cluster).",
             "The old files are in \(outcome.copies.joined(separator: " and ")); remove them when all is well.",
             "\nStart this member with its usual flags, without --force-new-cluster:",
-            "  martlet --name \(Self.word(recovery.name)) --data-dir \(Self.word(chosen.directory))\(log) "
+            "  martlet --name \(SafeText.shellWord(recovery.name)) --data-dir \(SafeText.shellWord(chosen.directory))\(log) "
                 + "--initial-advertise-peer-urls \(urls) ...",
         ]
         if let lack { lines.insert(lack, at: 1) }
@@ -74,8 +74,8 @@ struct RecoveryReport {
         lines.append("and the settings that `member add` prints, then promote it:")
         for other in chosen.others {
             lines.append(
-                "  martletctl member add \(Self.word(other.name.isEmpty ? other.id : other.name)) --learner "
-                    + "--peer-urls \(Self.word(other.peerURLs.joined(separator: ",")))")
+                "  martletctl member add \(SafeText.shellWord(other.name.isEmpty ? other.id : other.name)) --learner "
+                    + "--peer-urls \(SafeText.shellWord(other.peerURLs.joined(separator: ",")))")
             lines.append("  martletctl member promote ID")
         }
         return lines.joined(separator: "\n")
@@ -106,12 +106,7 @@ struct RecoveryReport {
     }
 
     /// A member that was added has no name until it has started.
-    private static func label(_ name: String) -> String { name.isEmpty ? "a member without a name" : word(name) }
-
-    /// As a shell reads it; control characters do not reach the terminal.
-    private static func word(_ text: String) -> String {
-        if !text.isEmpty, text.allSatisfy({ $0.isLetter || $0.isNumber || "/:.,_-=@".contains($0) }) { return text }
-        let escaped: String = String(GoString.quote(text.utf8).dropFirst().dropLast())
-        return "$'" + escaped.replacing("'", with: "\\'") + "'"
+    private static func label(_ name: String) -> String {
+        name.isEmpty ? "a member without a name" : SafeText.shellWord(name)
     }
 }

@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import Base
 internal import FoundationEssentials
 internal import MartletClient
 internal import MartletCommandSupport
@@ -92,6 +93,9 @@ struct UserCommands: ParsableCommand {
                 let (name, given): (String, String?) = request.name.splitAtColon
                 guard given == nil || !name.isEmpty else {
                     throw CommandFailure(.arguments, "empty user name is not allowed")
+                }
+                guard given != "" else {
+                    throw CommandFailure(.arguments, "empty password; use --no-password for a user without one")
                 }
                 (request.name, request.password) = (name, try given ?? newPassword(of: name, asking: interactive.isOn))
             } else if !noPassword {
@@ -209,15 +213,7 @@ struct UserCommands: ParsableCommand {
 }
 
 private func newPassword(of name: String, asking: Bool) throws -> String {
-    guard asking else {
-        // Only the first word, as etcdctl takes it: the same input must set the same password.
-        let words: [ArraySlice<UInt8>] = (StandardInput.line(mayBeOpen: true) ?? []).split(
-            whereSeparator: GoString.isSpace)
-        if words.count != 1 {
-            Terminal.note("Warning: the password is \(words.isEmpty ? "empty" : "only the first word of the input")")
-        }
-        return String(decoding: words.first ?? [], as: UTF8.self)
-    }
+    guard asking else { return try passwordOnInput() }
     let password: String = try StandardInput.password("Password of \(name): ")
     guard !password.isEmpty else { throw CommandFailure(.arguments, "empty password") }
     guard
@@ -225,6 +221,18 @@ private func newPassword(of name: String, asking: Bool) throws -> String {
             password.utf8)
     else {
         throw CommandFailure(.arguments, "given passwords are different")
+    }
+    return password
+}
+
+/// The first line of standard input. White space around it does not count, as at the prompt.
+private func passwordOnInput() throws -> String {
+    let line: ArraySlice<UInt8> = (StandardInput.line(mayBeOpen: true) ?? []).trimmingPrefix("\u{FEFF}".utf8)
+    guard let password = String(validating: line, as: UTF8.self)?.trimmingWhitespace, !line.contains(0) else {
+        throw CommandFailure(.arguments, "the password on standard input is not UTF-8 text")
+    }
+    guard !password.isEmpty else {
+        throw CommandFailure(.arguments, "empty password: the first line of standard input has none")
     }
     return password
 }

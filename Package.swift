@@ -86,7 +86,6 @@ var targets: [Target] = [
     layer("MartletBolt", at: "Sources/Storage/Bolt", ["Base", "Platform", "CMartletPrefetch"]),
     layer("MartletBackend", at: "Sources/Storage/Backend", ["Base", "Platform", "MartletBolt", "MartletEtcdProto"]),
     layer("MartletMVCC", at: "Sources/Storage/MVCC", ["Base", "MartletBackend", "MartletEtcdProto"]),
-    layer("MartletWatch", at: "Sources/Member/Watch", ["Base", "MartletMVCC", "MartletEtcdProto"]),
     layer("MartletLeasing", at: "Sources/Member/Leasing", ["Base", "Platform", "MartletMVCC"]),
     layer("MartletIntegrity", at: "Sources/Member/Integrity", ["Base", "Platform", "MartletBackend", "MartletMVCC"]),
     layer(
@@ -94,6 +93,7 @@ var targets: [Target] = [
     layer(
         "MartletAuth", at: "Sources/Member/Auth",
         ["Base", "Platform", "MartletBackend", "MartletMVCC", "MartletEtcdProto"]),
+    layer("MartletWatch", at: "Sources/Member/Watch", ["Base", "MartletMVCC", "MartletAuth", "MartletEtcdProto"]),
     layer(
         "MartletApply", at: "Sources/Member/Apply",
         [
@@ -266,7 +266,8 @@ var targets: [Target] = [
         "MartletAdministration", at: "Sources/Operations/Administration",
         [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletMemberCore", "MartletClient",
-            "MartletConnections", "MartletHTTP2", "MartletPlatformLinux", protobuf, nioCore, nioPosix, nioSSL, logging,
+            "MartletConnections", "MartletHTTP2", "MartletPlatformLinux", "MartletTLSCore", protobuf, nioCore, nioPosix,
+            nioSSL, logging,
         ]),
     layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",

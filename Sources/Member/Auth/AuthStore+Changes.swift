@@ -128,11 +128,7 @@ extension AuthStore {
         guard let permission else { throw .permissionNotGiven }
         if rules.refusesEmptyRanges, !permission.holdsKeys { throw .invalidAuthManagement }
         guard var role = role(name) else { throw .roleNotFound }
-        // etcd looks only at the first permission with the key. Behind another one the range is added again, and the
-        // role keeps the rights that it had.
-        if let held = role.permissions.firstIndex(where: { $0.key == permission.key }),
-            role.permissions[held].rangeEnd == permission.rangeEnd
-        {
+        if let held = role.permissionReplaced(by: permission) {
             role.permissions[held].kind = permission.kind
         } else {
             role.permissions = PermissionOrder.sorted(role.permissions + [permission])
@@ -154,5 +150,16 @@ extension AuthStore {
         guard let user = user(name), !user.hasNoPassword else { throw .authFailed }
         if tokenPrefix.isEmpty { return "" }
         return tokens.assign(prefix: tokenPrefix, index: index, to: name, form: form)
+    }
+}
+
+extension RoleRecord {
+    /// The position of the permission whose kind a grant changes; nil if the grant adds one.
+    ///
+    /// etcd looks only at the first permission with the key. Behind another one the range is added again, and the role
+    /// keeps the rights that it had.
+    func permissionReplaced(by granted: Permission) -> Int? {
+        guard let first = permissions.firstIndex(where: { $0.key == granted.key }) else { return nil }
+        return permissions[first].rangeEnd == granted.rangeEnd ? first : nil
     }
 }

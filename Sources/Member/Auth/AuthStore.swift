@@ -25,6 +25,13 @@ public struct AuthStore: Sendable {
     private var rights: [[UInt8]: Rights] = [:]
     /// The revision at which each user was added or got its password; absent if that was before the start.
     private var passwordRevisions: [[UInt8]: UInt64] = [:]
+    /// The revision of the last change of each user, and of each role; absent if that was before the start.
+    private var userRevisions: [[UInt8]: UInt64] = [:]
+    private var roleRevisions: [[UInt8]: UInt64] = [:]
+    /// The revision at the start. Any earlier change may be as late as this.
+    private var startRevision: UInt64 = 0
+    /// Whether authentication has been enabled at any time since the start.
+    package private(set) var hasBeenEnabled: Bool = false
     /// Not stored.
     public internal(set) var tokens = SimpleTokens()
 
@@ -37,6 +44,8 @@ public struct AuthStore: Sendable {
     public init(_ backend: BufferedBackend) throws(StoreError) {
         do throws(BackendError) { try read(backend) } catch { throw .backend(error) }
         if revision == 0 { raiseRevision(backend) }
+        startRevision = revision
+        hasBeenEnabled = isEnabled
     }
 
     private mutating func read(_ backend: BufferedBackend) throws(BackendError) {
@@ -83,14 +92,33 @@ public struct AuthStore: Sendable {
 
     /// Takes over the tokens of the store that this one replaces, except those that the entries in between have ended.
     public mutating func inheritTokens(of former: AuthStore) {
+        hasBeenEnabled = hasBeenEnabled || former.hasBeenEnabled
+        for (name, user) in users {
+            passwordRevisions[name] =
+                user.password == former.users[name]?.password ? former.passwordRevisions[name] : revision
+            if user == former.users[name] { userRevisions[name] = former.lastChange(ofUser: name) }
+        }
         guard isEnabled else { return }
         var kept = former.tokens
         kept.removeAll { name in users[name].map { $0.password == former.users[name]?.password } ?? false }
         tokens = kept
-        for (name, user) in users {
-            passwordRevisions[name] =
-                user.password == former.users[name]?.password ? former.passwordRevisions[name] : revision
-        }
+    }
+
+    /// A copy for another thread. With the tokens it would make each use of one copy them all.
+    package var withoutTokens: AuthStore {
+        var copy: AuthStore = self
+        copy.tokens = SimpleTokens()
+        return copy
+    }
+
+    /// The latest revision at which a user may have been added or deleted, or got its password or a role, or lost one.
+    func lastChange(ofUser name: [UInt8]) -> UInt64 {
+        users[name] == nil ? revision : userRevisions[name] ?? startRevision
+    }
+
+    /// The same, including the changes of the user's roles.
+    func lastChange(ofRightsOf name: [UInt8]) -> UInt64 {
+        (users[name]?.roles ?? []).reduce(lastChange(ofUser: name)) { max($0, roleRevisions[$1] ?? startRevision) }
     }
 
     /// The identity by which a request that has passed its check is checked again: at the current revision, so that
@@ -126,11 +154,13 @@ public struct AuthStore: Sendable {
 
     mutating func store(_ user: UserRecord, in backend: BufferedBackend) {
         if users[user.name]?.password != user.password { passwordRevisions[user.name] = revision + 1 }
+        userRevisions[user.name] = revision + 1
         users[user.name] = user
         backend.put(user.name, user.encoded, in: .authUsers)
     }
 
     mutating func store(_ role: RoleRecord, in backend: BufferedBackend) {
+        roleRevisions[role.name] = revision + 1
         roles[role.name] = role
         backend.put(role.name, role.encoded, in: .authRoles)
     }
@@ -138,16 +168,19 @@ public struct AuthStore: Sendable {
     mutating func removeUser(_ name: [UInt8], from backend: BufferedBackend) {
         users[name] = nil
         passwordRevisions[name] = nil
+        userRevisions[name] = nil
         backend.delete(name, in: .authUsers)
     }
 
     mutating func removeRole(_ name: [UInt8], from backend: BufferedBackend) {
         roles[name] = nil
+        roleRevisions[name] = nil
         backend.delete(name, in: .authRoles)
     }
 
     mutating func setEnabled(_ enabled: Bool, in backend: BufferedBackend) {
         isEnabled = enabled
+        if enabled { hasBeenEnabled = true }
         backend.put(Self.enabledKey, [enabled ? 1 : 0], in: .auth)
         rights.removeAll()
     }

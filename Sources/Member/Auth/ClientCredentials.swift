@@ -8,6 +8,9 @@ public enum ClientCredentials: Sendable, Equatable {
     case simpleToken(String)
     /// The claims of a signed token, which has been verified.
     case claims(ClientIdentity)
+    /// The same for a token that also names the stored password with which its user has logged in. While the user has
+    /// that password, changes of users and roles do not end the token. It is indirect to keep requests small.
+    indirect case boundClaims(ClientIdentity, password: [UInt8])
     /// A token that is expired, malformed or has an invalid signature.
     case invalidToken
     /// The common name in a client certificate, which has been verified; empty if it has none.
@@ -17,6 +20,14 @@ public enum ClientCredentials: Sendable, Equatable {
     case authenticated(ClientIdentity)
     /// For a request that the server makes by itself.
     case root
+
+    /// Whether they are a token, which can expire, and which a new password ends.
+    package var isToken: Bool {
+        switch self {
+        case .simpleToken, .claims, .boundClaims, .invalidToken: true
+        case .none, .certificate, .authenticated, .root: false
+        }
+    }
 }
 
 /// The result of identifying a client.
@@ -43,6 +54,9 @@ extension AuthStore {
         switch credentials {
         case .none: return .known(.anonymous)
         case .claims(let identity): return .known(identity)
+        case .boundClaims(let identity, let password):
+            // Healthy members can have different hashes of one password, so a mismatch leaves it to the revision.
+            return .known(user(identity.user)?.password == password ? renewed(identity) : identity)
         case .certificate(let name): return .known(ClientIdentity(user: Array(name.utf8), revision: revision))
         case .authenticated(let identity): return .known(renewed(identity))
         case .root: return .known(ClientIdentity(user: Self.rootUser, revision: revision))

@@ -1,5 +1,6 @@
 package import Base
 package import MartletApply
+internal import MartletAuth
 package import MartletBackend
 internal import MartletEtcdProto
 package import MartletIntegrity
@@ -24,6 +25,11 @@ package final class Member {
     var leases: Leases
     var watches = EventFeed()
     var quietSinks = QuietSinks()
+    /// The state of users and roles that the watches know of; nil if they must be told in any case.
+    var accessOfWatches: (revision: UInt64, isEnabled: Bool)?
+    /// Whether a request was taken in behind this iteration's proposals, so that the next iteration is due at once.
+    var hasLateRequests: Bool = false
+    private var hasRecordedAuthentication: Bool = false
     var admission: AdmissionQueues
     var reconfiguration = Reconfiguration()
     var transfers = LeadershipTransfers()
@@ -76,6 +82,7 @@ package final class Member {
             let hasCaughtUp = catchUpRaftClock()
             // 1. Requests, peers' messages and completed work.
             ranges.beginIteration()
+            hasLateRequests = false
             limitBacklog()
             releaseHeld(in: state)
             acceptAwaitingTokens()
@@ -250,6 +257,10 @@ package final class Member {
             output.commit == nil || output.replace == nil, "the commit would go to a file that is about to be replaced")
         precondition(output.install == nil || output.replace == nil, "two databases replace the member's")
         swap(&output.unwantedDatabases, &integrity.unwantedDatabases)
+        if context.applier.auth.hasBeenEnabled, !hasRecordedAuthentication {
+            hasRecordedAuthentication = true
+            output.marker = context.configuration.authenticationMarkerPath
+        }
     }
 
     private func finishOutput(_ output: inout MemberOutput) {
@@ -274,7 +285,7 @@ package final class Member {
     private var nextIteration: Instant {
         let hasWork =
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound && !isMembershipChangeHeld
-            || hasReleasableRequests || leases.isPromoting
+            || hasReleasableRequests || hasLateRequests || leases.isPromoting
             || leases.hasUnfinishedLists || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
             || !admission.awaitingWindow.isEmpty && isWindowOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }

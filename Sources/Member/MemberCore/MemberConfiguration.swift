@@ -30,6 +30,8 @@ public struct MemberConfiguration: Sendable {
     public var resolvedURLs: [String: String] = [:]
     /// `--initial-cluster-state existing`: the cluster that a new member joins, as reported by its members.
     public var joining: JoinedCluster?
+    /// Whether `--initial-root-password-file` is set.
+    package var expectsAuthentication: Bool = false
     /// `--strict-reconfig-check`.
     public var strictReconfigurationCheck = true
     /// `--max-learners`.
@@ -213,6 +215,8 @@ public struct MemberConfiguration: Sendable {
     public var requestTimeout: Duration { .seconds(5) + electionTimeout + electionTimeout }
 
     public var memberDirectory: String { "\(dataDirectory)/member" }
+    /// An empty file, which says that the member has seen authentication enabled.
+    package var authenticationMarkerPath: String { "\(memberDirectory)/authentication-seen" }
     public var snapshotDirectory: String { "\(memberDirectory)/snap" }
     public var backendPath: String { "\(snapshotDirectory)/db" }
     public var effectiveWALDirectory: String {

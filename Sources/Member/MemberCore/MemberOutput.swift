@@ -24,6 +24,8 @@ package struct MemberOutput {
     package var replace: FetchedDatabase?
     /// For the backend thread: databases of other members to remove.
     package var unwantedDatabases: [String] = []
+    /// For the backend thread: the path of an empty file to create.
+    package var marker: String?
     /// For the thread that reads ahead.
     package var fetch: RowFetch?
     /// For the sinks, in order.

@@ -23,6 +23,8 @@ package struct BackendWriter {
         case openInstalled(Snapshot)
         case replace(FetchedDatabase)
         case remove(String)
+        /// Creates an empty file.
+        case mark(String)
         case prepareSegment
     }
 
@@ -144,6 +146,8 @@ package struct BackendWriter {
             defragmenter.startOver()
             report(.replaced(try installer.replace(with: fetched, in: slot)))
         case .remove(let path): installer.remove(path)
+        // If this fails, the next start with authentication tries again.
+        case .mark(let path): try? installer.disk.createMarker(path)
         // If this fails, the log creates the segment itself.
         case .prepareSegment: if !pipeline.isOverdue { try? pipeline.prepare() }
         }

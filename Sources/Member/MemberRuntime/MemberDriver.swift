@@ -168,6 +168,7 @@ final class MemberDriver {
         if let snapshot = effects.install { backendThread.post(.install(snapshot)) }
         if let fetched = effects.replace { backendThread.post(.replace(fetched)) }
         for path in effects.unwantedDatabases { backendThread.post(.remove(path)) }
+        if let path = effects.marker { backendThread.post(.mark(path)) }
         if let fetch = effects.fetch { fetchThread.post(fetch) }
         for (sink, response) in effects.responses { sinks[sink].deliver(response) }
         for (reply, value) in effects.statistics { reply(value) }

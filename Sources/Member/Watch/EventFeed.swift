@@ -1,3 +1,4 @@
+public import MartletAuth
 public import MartletEtcdProto
 public import MartletMVCC
 
@@ -40,6 +41,10 @@ public enum FeedResponse: Sendable, Equatable {
 /// A message of the member to the watch hubs. The order of messages is significant.
 public enum FeedMessage: Sendable {
     case answer(FeedResponse, to: FeedRequest.ID, ResponseHeader)
+    /// Precedes the answer for a new watch while authentication is on: the user who has been permitted to read.
+    case permitted(ClientIdentity, FeedRequest.ID)
+    /// Users or roles have changed, or authentication was switched. All changes published before are older than that.
+    indirect case accessChanged(AuthStore)
     /// The leader has been lost for so long that streams which require one must end.
     case leaderLost
     /// The member serves no watches from now on: all streams must end with this error.
@@ -87,6 +92,7 @@ public struct EventFeed: Sendable {
     public init() {}
 
     public var hasSubscribers: Bool { !subscribers.isEmpty }
+    package var subscribedSinks: [Int] { subscribers.map(\.sink) }
     public var hasReads: Bool { !reads.isEmpty }
 
     /// Whether changes are waiting to be published. Their rows must not be removed yet.

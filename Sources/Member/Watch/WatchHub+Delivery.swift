@@ -14,6 +14,8 @@ extension WatchHub {
         case .answer(let answer, let request, let header):
             self.header = header
             receive(answer, to: request)
+        case .permitted(let reader, let request): permit(reader, for: request)
+        case .accessChanged(let auth): checkAccess(by: auth)
         case .leaderLost, .ended: break
         case .published(let batch, let header):
             self.header = header

@@ -54,6 +54,7 @@ extension WatchHub {
         while let next = streams[stream]?.requests.first, next.feedRequest == 0 || next.answer != nil {
             streams[stream]?.requests.removeFirst()
             waitingRequests -= 1
+            if streams[stream]?.isRevoked == true { continue }
             switch (next.request, next.answer) {
             case (.create(let description), .revision(let current, let compacted, _)?):
                 create(description, on: stream, current: current, compacted: compacted)

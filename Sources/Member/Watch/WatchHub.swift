@@ -56,6 +56,8 @@ public struct WatchHub: Sendable {
     var lastRequestNumber: UInt64 = 0
     /// Streams to be ended with an error.
     var failures: [(stream: Int, error: EtcdError)] = []
+    /// Streams whose clients have lost their access, until ``takeFailures()`` returns them.
+    var revoked: [Int] = []
     /// Streams with output that has not been taken.
     var streamsWithOutput: [Int] = []
     /// Streams that wait for a progress notification.
@@ -77,8 +79,8 @@ public struct WatchHub: Sendable {
     public var streamCount: Int { streams.count - freeStreams.count }
     /// Number of unsynced watches.
     public var unsyncedCount: Int { watcherCount - groups.reduce(0) { $0 + $1.synced.count } }
-    /// Whether ``work(limit:reserve:)`` has work.
-    public var hasWork: Bool { !lagging.isEmpty || history != nil }
+    /// Whether ``work(limit:reserve:)`` or ``takeFailures()`` has work.
+    public var hasWork: Bool { !lagging.isEmpty || history != nil || !revoked.isEmpty }
 
     /// Sets how many bytes each stream may have in memory. The owner lowers that when memory is scarce.
     public mutating func setWindow(_ bytes: Int) {
@@ -176,7 +178,7 @@ public struct WatchHub: Sendable {
     /// Returns and clears the streams to be ended with an error; the caller closes them.
     public mutating func takeFailures() -> [(stream: Int, error: EtcdError)] {
         defer { failures = [] }
-        return failures
+        return revoked.isEmpty ? failures : failures + takeRevoked()
     }
 
     /// Returns and clears the requests to the member. The order is significant.

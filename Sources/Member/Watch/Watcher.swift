@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAuth
 internal import MartletMVCC
 
 /// One watch.
@@ -88,6 +89,10 @@ struct WatchStream: Sendable {
     var unsentBytes = 0
     /// Responses without events since then.
     var unsentAnswers: Int = 0
+    /// As whom its client was last found to be permitted to read its ranges; anonymous while authentication is off.
+    var reader: ClientIdentity = .anonymous
+    /// Its client has lost its access, and it is about to be ended. It has no watches, and gets no more responses.
+    var isRevoked: Bool = false
     /// The owner has had no room for a response.
     var awaitsRoom = false
     /// The owner can send a message in pieces.
@@ -173,6 +178,16 @@ struct PendingWatchRequests: Sendable {
 
     var count: Int { items.count - head }
     var first: PendingRequest? { head < items.count ? items[head] : nil }
+
+    /// The ranges of the watches that the member has permitted, and that wait behind another request.
+    var permittedRanges: [KeyRange] {
+        items[head...].compactMap { pending in
+            guard case .create(let description) = pending.request, case .revision? = pending.answer else { return nil }
+            return description.subject.range
+        }
+    }
+
+    func contains(_ feedRequest: UInt64) -> Bool { items[head...].contains { $0.feedRequest == feedRequest } }
 
     mutating func append(_ request: PendingRequest) { items.append(request) }
 

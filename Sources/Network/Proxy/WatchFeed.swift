@@ -157,6 +157,7 @@ final class WatchFeed {
             let cause: Etcdserverpb_WatchResponse = .with { $0.cancelReason = status.cancelReason }
             return dissolve(as: cause, keepingFrom: next == .max ? nil : next + 1)
         }
+        if status.answer == .accessChanged { return endStreams(status) }
         if status.code == GRPCStatus.unauthenticated { return endStreams(Self.stale) }
         guard status.isLackOfLeader else { return reopen() }
         // Go's client gives up all watches of a stream after this status, so it must hold for all members.

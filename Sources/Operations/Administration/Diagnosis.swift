@@ -36,7 +36,7 @@ extension Examination {
     package func findings(at now: Int) -> [Finding] {
         let found: [Finding] =
             quorum + agreement + subjects.flatMap(findings(of:)) + compaction(at: now) + releases
-            + quotaPolicy + priorities + subjects.compactMap(v2API(of:))
+            + quotaPolicy + priorities + subjects.compactMap(v2API(of:)) + authentication
             + certificates.compactMap { expiry(of: $0, at: now) }
         return Finding.Severity.allCases.flatMap { severity in found.filter { $0.severity == severity } }
     }
@@ -323,6 +323,17 @@ extension Examination {
                     + ": " + (mixed.isEmpty ? own : mixed).map(\.rawValue).joined(separator: "; "),
                 remedy: "Upgrade it, or keep the time short in which the cluster is mixed.")
         }
+    }
+
+    private var authentication: [Finding] {
+        guard subjects.contains(where: { $0.metrics?["martlet_auth_missing"] == 1 }) else { return [] }
+        return [
+            Finding(
+                severity: .warning, check: "authentication", subject: "",
+                text: "clients need no login, although a member has --initial-root-password-file",
+                remedy: "The flag has no effect on a member that has joined the cluster, or has seen authentication "
+                    + "on. Run `martletctl user add root` and `martletctl auth enable`, or remove the flag.")
+        ]
     }
 
     private func v2API(of subject: Subject) -> Finding? {

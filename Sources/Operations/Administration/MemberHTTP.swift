@@ -2,6 +2,7 @@ internal import Base
 internal import Logging
 package import MartletClient
 internal import MartletConnections
+internal import MartletTLSCore
 internal import NIOCore
 internal import NIOPosix
 internal import NIOSSL
@@ -34,6 +35,8 @@ package struct MemberHTTP: Sendable {
         // The response of HTTP/1.0 has no chunks, and ends with the connection.
         let head: String =
             "GET \(target) HTTP/1.0\r\nHost: \(url.isUnixSocket ? "localhost" : url.address)\r\n"
+            // No script of a page can set this header, so the member serves the request under any name.
+            + "Sec-Martlet-Tool: 1\r\n"
             + (token.map { "Authorization: \($0)\r\n" } ?? "") + "\r\n"
         let received: Received = try await exchange(head, settings.tls ?? .init(), within: timeout ?? settings.timeout)
         if let response = Self.response(received.bytes), !received.isCut { return response }
@@ -51,7 +54,7 @@ package struct MemberHTTP: Sendable {
 
     /// When the first of the certificates in a PEM file expires.
     package static func expiry(ofFile path: String) throws -> Int? {
-        try NIOSSLCertificate.fromPEMFile(path).map(\.notValidAfter).min()
+        try NIOSSLCertificate.all(inFile: path).map(\.notValidAfter).min()
     }
 
     private static func response(_ bytes: [UInt8]) -> Response? {

@@ -15,7 +15,7 @@ extension EtcdError {
         .userEmpty, .userExists, .userNotFound, .roleEmpty, .roleExists, .roleNotFound, .roleNotGranted,
         .permissionNotGranted, .permissionNotGiven, .permissionDenied, .rootUserMissing, .rootRoleMissing,
         .invalidAuthManagement, .oldAuthRevision, .invalidAuthToken, .authNotEnabled, .authFailed, .noPasswordUser,
-        .zeroByteInPassword, .anyPasswordTooLong,
+        .zeroByteInPassword, .anyPasswordTooLong, .permissionNotNarrowed,
         // The member, or the transport, does not take the request.
         .retryElsewhere, .fileBehindOnFullDisk, .notCapable, .proposalDropped, .refusedStream, .anyRequestTooLarge,
         .anyUnknownService, .anyUnknownMethod, .anyUnknownAlarm,
@@ -26,7 +26,7 @@ extension EtcdError {
         .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost, .timeoutDueToAppliedIndex,
         .leaderTransferTimeout, .deadlineExceeded, .canceled, .contextCanceled, .leaderChanged, .stopped, .corrupt,
         .quarantined, .notCaughtUp, .diskStalled, .logStalled, .notPrimaryLessor, .unknownMethod, .anyResponseTooLarge,
-        .anyProxiedResponseTooLarge,
+        .anyProxiedResponseTooLarge, .accessChanged,
         // etcd applies the change that crosses its quota, and then answers with this.
         .noSpace,
     ]

@@ -18,6 +18,12 @@ extension EtcdError {
     public static let invalidAuthManagement = EtcdError(.invalidArgument, "etcdserver: invalid auth management")
     public static let oldAuthRevision = EtcdError(
         .invalidArgument, "etcdserver: revision of auth store is old")
+    /// Ends a stream. With this code Go's client logs in again, and resumes its watches.
+    package static let accessChanged: EtcdError = EtcdError(
+        .unavailable, "etcdserver: the user's access has changed; log in again")
+    package static let permissionNotNarrowed: EtcdError = EtcdError(
+        .failedPrecondition,
+        "etcdserver: the role would keep its wider permission for these keys; run role revoke-permission first")
     public static let invalidAuthToken = EtcdError(.unauthenticated, "etcdserver: invalid auth token")
     public static let authNotEnabled = EtcdError(
         .failedPrecondition, "etcdserver: authentication is not enabled")

@@ -9,53 +9,52 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import SwiftProtobuf
 
-/// `--initial-root-password-file`: a founding member enables authentication before it listens for clients.
+/// `--initial-root-password-file`: a member sets root's password and enables authentication before it listens for
+/// clients. Each member that does so proposes the same ordinary entries, and the first one's count.
 ///
-/// Each founder proposes the same ordinary entries, and the first one's count. An empty file, made before the log, says
-/// that the member has not seen the end of that; so a crash does not leave the cluster open, and a data directory
-/// without the file is never changed. etcd ignores it.
+/// A member leaves the cluster as it is if it has joined it, or has seen authentication enabled: then somebody has
+/// decided otherwise. An empty file in its directory records each of the two, with or without the flag.
 struct InitialRoot {
     /// bcrypt ignores further bytes.
     private static let longestPassword: Int = 72
-    /// The revision of users and roles when root has its role.
-    private static let lastAuthRevision: UInt64 = 4
 
-    private let marker: String
-    private let hashedPassword: String
+    private let path: String
+    private let cost: Int
     private let logger: Logger
+    private var hashedPassword: String?
+    /// A root that exists already may have any password.
+    private var hasSetPassword: Bool = false
 
     /// Nil if there is nothing to do. To be called before the member opens its data directory.
+    /// - Throws: if a new member's file holds no password. A member with data starts, since the others may need it.
     init?(_ path: String, _ settings: MemberConfiguration, cost: Int, logger: Logger) throws {
-        let (disk, directory): (LinuxDisk, String) = (LinuxDisk(), settings.dataDirectory + "/member")
-        (marker, self.logger) = (directory + "/initial-root-pending", logger)
-        let isFounder: Bool = try !settings.hasLog(on: disk) && settings.joining == nil
-        guard !path.isEmpty, settings.joining == nil else {
-            guard try disk.exists(marker) else { return nil }
-            logger.warning("an earlier start was to enable authentication, and this one will not")
-            try disk.remove(marker)
-            return nil
-        }
-        guard try isFounder || disk.exists(marker) else { return nil }
+        let disk: LinuxDisk = LinuxDisk()
+        guard !path.isEmpty, settings.joining == nil, try !disk.exists(Self.joinMarker(of: settings)),
+            try !disk.exists(settings.authenticationMarkerPath)
+        else { return nil }
+        (self.path, self.cost, self.logger) = (path, cost, logger)
+        if try !settings.hasLog(on: disk) { hashedPassword = try hashPassword() }
+    }
+
+    /// To be called when the member has opened its data directory.
+    static func recordJoin(_ settings: MemberConfiguration) throws {
+        if settings.joining != nil { try LinuxDisk().createMarker(joinMarker(of: settings)) }
+    }
+
+    private static func joinMarker(of settings: MemberConfiguration) -> String { settings.memberDirectory + "/joined" }
+
+    private func hashPassword() throws(ValueError) -> String {
         let salt: [UInt8] = (0..<16).map { _ in .random(in: .min ... .max) }
         guard let hash = LinuxPasswords().bcrypt(try Self.password(in: path), salt: salt, cost: cost) else {
             throw ValueError("--initial-root-password-file: \(path) holds a zero byte")
         }
-        hashedPassword = Data(hash).base64EncodedString()
-        guard try !disk.exists(marker) else { return }
-        try FileManager.default.createDirectory(
-            atPath: directory, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700])
-        try disk.open(marker, .create).close()
-        try disk.syncDirectory(directory)
+        return Data(hash).base64EncodedString()
     }
 
     /// The file's one line, without its end.
     private static func password(in path: String) throws(ValueError) -> [UInt8] {
         var bytes: [UInt8]
-        do throws(DiskError) {
-            let file: any DiskFile = try LinuxDisk().open(path, .read)
-            defer { try? file.close() }
-            bytes = try file.read(at: 0, count: 4 * longestPassword)
-        } catch {
+        do throws(DiskError) { bytes = try LinuxDisk().contents(of: path, limit: 4 * longestPassword) } catch {
             throw ValueError("--initial-root-password-file: open \(path): \(error.reason.text)")
         }
         if bytes.starts(with: "\u{FEFF}".utf8) { bytes.removeFirst(3) }
@@ -71,22 +70,20 @@ struct InitialRoot {
         return bytes
     }
 
-    /// Waits for the other founders as long as it takes.
+    /// Waits for a quorum, and for a file that holds a password, as long as it takes.
     /// - Returns: false if the member has ended first.
-    func enableAuthentication(at member: any MemberHandle, unless hasEnded: () -> Bool) async throws -> Bool {
+    mutating func enableAuthentication(at member: any MemberHandle, unless hasEnded: () -> Bool) async throws -> Bool {
         var (lastWarning, pause): (ContinuousClock.Instant, Duration) = (.now, .milliseconds(20))
         while !hasEnded() {
             do {
-                guard try await advance(member) else { continue }
-                try LinuxDisk().remove(marker)
-                return true
-            } catch let error as EtcdError {
-                // Another founder may have been quicker with a step: the next round sees that.
+                if try await advance(member) { return true }
+            } catch  where error is EtcdError || error is ValueError {
+                // Another member may have been quicker with a step: the next round sees that.
                 if lastWarning.duration(to: .now) > .seconds(5) {
                     lastWarning = .now
                     logger.warning(
                         "clients are not served until authentication is enabled, which needs a quorum",
-                        metadata: ["error": "\(error.message)"])
+                        metadata: ["flag": "--initial-root-password-file", "error": "\(error)"])
                 }
                 try await Task.sleep(for: pause)
                 pause = min(pause * 2, .milliseconds(500))
@@ -97,54 +94,68 @@ struct InitialRoot {
 
     /// Takes the next step.
     /// - Returns: whether none is left.
-    private func advance(_ member: any MemberHandle) async throws -> Bool {
-        let status: Etcdserverpb_AuthStatusResponse
-        do { status = try .init(serializedBytes: await member.response(to: .auth(.status))) } catch let error
-            as EtcdError where error == .userEmpty
-        {
-            status = .with { $0.enabled = true }
-        }
-        guard !status.enabled else {
-            logger.info("authentication is enabled for the new cluster")
-            return true
-        }
-        func ask<Response: Message>(_ body: ClientRequest.Body) async throws -> Response {
-            try await Response(serializedBytes: member.response(to: body))
-        }
-        let users: Etcdserverpb_AuthUserListResponse = try await ask(.auth(.users))
-        let roles: Etcdserverpb_AuthRoleListResponse = try await ask(.auth(.roles))
-        let leases: Etcdserverpb_LeaseLeasesResponse = try await ask(.leases)
-        // A founder may start for the first time when the others have long been in use.
-        guard status.header.revision <= 1, status.authRevision <= Self.lastAuthRevision, leases.leases.isEmpty,
-            (users.users + roles.roles).allSatisfy({ $0 == "root" })
-        else {
-            logger.warning("--initial-root-password-file is ignored: the cluster is in use, without authentication")
-            return true
-        }
-        let root: Etcdserverpb_AuthUserGetResponse? =
-            users.users.isEmpty ? nil : try await ask(.auth(.user(Array("root".utf8))))
-        let step: (kind: AuthOperation.Change, request: any Message) =
-            if root == nil {
-                (
-                    .authUserAdd,
-                    Etcdserverpb_AuthUserAddRequest.with { ($0.name, $0.hashedPassword) = ("root", hashedPassword) }
-                )
-            } else if roles.roles.isEmpty {
-                (.authRoleAdd, Etcdserverpb_AuthRoleAddRequest.with { $0.name = "root" })
-            } else if root?.roles.isEmpty == true {
-                (
-                    .authUserGrantRole,
-                    Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = ("root", "root") }
-                )
-            } else {
-                (.authEnable, Etcdserverpb_AuthEnableRequest())
-            }
+    private mutating func advance(_ member: any MemberHandle) async throws -> Bool {
+        // What the member knows by itself needs no quorum. Only a member that has joined can be a learner.
+        let before: MemberStatistics = try await member.statistics()
+        if before.hasSeenAuthentication || before.isLearner { return true }
+        // This read waits until the member has caught up.
+        let users: Etcdserverpb_AuthUserListResponse = try await member.ask(.users)
+        let known: MemberStatistics = try await member.statistics()
+        if known.hasSeenAuthentication { return true }
+        let step: (kind: AuthOperation.Change, request: any Message) = try await nextStep(
+            hasRoot: users.users.contains("root"), known, member)
         _ = try await member.response(to: .auth(.change(step.kind, step.request.serializedBytes())))
+        if step.kind == .authUserAdd || step.kind == .authUserChangePassword { hasSetPassword = true }
+        if step.kind == .authEnable { logger.info("--initial-root-password-file has enabled authentication") }
         return false
+    }
+
+    private mutating func nextStep(
+        hasRoot: Bool, _ known: MemberStatistics, _ member: any MemberHandle
+    ) async throws -> (kind: AuthOperation.Change, request: any Message) {
+        let hash: String = try hashedPassword ?? hashPassword()
+        hashedPassword = hash
+        guard hasRoot else {
+            return (
+                .authUserAdd, Etcdserverpb_AuthUserAddRequest.with { ($0.name, $0.hashedPassword) = ("root", hash) }
+            )
+        }
+        // Such a user cannot be given a password.
+        if known.rootTakesNoPassword {
+            return (.authUserDelete, Etcdserverpb_AuthUserDeleteRequest.with { $0.name = "root" })
+        }
+        guard hasSetPassword else {
+            let change = Etcdserverpb_AuthUserChangePasswordRequest.with {
+                ($0.name, $0.hashedPassword) = ("root", hash)
+            }
+            return (.authUserChangePassword, change)
+        }
+        let roles: Etcdserverpb_AuthRoleListResponse = try await member.ask(.roles)
+        guard roles.roles.contains("root") else {
+            return (.authRoleAdd, Etcdserverpb_AuthRoleAddRequest.with { $0.name = "root" })
+        }
+        let root: Etcdserverpb_AuthUserGetResponse = try await member.ask(.user(Array("root".utf8)))
+        guard root.roles.contains("root") else {
+            let grant = Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = ("root", "root") }
+            return (.authUserGrantRole, grant)
+        }
+        return (.authEnable, Etcdserverpb_AuthEnableRequest())
     }
 }
 
 extension MemberHandle {
+    /// Returns at once when the task is cancelled.
+    fileprivate func statistics() async throws -> MemberStatistics {
+        let (stream, continuation) = AsyncStream<MemberStatistics>.makeStream()
+        guard withStatistics({ continuation.yield($0) }) else { throw EtcdError.tooManyRequests }
+        for await statistics in stream { return statistics }
+        throw CancellationError()
+    }
+
+    fileprivate func ask<Response: Message>(_ operation: AuthOperation) async throws -> Response {
+        try await Response(serializedBytes: response(to: .auth(operation)))
+    }
+
     /// Asks as a client without credentials. Returns at once when the task is cancelled.
     fileprivate func response(to body: ClientRequest.Body) async throws -> [UInt8] {
         let sink: SingleResponse = SingleResponse()

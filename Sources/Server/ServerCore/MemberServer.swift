@@ -151,7 +151,7 @@ package struct MemberServer: Sendable {
         try await MemberStart.awaitDirectory(settings, logger)
         try Task.checkCancellation()
         report(.opening)
-        let initialRoot: InitialRoot? = try InitialRoot(
+        var initialRoot: InitialRoot? = try InitialRoot(
             configuration.initialRootPasswordFile, settings, cost: authentication.passwordCost, logger: logger)
         let end: @Sendable (Notice) -> Void = { notice in
             parts.hasEnded.store(true, ordering: .relaxed)
@@ -163,6 +163,7 @@ package struct MemberServer: Sendable {
             connectionLimit: ConnectionLimit(maximum: budget.peers, logger: logger),
             onReady: { notify.yield(.ready) }, onFailure: { end(.failed($0)) }, onRemoved: { end(.removed) })
         parts.member = member
+        try InitialRoot.recordJoin(settings)
         parts.tracer = try configuration.tracing.tracer(eventLoop: peerLoop, logger: logger)
         var clientServer: ClientServer.Configuration = configuration.clientServer
         clientServer.tracer = parts.tracer

@@ -198,6 +198,7 @@ extension ServerConfiguration {
         member.maxWaitingRequests = ClientLimits.Budget(bytes: member.clientMemoryBytes).requests
         member.memoryBytes = ProcessResources().usableBytes ?? member.memoryBytes
         member.name = name
+        member.expectsAuthentication = !initialRootPasswordFile.isEmpty
         member.dataDirectory = resolvedDataDirectory
         member.walDirectory = walDirectory.isEmpty ? nil : walDirectory
         member.peerURLs = initialAdvertisePeerURLs.map(\.description)

@@ -54,18 +54,39 @@ import _CryptoExtras
             timeToLive: .seconds(60))
     }
 
+    @Test func onlyThePrivateKeyShowsThePasswordOfAToken() throws {
+        let pair = try #require(Self.pairs.first)
+        let signer = try tokens(pair.method, privateKey: pair.privateKey)
+        let hash = Array("$2a$10$abcdefghijklmnopqrstuv".utf8)
+        let token = try signer.sign(user: "alice", revision: 42, password: hash, now: now)
+        #expect(signer.verify(token, now: now)?.password == hash)
+        let elsewhere = try #require(tokens(pair.method, publicKey: pair.publicKey).verify(token, now: now))
+        #expect(elsewhere.password == nil && elsewhere.identity == identity)
+        // Equal claims would show that two tokens have one password.
+        let again = try signer.sign(user: "alice", revision: 42, password: hash, now: now)
+        #expect(again.split(separator: ".")[1].sorted() != token.split(separator: ".")[1].sorted())
+    }
+
+    @Test(arguments: [UInt64(Int64.max), .max]) func takesTheLargestRevisions(revision: UInt64) throws {
+        let signer = try tokens("HS256", privateKey: "secret")
+        let token = try signer.sign(user: "alice", revision: revision, password: [], now: now)
+        #expect(signer.verify(token, now: now)?.identity.revision == 1 << 63)
+    }
+
     @Test("What is signed with the private key is verified with the public one, by every method")
     func everyMethod() throws {
         #expect(Self.pairs.count == 10)
         for pair in Self.pairs {
             let signer = try tokens(pair.method, privateKey: pair.privateKey, publicKey: pair.publicKey)
             let verifier = try tokens(pair.method, publicKey: pair.publicKey)
-            let token = try signer.sign(user: "alice", revision: 42, now: now)
+            let token = try signer.sign(user: "alice", revision: 42, password: [], now: now)
             for each in [signer, verifier] {
                 let verified = try #require(each.verify(token, now: now), "\(pair.method)")
                 #expect(verified.identity == identity && verified.expires == now + 60, "\(pair.method)")
             }
-            #expect(throws: (any Error).self, "\(pair.method)") { try verifier.sign(user: "alice", revision: 42) }
+            #expect(throws: (any Error).self, "\(pair.method)") {
+                try verifier.sign(user: "alice", revision: 42, password: [])
+            }
             // Another user, signed by nobody.
             let parts = token.split(separator: ".")
             let claims = Data(#"{"username":"root","revision":42,"exp":9999999999}"#.utf8).base64EncodedString()
@@ -80,7 +101,7 @@ import _CryptoExtras
         let before = "Bag Attributes\n-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"
         for pair in Self.pairs {
             let signer = try tokens(pair.method, privateKey: before + pair.privateKey + "\n\nremark")
-            let token = try signer.sign(user: "alice", revision: 42, now: now)
+            let token = try signer.sign(user: "alice", revision: 42, password: [], now: now)
             let verifier = try tokens(pair.method, publicKey: before + pair.publicKey)
             #expect(verifier.verify(token, now: now)?.identity == identity)
         }
@@ -94,7 +115,8 @@ import _CryptoExtras
         try key.pemRepresentation.write(toFile: directory + "/key", atomically: true, encoding: .utf8)
         for (size, salt) in [(256, "max"), (256, "0"), (384, "17"), (512, "max")] {
             let scheme = try tokens("PS\(size)", privateKey: key.pemRepresentation)
-            let signed = try scheme.sign(user: "alice", revision: 42, now: now).split(separator: ".").dropLast()
+            let signed = try scheme.sign(user: "alice", revision: 42, password: [], now: now).split(separator: ".")
+                .dropLast()
                 .joined(separator: ".")
             let options = ["rsa_padding_mode:pss", "rsa_pss_saltlen:\(salt)"].flatMap { ["-sigopt", $0] }
             let signature = try await Subprocess.run(
@@ -106,7 +128,8 @@ import _CryptoExtras
                 return scheme.verify("\(signed).\(text.replacing("=", with: ""))", now: now)?.identity
             }
             #expect(user(signed, signature) == identity, "\(size) \(salt)")
-            let other = try scheme.sign(user: "root", revision: 42, now: now).split(separator: ".").dropLast()
+            let other = try scheme.sign(user: "root", revision: 42, password: [], now: now).split(separator: ".")
+                .dropLast()
             #expect(user(other.joined(separator: "."), signature) == nil)
             var changed = signature
             changed[signature.count / 2] ^= 1
@@ -122,7 +145,7 @@ import _CryptoExtras
         let made = try SelfSignedCertificate.make(
             hosts: ["localhost"], years: 1, now: 1_000_000, entropy: LinuxEntropy())
         let signer = try tokens("ES256", privateKey: made.key, publicKey: made.certificate)
-        let token = try signer.sign(user: "alice", revision: 42, now: now)
+        let token = try signer.sign(user: "alice", revision: 42, password: [], now: now)
         #expect(try tokens("ES256", publicKey: made.certificate).verify(token, now: now)?.identity == identity)
         #expect(throws: SignatureSetupError.self) { try tokens("RS256", publicKey: made.certificate) }
     }
@@ -131,12 +154,12 @@ import _CryptoExtras
     func secrets() throws {
         for method in ["HS256", "HS384", "HS512"] {
             let signer = try tokens(method, privateKey: "secret")
-            let token = try signer.sign(user: "alice", revision: 42, now: now)
+            let token = try signer.sign(user: "alice", revision: 42, password: [], now: now)
             #expect(signer.verify(token, now: now + 59)?.identity == identity)
             #expect(signer.verify(token, now: now + 60) == nil)
             #expect(try tokens(method, privateKey: "other").verify(token, now: now) == nil)
         }
-        let token = try tokens("HS256", privateKey: "secret").sign(user: "alice", revision: 42, now: now)
+        let token = try tokens("HS256", privateKey: "secret").sign(user: "alice", revision: 42, password: [], now: now)
         #expect(try tokens("HS512", privateKey: "secret").verify(token, now: now) == nil)
     }
 

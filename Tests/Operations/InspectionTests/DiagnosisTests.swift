@@ -37,6 +37,11 @@ import Testing
         #expect(examination.findings(at: now).map(\.check) == ["endpoints", "learner"])
     }
 
+    @Test func aRootPasswordWithoutAuthenticationIsAWarning() {
+        #expect(checks(["martlet_auth_missing": 1]) == ["warning authentication"])
+        #expect(checks(["martlet_auth_missing": 0]).isEmpty)
+    }
+
     @Test func aV2APIThatCouldNotBeCheckedIsNoted() {
         var examination = Examination()
         examination.subjects = ["off", "unknown", "on"].map { .init(name: $0) }

@@ -30,7 +30,7 @@ enum LayerRules {
         "Bolt": ["Base", "Platform", "CPrefetch", "Synchronization"],
         "Backend": ["Base", "Platform", "Bolt", "EtcdProto"],
         "MVCC": ["Base", "Backend", "EtcdProto"],
-        "Watch": ["Base", "MVCC", "EtcdProto"],
+        "Watch": ["Base", "MVCC", "Auth", "EtcdProto"],
         "Leasing": ["Base", "Platform", "MVCC"],
         "Integrity": ["Base", "Platform", "Backend", "MVCC"],
         "Membership": ["Base", "Platform", "Backend", "EtcdProto", "Crypto"],
@@ -125,7 +125,7 @@ enum LayerRules {
         "Administration": [
             "Base", "EtcdProto", "Usage", "Membership", "MemberCore", "MartletClient", "SwiftProtobuf", "NIOCore",
             "NIOPosix", "NIOSSL", "Connections", "HTTP2", "Logging", "FoundationEssentials", "Glibc", "Synchronization",
-            "PlatformLinux",
+            "PlatformLinux", "TLSCore",
         ],
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",

@@ -101,9 +101,24 @@ struct RoleCommands: ParsableCommand {
                 ($0.name, $0.perm.permType) = (operands[0].argument, type)
             }
             (request.perm.key, request.perm.rangeEnd) = try keys.bounds(of: operands[2...])
-            let response: Etcdserverpb_AuthRoleGrantPermissionResponse = try await session.call(
-                "Auth/RoleGrantPermission", request, as: .change)
+            let response: Etcdserverpb_AuthRoleGrantPermissionResponse
+            do {
+                response = try await session.client.call("Auth/RoleGrantPermission", request, as: .change)
+            } catch let error as ClientError where error.answer == .permissionNotNarrowed {
+                throw CommandFailure(.failed, "\(EtcdError.permissionNotNarrowed.message):\n  \(revocation)")
+            } catch let error as ClientError {
+                throw CommandFailure(error)
+            }
             try session.printer.confirm(response, response.header, "Role \(request.name) updated")
+        }
+
+        /// The command that takes the role's permissions for the same keys.
+        private var revocation: String {
+            let flags: [String] = keys.prefix ? ["--prefix"] : keys.fromKey ? ["--from-key"] : []
+            let words: [String] = (operands.prefix(1) + operands[2...].prefix(2)).map {
+                SafeText.shellWord(bytes: $0.bytes)
+            }
+            return (["martletctl role revoke-permission"] + flags + ["--"] + words).joined(separator: " ")
         }
     }
 

@@ -27,8 +27,9 @@ extension MemberContext {
 
     func checkAuthChange(_ kind: AuthOperation.Change, _ message: [UInt8]) throws(EtcdError) {
         guard let change = AuthRequest.Kind(kind) else { preconditionFailure("\(kind) changes no users and roles") }
-        try decode { () throws(WireError) in try AuthRequest(change, message, at: message.indices) }
-            .checkBeforeProposal()
+        let request = try decode { () throws(WireError) in try AuthRequest(change, message, at: message.indices) }
+        try request.checkBeforeProposal()
+        try applier.auth.checkEffect(of: request)
     }
 
     func answer(_ operation: AuthOperation, to address: RequestToken) {
@@ -47,8 +48,10 @@ extension MemberContext {
         if case .range = read.body, read.authorizedAt == applier.auth.revision { return read.identity }
         var identity: ClientIdentity = read.identity
         if let credentials = read.credentials {
-            // As in etcd, a change keeps the auth revision of its arrival.
-            if !read.body.isChange { identity = try identify(Caller(credentials: credentials, identity: identity)) }
+            // As in etcd, a change of keys or leases keeps the auth revision of its arrival.
+            if !read.body.isChange || read.body.isAdministrative {
+                identity = try identify(Caller(credentials: credentials, identity: identity))
+            }
         } else {
             identity = applier.auth.renewed(identity)
         }
@@ -95,6 +98,7 @@ extension MemberContext {
     /// the log.
     func authorize(_ body: ClientRequest.Body, _ identity: ClientIdentity) throws(EtcdError) {
         guard applier.auth.isEnabled else { return }
+        if identity.revision < applier.auth.revision, body.needsUser { try applier.auth.checkLogin(identity) }
         switch body {
         case .range(let bytes), .rangeStream(let bytes):
             let command = try decode { () throws(WireError) in try RangeCommand(bytes) }
@@ -137,6 +141,28 @@ extension MemberContext {
         // Health is public. The rights for a watch are checked when it is created, those for a stream with its first
         // message.
         case .probe, .watch, .rangePart, .cancel: break
+        }
+    }
+}
+
+extension ClientRequest.Body {
+    /// Whether only an administrator may ask for it, and it is no read of users and roles.
+    var isAdministrative: Bool {
+        switch self {
+        case .compaction, .hash, .hashKV, .snapshot, .defragment, .memberAdd, .memberRemove, .memberUpdate,
+            .memberPromote, .moveLeader, .auth(.change):
+            true
+        case .alarm: isChange
+        default: false
+        }
+    }
+
+    /// False for what is served to a client without credentials, too.
+    fileprivate var needsUser: Bool {
+        switch self {
+        case .probe, .rangePart, .auth(.status), .auth(.account), .auth(.authenticate), .auth(.userName): false
+        case .lease(let lease): !lease.isForwarded
+        default: true
         }
     }
 }

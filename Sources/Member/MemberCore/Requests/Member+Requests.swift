@@ -42,6 +42,7 @@ extension Member {
                     else { throw error }
                     return awaitReadIndex(request, address, deadline, isAuthorized: false)
                 }
+                if needsNewestUsers(request) { return awaitReadIndex(request, address, deadline) }
             }
             if let limit = request.maxStaleness, request.body.readsKeys {
                 if limit > .zero { return acceptBounded(request, limit: limit, address, deadline) }
@@ -51,6 +52,18 @@ extension Member {
         } catch {
             context.responses.refuse(address, error)
         }
+    }
+
+    /// Whether a request is judged only after a read index. No later check would stop a login that has been revoked by
+    /// an entry which this member has not applied yet, or a grant without effect.
+    private func needsNewestUsers(_ request: ClientRequest) -> Bool {
+        guard context.applier.auth.isEnabled else {
+            if case .auth(.change(.authRoleGrantPermission, _)) = request.body { return context.quarantine == nil }
+            return false
+        }
+        // With a certificate, root can still save a snapshot of a cluster that has lost its quorum.
+        return request.body.isAdministrative && (request.body.isChange || request.credentials.isToken)
+            && context.quarantine == nil
     }
 
     /// 3. Answers the request, enqueues it for a read index, or proposes it.
@@ -196,11 +209,14 @@ extension Member {
                 case .lease(let lease): leases.answer(LeaseWaiter(lease, read), context)
                 case .downgrade(let message):
                     try versions.downgrade(message, to: read.address, read.deadline, context)
-                // The rights that this member had when the change arrived did not permit it; the newest ones do.
-                case let body where body.isChange:
+                // It has waited only to be judged by the newest users and roles.
+                case let body where body.isChange || body.isAdministrative:
                     guard read.deadline > context.now else { throw .timeout }
-                    var request = ClientRequest(callID: read.address.callID, body: body)
-                    request.identity = read.identity
+                    var request = ClientRequest(
+                        callID: read.address.callID, body: body, deadline: read.readLimit,
+                        credentials: read.credentials ?? .none)
+                    request.identity = identity
+                    hasLateRequests = true
                     try dispatch(request, read.address, read.deadline)
                 default:
                     let caller: Caller = Caller(credentials: read.credentials ?? .none, identity: identity)

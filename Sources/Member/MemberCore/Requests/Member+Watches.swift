@@ -13,8 +13,14 @@ extension Member {
         if case .revision(let id, let range, _) = feed, let refusal = refusal(of: range, request) {
             return context.responses.report(.answer(refusal, to: id, context.header), to: sink)
         }
+        reportAccessChange()
         releasePublications(to: sink)
         quietSinks.note(feed, from: sink)
+        if context.applier.auth.isEnabled, case .revision(let id, .some, _) = feed {
+            // A signed token may name a revision that is yet to come.
+            let reader = ClientIdentity(user: request.identity.user, revision: context.applier.auth.revision)
+            context.responses.report(.permitted(reader, id), to: sink)
+        }
         if let report = watches.receive(feed, from: sink, context.applier.store, header: context.header) {
             context.responses.report(report, to: sink)
         }
@@ -26,6 +32,19 @@ extension Member {
             return context.watchRefusal(error)
         }
         return nil
+    }
+
+    /// Tells the watches of a change of users and roles. It must precede every event of a later revision.
+    private func reportAccessChange() {
+        let current: (revision: UInt64, isEnabled: Bool) = (
+            context.applier.auth.revision, context.applier.auth.isEnabled
+        )
+        let former: (revision: UInt64, isEnabled: Bool)? = exchange(&accessOfWatches, with: current)
+        if let former, former == current || !former.isEnabled && !current.isEnabled { return }
+        for sink in watches.subscribedSinks {
+            releasePublications(to: sink)
+            context.responses.report(.accessChanged(context.applier.auth.withoutTokens), to: sink)
+        }
     }
 
     /// Ends the streams that require a leader when there has been none for three election timeouts. Called once a
@@ -41,6 +60,7 @@ extension Member {
     /// Publishes the newest changes, and reads older ones for the watches that are behind.
     func publishEvents() {
         guard watches.hasSubscribers || watches.hasReads else { return }
+        reportAccessChange()
         let store = context.applier.store
         do throws(StoreError) {
             if let (sinks, batch) = try watches.publish(store) {

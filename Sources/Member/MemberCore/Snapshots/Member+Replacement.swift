@@ -90,6 +90,7 @@ extension Member {
 
     private func storeReplaced(_ installed: InstalledSnapshot, _ former: RaftCluster) {
         releasePublications()
+        accessOfWatches = nil
         for sink in watches.storeReplaced(by: context.applier.store) {
             context.responses.report(.ended(.leaderChanged), to: sink)
         }

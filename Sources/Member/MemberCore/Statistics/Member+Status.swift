@@ -106,7 +106,6 @@ extension Member {
         metrics.quota = context.configuration.quotaBytes ?? 0
         metrics.reserve.size = context.configuration.reserveBytes
         metrics.reserve.filling = ReserveStatistics.Prefix(filling: store.ledger)
-        metrics.reserve.hidesKeys = context.applier.auth.isEnabled
         metrics.puts = UInt64(store.counters.puts)
         metrics.deletes = UInt64(store.counters.deletes)
         metrics.ranges = UInt64(store.counters.ranges)
@@ -115,6 +114,10 @@ extension Member {
         metrics.compactedKeys = UInt64(store.counters.compactedRows)
         metrics.applies = applyDurations.metrics
         metrics.authRevision = context.applier.auth.revision
+        metrics.isAuthEnabled = context.applier.auth.isEnabled
+        metrics.hasSeenAuthentication = context.applier.auth.hasBeenEnabled
+        metrics.lacksAuthentication = context.configuration.expectsAuthentication && !metrics.isAuthEnabled
+        metrics.rootTakesNoPassword = context.applier.auth.user(AuthStore.rootUser)?.hasNoPassword ?? false
         metrics.alarms = alarms
         metrics.quarantine = context.quarantine?.reason
         assert(metrics.isLeader == context.node.isLeader, "the metrics show another role than raft's")

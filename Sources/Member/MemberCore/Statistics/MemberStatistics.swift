@@ -113,6 +113,13 @@ public struct MemberStatistics: Sendable {
     public var lastCompaction: Double = 0
     /// Changes of users, roles and permissions.
     public var authRevision: UInt64 = 0
+    package var isAuthEnabled: Bool = false
+    /// Whether authentication has been enabled at any time since the start.
+    package var hasSeenAuthentication: Bool = false
+    /// Whether the settings name a password for root, and authentication is off all the same.
+    package var lacksAuthentication: Bool = false
+    /// Whether root exists, and can log in only with a certificate.
+    package var rootTakesNoPassword: Bool = false
     /// Alarms that are raised, of any member, ordered by kind and member.
     public var alarms: [Alarm] = []
     public var slowApplies: UInt64 = 0

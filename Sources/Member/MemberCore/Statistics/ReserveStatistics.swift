@@ -8,12 +8,15 @@ package struct ReserveStatistics: Sendable {
         package var name: String
         /// Of its keys and values, with their history.
         package var bytes: Int
+        /// What its keys begin with; empty if they have nothing in common.
+        package var key: [UInt8]
 
         /// Nil without a complete ledger.
         init?(filling ledger: SpaceLedger?) {
             guard let ledger, ledger.isComplete else { return nil }
             let filling: (prefix: [UInt8]?, bytes: Int) = ledger.filling
             (name, bytes) = (filling.prefix.map(ReserveStatistics.text) ?? "(many prefixes)", filling.bytes)
+            key = filling.prefix ?? []
         }
     }
 
@@ -21,8 +24,6 @@ package struct ReserveStatistics: Sendable {
     package var size: Int64 = 0
     /// See `SpaceLedger.filling`. Nil unless the store is nearly full.
     package var filling: Prefix?
-    /// Whether only users may learn the names of keys.
-    package var hidesKeys: Bool = false
     package var refusals: UInt64 = 0
     package var compactions: UInt64 = 0
 

@@ -30,7 +30,8 @@ extension CallService {
         let user: CallOrigin.User =
             switch credentials.credentials {
             case .none, .invalidToken, .certificate(""): .none
-            case .claims(let identity), .authenticated(let identity): .bytes(identity.user)
+            case .claims(let identity), .boundClaims(let identity, _), .authenticated(let identity):
+                .bytes(identity.user)
             case .root: .bytes(AuthStore.rootUser)
             case .certificate(let name): .name(name)
             case .simpleToken(let token) where token.utf8.count > CallObservation.longestToken: .none

@@ -20,8 +20,8 @@ struct AuthService {
     func authenticate(_ message: [UInt8]) async throws -> [UInt8] {
         let request = try AuthRequests.decode(Etcdserverpb_AuthenticateRequest.self, message)
         while true {
-            let revision: UInt64
-            do { revision = try await check(request) } catch {
+            let account: Account
+            do { account = try await check(request) } catch {
                 // Other failures, such as a timeout, say nothing about the credentials.
                 if let reason = error as? EtcdError, reason == .authFailed || reason == .noPasswordUser {
                     logger.warning("invalid authentication was requested", metadata: ["user": "\(request.name)"])
@@ -30,7 +30,9 @@ struct AuthService {
             }
             var response = Etcdserverpb_AuthenticateResponse()
             switch tokens {
-            case .signed(let tokens): response.token = try tokens.sign(user: request.name, revision: revision)
+            case .signed(let tokens):
+                response.token = try tokens.sign(
+                    user: request.name, revision: account.revision, password: account.password)
             case .simple:
                 let prefix = String((0..<Self.tokenLength).compactMap { _ in Self.tokenLetters.randomElement() })
                 let command = AuthenticateCommand(user: Array(request.name.utf8), tokenPrefix: prefix)
@@ -40,17 +42,17 @@ struct AuthService {
             // The password may have been changed while it was checked.
             let status = try await Etcdserverpb_AuthStatusResponse(serializedBytes: member.auth(.status))
             response.header = status.header
-            if status.authRevision == revision { return try response.serializedBytes() }
+            if status.authRevision == account.revision { return try response.serializedBytes() }
         }
     }
 
-    /// - Returns: the revision of users and roles at which the password was right.
-    private func check(_ request: Etcdserverpb_AuthenticateRequest) async throws -> UInt64 {
+    /// - Returns: the account for which the password was right.
+    private func check(_ request: Etcdserverpb_AuthenticateRequest) async throws -> Account {
         let account = try Account(await member.auth(.account(Array(request.name.utf8))))
         guard try await passwords.isRight(Array(request.password.utf8), account.password) else {
             throw EtcdError.authFailed
         }
-        return account.revision
+        return account
     }
 
     func addUser(_ message: [UInt8]) async throws -> [UInt8] {

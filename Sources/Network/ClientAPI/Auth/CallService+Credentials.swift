@@ -41,16 +41,11 @@ package struct CallCredentials: Sendable {
         case .simple: credentials = .simpleToken(text)
         case .signed(let tokens):
             let verified = tokens.verify(text)
-            credentials = verified.map { .claims($0.identity) } ?? .invalidToken
+            credentials =
+                verified.map { token in
+                    token.password.map { .boundClaims(token.identity, password: $0) } ?? .claims(token.identity)
+                } ?? .invalidToken
             expires = verified?.expires
-        }
-    }
-
-    /// Whether they are a token, which can expire.
-    var hasToken: Bool {
-        switch credentials {
-        case .simpleToken, .claims, .invalidToken: true
-        case .none, .certificate, .authenticated, .root: false
         }
     }
 

@@ -109,6 +109,7 @@ final class ComposedCalls<Connection: CallConnection> {
                 case let error as EtcdError
                 where [.malformedRequest, .notSupportedForLearner, .noLeader].contains(error):
                     error.code
+                case let error as EtcdError where error == .accessChanged: error.code
                 // Like an `UnlistedError`, but thrown by the store of users.
                 case let error as EtcdError where throughGateway && error == .noPasswordUser: .invalidArgument
                 case let error as EtcdError where method.keepsErrorCodes || throughGateway: error.code

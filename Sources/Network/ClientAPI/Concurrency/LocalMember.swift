@@ -35,7 +35,7 @@ package struct LocalMember: Sendable {
     /// For a call that may outlast its token. The token is checked now, and all later requests have the rights that its
     /// user has at their time.
     func authenticatedOnce() async throws -> LocalMember {
-        guard credentials.hasToken else { return self }
+        guard credentials.credentials.isToken else { return self }
         let identity: ClientIdentity = try ClientIdentity(encoded: await auth(.identity))
         // While authentication is off, the token has not been checked.
         return identity == .anonymous ? self : acting(as: .authenticated(identity))

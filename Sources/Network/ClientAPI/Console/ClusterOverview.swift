@@ -1,10 +1,12 @@
 internal import Base
+internal import FoundationEssentials
 internal import MartletAuth
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import MartletMemberCore
 internal import MartletUsage
 internal import NIOCore
+internal import SwiftProtobuf
 
 /// What the console shows of a cluster. A caller who may ask for `Status` and the members gets all of it. Others get
 /// only what `/metrics` tells everybody, since nobody can log in without a quorum.
@@ -19,6 +21,8 @@ struct ClusterOverview {
     /// Why the caller gets only the public part.
     private let refusal: EtcdError?
     private var reports: [MemberID: JSON] = [:]
+    /// Set only if the caller may read its keys.
+    private var filling: ReserveStatistics.Prefix?
 
     static func make(
         for credentials: CallCredentials, of origin: CallOrigin, on service: CallService<ServerConnection>,
@@ -41,7 +45,13 @@ struct ClusterOverview {
                     var overview: ClusterOverview = ClusterOverview(
                         member: member, calls: calls, servesClients: service.member.servesClients, refusal: refusal)
                     overview.reports = reports
-                    end(.success(overview.json))
+                    guard refusal == nil, let filling = member.reserve.filling else {
+                        return end(.success(overview.json))
+                    }
+                    service.checkRead(ofPrefix: filling.key, for: credentials, within: patience) { mayRead in
+                        if mayRead { overview.filling = filling }
+                        end(.success(overview.json))
+                    }
                 }
             }
         }
@@ -72,7 +82,7 @@ struct ClusterOverview {
     }
 
     private var fillingPrefix: JSON {
-        guard refusal == nil, let filling = member.reserve.filling else { return .null }
+        guard let filling else { return .null }
         return .fields(["name": .string(filling.name), "bytes": .integer(filling.bytes)])
     }
 
@@ -101,5 +111,28 @@ struct ClusterOverview {
             "bounds": .array(histogram.bounds.map { .number("\($0)") }),
             "counts": .array(histogram.counts.map { .integer($0) }), "sum": .number("\(histogram.sum)"),
         ])
+    }
+}
+
+extension CallService {
+    /// Asks whether a client may read all keys with a prefix. A transaction checks the steps of both branches, and
+    /// reads nothing for the one that is not taken.
+    fileprivate func checkRead(
+        ofPrefix prefix: [UInt8], for credentials: CallCredentials, within timeout: TimeAmount,
+        _ receive: @escaping (Bool) -> Void
+    ) {
+        let range: Etcdserverpb_RangeRequest = .with {
+            $0.key = Data(prefix.isEmpty ? [0] : prefix)
+            $0.rangeEnd = Data(KeyListing.end(of: prefix) ?? [0])
+            $0.serializable = true
+        }
+        let txn: Etcdserverpb_TxnRequest = .with { $0.failure = [.with { $0.requestRange = range }] }
+        guard let bytes: [UInt8] = try? txn.serializedBytes() else { return receive(false) }
+        // The service cannot be entered while it passes on responses.
+        eventLoop.assumeIsolated().execute {
+            self.ask(.txn(bytes, .serializableRead), for: credentials, within: timeout) { answer, _ in
+                receive(answer.error == nil)
+            }
+        }
     }
 }

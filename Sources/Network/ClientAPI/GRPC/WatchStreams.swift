@@ -225,7 +225,7 @@ final class WatchStreams<Connection: CallConnection> {
                 if case .refused(let reason, _) = answer, let stream = streams[request.stream], stream.call != nil {
                     self.report(.refused(reason, stream.client.origin))
                 }
-            case .published, .changes, .compacted: break
+            case .permitted, .accessChanged, .published, .changes, .compacted: break
             }
             hub.receive(report, reserve: reserve)
         }

@@ -13,8 +13,7 @@ extension MetricsPage {
         out.counter(
             "martlet_quota_compactions_total", "Compactions that this member has proposed for a nearly full store.",
             reserve.compactions)
-        // This page needs no log-in.
-        let name: String = reserve.hidesKeys ? "" : reserve.filling?.name ?? ""
+        let name: String = showsKeys ? reserve.filling?.name ?? "" : ""
         out.gauge(
             "martlet_quota_filling_prefix_bytes",
             "The prefix that fills a nearly full store with a reserve, with its history; 0 otherwise.",

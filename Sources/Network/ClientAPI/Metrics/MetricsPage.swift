@@ -13,6 +13,8 @@ package struct MetricsPage: Sendable {
     /// The version of etcd's API that is served.
     package var serverVersion: String
     package var tlsFiles: [ReloadStatus] = []
+    /// Whether the page's reader may read all keys.
+    package var showsKeys: Bool = false
 
     package init(
         member: MemberStatistics, calls: CallCounters, health: HealthCounters, process: ProcessStatistics,
@@ -122,6 +124,9 @@ package struct MetricsPage: Sendable {
     private func addStore(to out: inout MetricsText) {
         out.gauge(
             "etcd_debugging_auth_revision", "Changes of users, roles and permissions.", Double(member.authRevision))
+        out.gauge(
+            "martlet_auth_missing", "1 if --initial-root-password-file is set and authentication is off.",
+            member.lacksAuthentication ? 1 : 0)
         out.gauge("etcd_server_quota_backend_bytes", "The quota in force.", Double(member.quota))
         out.gauge("etcd_mvcc_db_total_size_in_bytes", "Bytes allocated by the backend.", Double(member.databaseSize))
         out.gauge(

@@ -40,7 +40,7 @@ import Testing
         "martlet_divergences_found_total", "martlet_server_quarantined", "martlet_disk_full",
         "martlet_disk_refusing_clients", "martlet_disk_stall_seconds", "martlet_server_commit_stalled",
         "martlet_server_slow_leader_transfers_total", "martlet_tls_reloads_failing",
-        "martlet_requests_refused_total", "martlet_change_wait_seconds",
+        "martlet_requests_refused_total", "martlet_change_wait_seconds", "martlet_auth_missing",
         // Those of --quota-policy=reserve.
         "martlet_quota_reserve_bytes", "martlet_quota_refused_total", "martlet_quota_compactions_total",
         "martlet_quota_filling_prefix_bytes",

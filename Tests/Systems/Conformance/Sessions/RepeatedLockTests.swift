@@ -54,7 +54,7 @@ import Testing
         }
     }
 
-    /// A change of any role makes a signed token stale, just as its expiry does.
+    /// A change of any role makes the auth revision of a waiting call stale.
     @Test(arguments: kinds) func aWaitingCallHasItsUsersCurrentRights(kind: String) async throws {
         guard let martlet = Programs.martlet(for: "locks with tokens") else { return }
         let directory = try PackageFiles.temporaryDirectory("jwt")
@@ -73,8 +73,7 @@ import Testing
             #expect(try await succeeds(enter(kind, 1, client, token: root)))
             let leaving = enter(kind, 2, client, token: try await client.logIn("leaves", "p"))
             try #require(try await becomesTrue { try await queue(client, token: root).count == 2 })
-            let stale = try await client.logIn("stays", "p")
-            let staying = enter(kind, 3, client, token: stale)
+            let staying = enter(kind, 3, client, token: try await client.logIn("stays", "p"))
             try #require(try await becomesTrue { try await queue(client, token: root).count == 3 })
 
             let removal = Etcdserverpb_AuthUserDeleteRequest.with { $0.name = "leaves" }
@@ -85,9 +84,6 @@ import Testing
             // The deleted user's key does not block the next one.
             #expect(try await succeeds(staying))
             #expect(try await queue(client, token: root).map(\.lease) == [3])
-            #expect(
-                try await enter(kind, 3, client, token: stale).value
-                    == .failure(.unknown, EtcdError.oldAuthRevision.message))
         }
     }
 

@@ -55,40 +55,62 @@ import Testing
         }
     }
 
-    @Test func anExistingClusterStaysAsItIs() async throws {
+    @Test(arguments: ["none", "another password", "no password"]) func anOpenClusterIsClosed(root: String) async throws
+    {
         try await with { martlet, directory, flags in
             var options = TestServer.Options(dataDirectory: directory + "/data")
-            try await TestServer.start(martlet, options).stop()
+            let open = try await TestServer.start(martlet, options)
+            if root != "none" {
+                let request = Etcdserverpb_AuthUserAddRequest.with {
+                    ($0.name, $0.password, $0.options.noPassword) = ("root", "former", root == "no password")
+                }
+                try await AuthClient.connect(to: open).expect("Auth/UserAdd", request, as: Google_Protobuf_Empty.self)
+            }
+            await open.stop()
             options.arguments = flags
-            try FileManager.default.removeItem(atPath: directory + "/password")
-            let server = try await TestServer.start(martlet, options)
-            #expect(try await servesAnybody(server))
+            let server = try TestServer(martlet, options)
+            #expect(try await !servesAnybody(server))
+            #expect(try await !AuthClient.connect(to: server).logIn("root", "se cret").isEmpty)
             await server.stop()
         }
     }
 
-    @Test(arguments: ["KV/Put", "Auth/RoleAdd", "Lease/LeaseGrant"])
-    func aLateFounderChangesNoClusterThatIsInUse(by method: String) async throws {
+    /// The member had no flag when it saw that. It needs no password file either.
+    @Test func aClusterThatWasOpenedOnPurposeStaysOpen() async throws {
         try await with { martlet, directory, flags in
-            var options = (0..<3).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
-            for i in 0..<3 { options[i].name = "m\(i)" }
-            let list = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
-            for i in 0..<3 { options[i].initialCluster = list }
-            let early = try options.prefix(2).map { try TestServer(martlet, $0) }
-            #expect(try await servesAnybody(early[0]))
-            let client = try await AuthClient.connect(to: early[0])
-            let request: any Message =
-                method == "Lease/LeaseGrant"
-                ? Etcdserverpb_LeaseGrantRequest.with { $0.ttl = 600 }
-                : Etcdserverpb_AuthRoleAddRequest.with { $0.name = "a" }
-            // A put's key has the field of a role's name.
-            try await client.expect(method, request, as: Google_Protobuf_Empty.self)
-            await client.connection.close()
-            options[2].arguments = flags
-            let late = try TestServer(martlet, options[2])
-            #expect(try await servesAnybody(late))
-            #expect(await becomesTrue { late.log.contains("--initial-root-password-file is ignored") })
-            for member in early + [late] { await member.crash() }
+            var options = TestServer.Options(dataDirectory: directory + "/data")
+            let first = try await TestServer.start(martlet, options)
+            let client = try await AuthClient.connect(to: first)
+            try await client.addUser("root", "p", roles: ["root"])
+            try await client.enable()
+            try await client.expect(
+                "Auth/AuthDisable", Etcdserverpb_AuthDisableRequest(), token: client.logIn("root", "p"),
+                as: Google_Protobuf_Empty.self)
+            await first.stop()
+            options.arguments = flags
+            try FileManager.default.removeItem(atPath: directory + "/password")
+            let server = try await TestServer.start(martlet, options)
+            #expect(try await servesAnybody(server))
+            #expect(try await MetricsScrape(of: server).samples["martlet_auth_missing"] == 1)
+            await server.stop()
+        }
+    }
+
+    @Test func aMemberThatHasJoinedChangesNothing() async throws {
+        try await with { martlet, directory, flags in
+            var options = (0..<2).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
+            for i in 0..<2 { options[i].name = "m\(i)" }
+            let founder = try await TestServer.start(martlet, options[0])
+            let addition = Etcdserverpb_MemberAddRequest.with { $0.peerUrls = [options[1].peerURL] }
+            try await AuthClient.connect(to: founder)
+                .expect("Cluster/MemberAdd", addition, as: Google_Protobuf_Empty.self)
+            options[1].initialCluster = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
+            options[1].arguments = ["--initial-cluster-state=existing"]
+            try await TestServer.start(martlet, options[1]).stop()
+            options[1].arguments = flags
+            let joined = try await TestServer.start(martlet, options[1])
+            #expect(try await servesAnybody(joined))
+            for member in [founder, joined] { await member.crash() }
         }
     }
 

@@ -52,13 +52,16 @@ public final class ClientServer: Sendable {
         public var threads: (@Sendable () -> [ThreadUsage])?
         /// Timeout of the HTTP endpoints' requests to the member.
         public var requestTimeout = Duration.seconds(7)
-        /// Empty, or with `*`: all.
+        /// The origins of other pages than the server's own that may call it; `*` for all.
         public var corsOrigins: [String] = []
-        /// Empty, or with `*`: all.
+        /// The only names under which HTTP is served without TLS; `*` for all. If it is empty, only pages are limited:
+        /// to addresses, `localhost` and the advertised names.
         public var allowedHosts: [String] = []
+        /// The hosts of the member's advertised URLs.
+        package var advertisedNames: [String] = []
         /// Whether etcd's API is served as JSON, below `/v3/`.
         public var hasGateway = true
-        /// Needs the gateway. With it, pages of other origins are refused unless ``corsOrigins`` names them or `*`.
+        /// Needs the gateway.
         package var console: Console?
         /// For the check `peer_connections`; nil: no other member answers.
         package var survey: Console.Survey?
@@ -101,7 +104,7 @@ public final class ClientServer: Sendable {
         let record = HealthRecord()
         let access = AccessControl(
             hosts: configuration.allowedHosts, origins: configuration.corsOrigins,
-            refusesOtherOrigins: configuration.console != nil)
+            advertisedNames: configuration.advertisedNames)
         func endpoints(_ scope: HTTPEndpoints.Scope) -> HTTPEndpoints {
             HTTPEndpoints(
                 scope: scope, hasGateway: configuration.hasGateway, console: configuration.console,

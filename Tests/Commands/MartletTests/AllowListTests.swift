@@ -24,8 +24,8 @@ import martlet
         Row(
             flag: "client-cert-allowed-hostname", list: \.clientSecurity.allowedHostnames, emptyFlag: [""],
             emptySequence: []),
-        Row(flag: "host-whitelist", list: \.hostWhitelist, emptyFlag: [""], emptyText: ["*"], unset: ["*"]),
-        Row(flag: "cors", list: \.corsOrigins, emptyFlag: [""], emptyText: ["*"], unset: ["*"]),
+        Row(flag: "host-whitelist", list: \.hostWhitelist, emptyFlag: [""], emptyText: []),
+        Row(flag: "cors", list: \.corsOrigins, emptyFlag: [""], emptyText: []),
     ]
 
     private func read(

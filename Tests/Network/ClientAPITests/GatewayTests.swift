@@ -334,7 +334,7 @@ import Testing
         }
         try await serve(FakeMember(), change) { port in
             for (host, origin, status, isOpen) in [
-                ("a", "http://page", "400", true), ("a:1", "http://other", "400", false),
+                ("a", "http://page", "400", true), ("a:1", "http://other", "403", false),
                 ("b", "http://page", "421", false),
             ] {
                 let socket = try await HTTPSocket(port: port)

@@ -280,7 +280,7 @@ import Testing
         #expect(header("Access-Control-Allow-Origin", own) == "http://a")
         for origin in ["http://b", nil] {
             let foreign = try ask("/version", origin: origin, scope: scope)
-            #expect(foreign.status == 200)
+            #expect(foreign.status == (origin == nil ? 200 : 403))
             #expect(header("Access-Control-Allow-Origin", foreign) == nil)
         }
     }
@@ -293,15 +293,36 @@ import Testing
             ("null", nil, false, false),
             ("http://etcd:2379.evil", nil, false, false), ("https://etcd:2379", "same-site", true, false),
         ] as [(String?, String?, Bool, Bool)])
-    func otherOriginsAreRefusedWithAConsole(origin: String?, site: String?, isSecure: Bool, isServed: Bool) {
+    func otherOriginsAreRefused(origin: String?, site: String?, isSecure: Bool, isServed: Bool) {
         var headers: HTTPHeaders = ["Host": "etcd:2379"]
         for case (let name, let value?) in [("Origin", origin), ("Sec-Fetch-Site", site)] {
             headers.add(name: name, value: value)
         }
         let request = HTTPRequest(method: "POST", target: "/v3/kv/put", headers: headers, isSecure: isSecure)
-        let access = AccessControl(hosts: [], origins: ["http://listed"], refusesOtherOrigins: true)
+        let access = AccessControl(hosts: [], origins: ["http://listed"], advertisedNames: ["etcd"])
         #expect(access.intercept(request)?.status == (isServed ? nil : 403))
-        #expect(AccessControl(hosts: [], origins: ["*"], refusesOtherOrigins: true).intercept(request) == nil)
+        #expect(AccessControl(hosts: [], origins: ["*"]).intercept(request) == nil)
+    }
+
+    @Test(
+        arguments: [
+            ("localhost:2379", true), ("10.0.0.1:2379", true), ("[::1]:2379", true), ("Etcd.test.:2379", true),
+            ("rebound.test:2379", false), ("10.0.0.1.rebound.test", false), ("localhost.rebound.test", false),
+        ])
+    func pagesAreServedOnlyUnderKnownNames(host: String, isKnown: Bool) {
+        let access = AccessControl(hosts: [], origins: [], advertisedNames: ["etcd.test"])
+        func status(_ target: String, _ more: [(String, String)] = [], isSecure: Bool = false) -> UInt? {
+            let headers = HTTPHeaders([("Host", host)] + more)
+            let request = HTTPRequest(method: "GET", target: target, headers: headers, isSecure: isSecure)
+            return access.intercept(request).map { UInt($0.status) }
+        }
+        let refusal: UInt? = isKnown ? nil : 421
+        #expect(status("/v3/watch", [("Origin", "http://" + host)]) == refusal)
+        for target in ["/console/", "/martlet/v1/keys", "/m%61rtlet/v1/usage"] {
+            #expect(status(target) == refusal)
+            #expect(status(target, isSecure: true) == nil && status(target, [("Sec-Martlet-Tool", "1")]) == nil)
+        }
+        #expect(status("/v3/kv/put") == nil && status("/health") == nil)
     }
 
     @Test func metricsListenerServesMetricsAndHealthAlone() throws {

@@ -22,7 +22,7 @@ extension WebSocketHandler {
         let request: HTTPRequest = request(head, isSecure)
         // Another call would only begin with the end of its request.
         return GatewayRoute.byPath[String(request.path)]?.messages.isServerStream == true
-            && routes.endpoints.allowsWebSocket(request)
+            && routes.endpoints.gatewayHeaders(for: request) != nil
     }
 
     /// Answers a request that ``accepts(_:_:isSecure:)``, and replaces the handlers for HTTP.

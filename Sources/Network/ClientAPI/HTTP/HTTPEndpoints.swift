@@ -67,12 +67,6 @@ package struct HTTPEndpoints: Sendable {
         return access.headers(for: request)
     }
 
-    /// Whether a page may open a WebSocket to the gateway: browsers leave that to the server.
-    func allowsWebSocket(_ request: HTTPRequest) -> Bool {
-        guard let headers = gatewayHeaders(for: request) else { return false }
-        return request.origin == nil || !headers.isEmpty || console != nil && request.isFromOwnPage
-    }
-
     /// Call on the event loop of `probe`; the future never fails.
     package func response(to request: HTTPRequest, by probe: any MemberProbe) -> EventLoopFuture<HTTPResponse> {
         switch scope {
@@ -90,7 +84,7 @@ package struct HTTPEndpoints: Sendable {
         }
         let path = request.path
         // As in etcd, `/metrics` accepts any method.
-        if path == "/metrics" { return metrics(probe) }
+        if path == "/metrics" { return metrics(probe, showingKeys: servesKeys(to: request)) }
         let isVersion: Bool
         switch scope {
         case .client where path == "/debug/vars": return immediately(variables())
@@ -186,7 +180,13 @@ package struct HTTPEndpoints: Sendable {
         }
     }
 
-    private func metrics(_ probe: any MemberProbe) -> EventLoopFuture<HTTPResponse> {
+    /// Whether the sender of a request could also read all keys here, if authentication is off.
+    private func servesKeys(to request: HTTPRequest) -> Bool {
+        guard hasGateway, case .client(let access) = scope else { return false }
+        return !access.mayBeRebound(request)
+    }
+
+    private func metrics(_ probe: any MemberProbe, showingKeys: Bool) -> EventLoopFuture<HTTPResponse> {
         probe.statistics().and(probe.callCounters()).map { statistics, calls in
             guard let statistics else {
                 record.scrape(passed: false)
@@ -198,6 +198,7 @@ package struct HTTPEndpoints: Sendable {
                 member: statistics, calls: calls, health: health, process: processStatistics(),
                 serverVersion: serverVersion)
             page.tlsFiles = tlsFiles.all
+            page.showsKeys = showingKeys && !statistics.isAuthEnabled
             return HTTPResponse(200, ["Content-Type": Self.metricsType], page.text)
         }
     }

@@ -49,8 +49,8 @@ extension ServerConfiguration {
         client.measuresCalls = metrics == "extensive"
         if enablePprof { client.threads = { ProcessStatistics.threads() } }
         client.requestTimeout = .seconds(5) + .milliseconds(2 * Int64(clamping: electionMilliseconds))
-        // Whoever opens the console has a browser that reaches the member, with other pages in it.
-        client.corsOrigins = enablesConsole && !explicit.contains("cors") ? [] : corsOrigins
+        client.corsOrigins = corsOrigins
+        client.advertisedNames = advertiseClientURLs.map(\.host)
         client.allowedHosts = hostWhitelist
         client.serverVersion = Version.api
         return client

@@ -69,8 +69,8 @@ package struct ServerConfiguration: Sendable, Equatable {
 
     // MARK: Access, monitoring, logging, safety
 
-    package var corsOrigins = ["*"]
-    package var hostWhitelist = ["*"]
+    package var corsOrigins: [String] = []
+    package var hostWhitelist: [String] = []
     /// Empty: HTTP requests are served at the gRPC addresses.
     package var listenClientHTTPURLs: [ServerURL] = []
     package var servesHTTPApart: Bool { !listenClientHTTPURLs.isEmpty }

@@ -53,7 +53,7 @@ import martlet
         #expect(it.keepaliveInterval == .seconds(7200))
         #expect(it.preVote && it.strictReconfigCheck && it.initialElectionTickAdvance)
         #expect(it.resolvedInitialCluster == "default=http://localhost:2380")
-        #expect(it.corsOrigins == ["*"] && it.hostWhitelist == ["*"])
+        #expect(it.corsOrigins.isEmpty && it.hostWhitelist.isEmpty)
         #expect(it.listenMetricsURLs.isEmpty)
         #expect(it.warningApplyDuration == .milliseconds(100))
         #expect(it.explicit.isEmpty)
@@ -485,7 +485,7 @@ import martlet
             discovery-proxy: http://h:7
             enable-pprof: true
             name: n1
-            peer-transport-security:
+            socket-options:
               former: [1, 2]
             """
         guard case .serve(let it, let notes) = try read(["--config-file=c.yml"], file: text).get() else {
@@ -495,7 +495,7 @@ import martlet
         #expect(it.name == "n1")
         let unknown = notes.filter { $0.message == "unrecognized key in the configuration file" }
         #expect(unknown.allSatisfy { $0.isWarning && $0.fields["path"] == "c.yml" })
-        #expect(unknown.map { $0.fields["key"] } == ["discovery-proxy", "peer-transport-security.former"])
+        #expect(unknown.map { $0.fields["key"] } == ["discovery-proxy", "socket-options.former"])
     }
 
     @Test func keysWithoutAValueSetNothing() throws {

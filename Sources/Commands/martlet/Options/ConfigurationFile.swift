@@ -1,12 +1,13 @@
 package import Base
-internal import Glibc
+internal import MartletPlatformLinux
+internal import Platform
 
 /// The entries of a configuration file in YAML, of which JSON is a part.
 package enum ConfigurationFile {
     /// A setting, or a key that names none; its key is its path as written, joined with dots.
     struct Entry {
         var key: String
-        fileprivate var node: YAMLValue
+        var node: YAMLValue
 
         /// etcd's keys match in any letter case.
         var flag: Flag? { FlagTable.flag(fileKey: key.lowercased()) }
@@ -17,12 +18,12 @@ package enum ConfigurationFile {
         func value(for flag: Flag, origin: String) throws(ValueError) -> (value: FlagValue, text: String)? {
             let text: String
             switch (node, flag.kind) {
-            // etcd takes a text for the lists whose default is `*`, and a sequence for the others. It refuses the other
-            // form, so an empty one of these must not pass for the default, which allows everything.
-            case (.scalar(_, ""), .allowList) where flag.defaultText == "*": return nil
+            // etcd takes a text for the lists about browsers, and a sequence for the others. It refuses the other form,
+            // so an empty one of these must not pass for the default, which allows more.
+            case (.scalar(_, ""), .allowList) where flag.concernsBrowsers: return nil
             case (.scalar(_, ""), .allowList):
                 throw ValueError("\(origin) is empty; name what is allowed, or remove the key")
-            case (.sequence(let items), .allowList) where items.isEmpty && flag.defaultText == "*":
+            case (.sequence(let items), .allowList) where items.isEmpty && flag.concernsBrowsers:
                 throw ValueError("\(origin) is empty; name what is allowed, or remove the key")
             case (.scalar(_, ""), _) where flag.takesEmptyForDefault: return nil
             case (.scalar(.bool(let value), _), .bool): text = "\(value)"
@@ -61,13 +62,16 @@ package enum ConfigurationFile {
         }
     }
 
-    /// The keys that have a value. Of two entries for one setting the later one wins.
     /// - Parameter path: of the file, for errors.
-    static func entries(of text: String, path: String) throws(ValueError) -> [Entry] {
-        let root: YAMLValue
-        do throws(ValueError) { root = try YAMLValue(parsing: text) } catch {
+    static func parse(_ text: String, path: String) throws(ValueError) -> YAMLText {
+        do throws(ValueError) { return try YAMLText(parsing: text) } catch {
             throw ValueError("error converting YAML to JSON: \(path): \(error)")
         }
+    }
+
+    /// The keys that have a value. Of two entries for one setting the later one wins.
+    /// - Parameter path: of the file, for errors.
+    static func entries(of root: YAMLValue, path: String) throws(ValueError) -> [Entry] {
         if case .scalar(.null, _) = root { return [] }
         guard case .mapping(let pairs) = root else {
             throw ValueError("the configuration file \(path) is no mapping of keys")
@@ -102,6 +106,8 @@ package enum ConfigurationFile {
 }
 
 extension Flag {
+    fileprivate var concernsBrowsers: Bool { name == "cors" || name == "host-whitelist" }
+
     /// Whether an empty text or list in a file leaves the default, as in etcd. Templates write these for what is unset.
     fileprivate var takesEmptyForDefault: Bool {
         switch kind {
@@ -118,18 +124,12 @@ extension ConfigurationFile {
 
     /// The text of the file or pipe at `path`; with etcd's error texts.
     package static func read(_ path: String) throws(ValueError) -> String {
-        func failure() -> ValueError { ValueError("open \(path): \(String(cString: strerror(errno)).lowercased())") }
-        let descriptor: Int32 = open(path, O_RDONLY | O_CLOEXEC)
-        guard descriptor >= 0 else { throw failure() }
-        defer { close(descriptor) }
-        var bytes: [UInt8] = []
-        var buffer: [UInt8] = Array(repeating: 0, count: 1 << 16)
-        while bytes.count <= sizeLimit {
-            let count: Int = Glibc.read(descriptor, &buffer, buffer.count)
-            if count == 0 { return try text(of: bytes, path: path) }
-            if count > 0 { bytes += buffer[..<count] } else if errno != EINTR { throw failure() }
+        let bytes: [UInt8]
+        do throws(DiskError) { bytes = try LinuxDisk().contents(of: path, limit: sizeLimit + 1) } catch {
+            throw ValueError("open \(path): \(error.reason.text)")
         }
-        throw ValueError("\(path): more than \(sizeLimit) bytes")
+        guard bytes.count <= sizeLimit else { throw ValueError("\(path): more than \(sizeLimit) bytes") }
+        return try text(of: bytes, path: path)
     }
 
     /// UTF-8, or UTF-16 behind a byte order mark, which Windows' tools write.

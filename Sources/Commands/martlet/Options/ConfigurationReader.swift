@@ -2,7 +2,8 @@ package import Base
 package import MartletServerCore
 
 /// Combines flags, environment and configuration file like etcd: a file replaces all other settings; a variable applies
-/// if the flag is not given; setting both flag and variable is refused.
+/// if the flag is not given; setting both flag and variable is refused. Unlike etcd it ignores no protection in
+/// silence: see ``IgnoredProtections``.
 package struct ConfigurationReader {
     /// A message to log when the logger has been created.
     package struct Note: Sendable, Equatable {
@@ -21,6 +22,8 @@ package struct ConfigurationReader {
 
     private var configuration = ServerConfiguration()
     private var notes: [Note] = []
+    /// What has been set, by the names of the flags.
+    private var values: [String: FlagValue] = [:]
 
     /// - Parameters:
     ///   - arguments: without the program's name.
@@ -41,7 +44,8 @@ package struct ConfigurationReader {
         }
         let fromEnvironment = environment.first { $0.name == "ETCD_CONFIG_FILE" && !$0.value.isEmpty }?.value
         if let path = line.configFile ?? fromEnvironment {
-            try reader.readFile(path, readFile)
+            let keys: [YAMLText.Key] = try reader.readFile(path, readFile)
+            try reader.checkProtections(keys, path: path, line, environment)
         } else {
             try reader.readFlags(line)
             try reader.readEnvironment(environment, line)
@@ -137,11 +141,37 @@ package struct ConfigurationReader {
         }
     }
 
-    private mutating func readFile(
-        _ path: String, _ readFile: (String) throws(ValueError) -> String
+    /// Refuses the protections in and beside a file that would have no effect. Root's password takes effect beside it.
+    private mutating func checkProtections(
+        _ keys: [YAMLText.Key], path: String, _ line: ParsedArguments, _ environment: [(name: String, value: String)]
     ) throws(Refusal) {
         do throws(ValueError) {
-            for entry in try ConfigurationFile.entries(of: readFile(path), path: path) {
+            let protections: IgnoredProtections = IgnoredProtections(inEffect: values, path: path)
+            try protections.check(keys)
+            for flag in IgnoredProtections.flags {
+                let given: (text: String, origin: String)? =
+                    line.settings.last { $0.name == flag.name }.map { ($0.text, "--\(flag.name)") }
+                    ?? environment.last { $0.name == flag.variable }.map { ($0.value, $0.name) }
+                guard let given else { continue }
+                if flag.name != "initial-root-password-file" {
+                    try protections.check(flag, given.text, origin: given.origin)
+                } else if configuration.initialRootPasswordFile.isEmpty {
+                    try store(flag, given.text, as: given.origin)
+                }
+            }
+        } catch {
+            throw .invalid(error.description)
+        }
+    }
+
+    /// - Returns: all keys that are written in the file.
+    private mutating func readFile(
+        _ path: String, _ readFile: (String) throws(ValueError) -> String
+    ) throws(Refusal) -> [YAMLText.Key] {
+        let file: YAMLText
+        do throws(ValueError) {
+            file = try ConfigurationFile.parse(readFile(path), path: path)
+            for entry in try ConfigurationFile.entries(of: file.root, path: path) {
                 guard let flag = entry.flag else {
                     // etcd ignores them, and its own example file contains keys of removed settings.
                     note(
@@ -160,6 +190,7 @@ package struct ConfigurationReader {
             warning: false,
             "loaded server configuration, other configuration command line flags and environment variables will be "
                 + "ignored if provided", ["path": path])
+        return file.keys
     }
 
     /// - Parameter origin: the setting as written by the operator, for errors.
@@ -181,6 +212,7 @@ package struct ConfigurationReader {
         case .active(let store):
             store(&configuration, value)
             configuration.explicit.insert(flag.name)
+            values[flag.name] = value
         case .withoutEffect:
             let isDefault = try value == flag.kind.parse(flag.defaultText)
             if isDefault || deprecation != nil { return }

@@ -6,10 +6,11 @@ extension FlagTable {
 
     private static let access: [Flag] = [
         .list(
-            "cors", "*", \.corsOrigins, kind: .allowList, "Allowed origins of browser requests (CORS); * allows all."),
+            "cors", "", \.corsOrigins, kind: .allowList,
+            "Origins of other web pages that may call the member (CORS); * allows all."),
         .list(
-            "host-whitelist", "*", \.hostWhitelist, kind: .allowList,
-            "Accepted host names in HTTP requests without TLS; * accepts all."),
+            "host-whitelist", "", \.hostWhitelist, kind: .allowList,
+            "The only host names for HTTP without TLS; * accepts all. Unset, pages need a name of the member's own."),
     ]
 
     private static let clientTLS: [Flag] = [
@@ -31,7 +32,7 @@ extension FlagTable {
             fileKey: "client-transport-security.client-cert-auth",
             "Require client certificates, signed by --trusted-ca-file or, without it, by a system authority."),
         .text(
-            "client-crl-file", "", \.clientSecurity.crlFile, fileKey: "",
+            "client-crl-file", "", \.clientSecurity.crlFile,
             "Revocation list (DER or PEM) for client certificates."),
         .list(
             "client-cert-allowed-hostname", "", \.clientSecurity.allowedHostnames, kind: .allowList,
@@ -83,7 +84,7 @@ extension FlagTable {
             fileKey: "peer-transport-security.skip-client-san-verification",
             "Do not compare the names in a member's certificate with its address."),
         .text(
-            "peer-crl-file", "", \.peerSecurity.crlFile, fileKey: "",
+            "peer-crl-file", "", \.peerSecurity.crlFile,
             "Revocation list (DER or PEM) for other members' certificates."),
     ]
 

@@ -14,7 +14,10 @@ package enum FlagTable {
     private static let fileOnly: [Flag] = [
         .text(
             "discovery-server-name", "", \.discovery.serverName,
-            fileKey: "discovery-config.client.secure.server-name", "")
+            fileKey: "discovery-config.client.secure.server-name", ""),
+        .list(
+            "client-cert-allowed-cn", "", \.clientSecurity.allowedCNs, kind: .allowList,
+            fileKey: "client-transport-security.allowed-cn", ""),
     ]
 
     /// All settings that can be given as a flag or an environment variable.
@@ -209,7 +212,7 @@ package enum FlagTable {
                 "Type of auth tokens: simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m."),
             .text(
                 "initial-root-password-file", "", \.initialRootPasswordFile,
-                "File with a password for the user root: a new cluster enables authentication before its first call."),
+                "File with a password for the user root: a cluster that has never had authentication enables it."),
             .unsigned(
                 "bcrypt-cost", "10", \.bcryptCost,
                 "bcrypt cost for hashing passwords, 4 to 31; each step doubles the time."),
@@ -332,7 +335,7 @@ package enum FlagTable {
                 "File that gets a JSON line for each change, log-in, refusal and administrative call."),
             .bool(
                 "enable-console", "false", \.enablesConsole,
-                "Serve a web console at /console/ of the client URLs; refuses other origins unless --cors names them."),
+                "Serve a web console at /console/ of the client URLs."),
             .bool(
                 "peer-grpc", "false", \.peerGRPC,
                 "Also serve gRPC clients at peer URLs, as etcd up to 3.5 does."),

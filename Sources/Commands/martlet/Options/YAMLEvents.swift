@@ -1,7 +1,7 @@
 internal import Base
 internal import CMartletLibYAML
 
-/// The first document of a YAML text as libyaml parses it. etcd's parser is a port of that library.
+/// A YAML text as libyaml parses it. etcd's parser is a port of that library.
 enum YAMLEvent {
     case scalar(String, isPlain: Bool, tag: String?, anchor: String?)
     case alias(String)
@@ -10,7 +10,7 @@ enum YAMLEvent {
     /// Of the innermost sequence or mapping.
     case end
 
-    /// - Returns: each event with its line, counted from 1. Later documents are not read, as in etcd.
+    /// - Returns: each event with its line, counted from 1. Each document is one value.
     /// - Throws: the line and the cause, but none of the text, which may hold passwords.
     static func parse(_ text: String) throws(ValueError) -> [(event: YAMLEvent, line: Int)] {
         // SAFETY: libyaml keeps pointers to the parser and the input; both live until the parser is deleted.
@@ -29,7 +29,7 @@ enum YAMLEvent {
             var event: yaml_event_t = yaml_event_t()
             guard yaml_parser_parse(parser, &event) == 1 else { throw problem(parser.pointee, in: text) }
             defer { yaml_event_delete(&event) }
-            if event.type == YAML_DOCUMENT_END_EVENT || event.type == YAML_STREAM_END_EVENT { return events }
+            if event.type == YAML_STREAM_END_EVENT { return events }
             if let converted = YAMLEvent(event) { events.append((converted, event.start_mark.line + 1)) }
         }
     }

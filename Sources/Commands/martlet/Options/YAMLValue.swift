@@ -15,11 +15,31 @@ enum YAMLValue {
     case scalar(Scalar, String)
     case sequence([YAMLValue])
     case mapping([String: YAMLValue])
+}
 
-    /// An empty document is null.
+/// What a YAML text means, and all that is written in it.
+struct YAMLText {
+    /// A key as it is written, whether or not it takes effect.
+    struct Key {
+        /// The keys of the enclosing mappings, and its own.
+        var path: [String]
+        var line: Int
+        var value: YAMLValue
+    }
+
+    /// The first document, which alone counts in etcd. An empty one is null.
+    let root: YAMLValue
+    /// Those of all documents, by line. The keys below an anchor that is in use are left out: they are defaults, which
+    /// may be overridden.
+    let keys: [Key]
+
     init(parsing text: String) throws(ValueError) {
         var composer: Composer = Composer(events: try YAMLEvent.parse(text)[...])
-        self = try composer.next(depth: 0) ?? .scalar(.null, "")
+        root = try composer.next(depth: 0) ?? .scalar(.null, "")
+        while try composer.next(depth: 0) != nil {}
+        keys = composer.keys.indices.filter { key in !composer.templates.contains { $0.contains(key) } }
+            .map { composer.keys[$0] }
+            .sorted { $0.line < $1.line }
     }
 }
 
@@ -29,18 +49,30 @@ private struct Composer {
     private static let standardTag: String = "tag:yaml.org,2002:"
 
     var events: ArraySlice<(event: YAMLEvent, line: Int)>
-    var anchors: [String: YAMLValue] = [:]
+    /// Each with the positions of its keys in `keys`.
+    var anchors: [String: (value: YAMLValue, keys: Range<Int>)] = [:]
+    var keys: [YAMLText.Key] = []
+    /// The positions in `keys` for each anchor that has been used.
+    var templates: Set<Range<Int>> = []
+    /// The keys of the mappings around the next event.
+    var path: [String] = []
 
     /// - Returns: nil at the end of the enclosing sequence or mapping.
     mutating func next(depth: Int) throws(ValueError) -> YAMLValue? {
         guard let (event, line) = events.popFirst() else { return nil }
         guard depth < Self.depthLimit else { throw ValueError("line \(line): more than \(Self.depthLimit) levels") }
+        let firstKey: Int = keys.count
+        func record(_ value: YAMLValue, as anchor: String?) -> YAMLValue {
+            if let anchor { anchors[anchor] = (value, firstKey..<keys.count) }
+            return value
+        }
         switch event {
         case .end: return nil
         case .alias(let name):
-            guard let value = anchors[name] else {
+            guard let (value, template) = anchors[name] else {
                 throw ValueError("line \(line): an alias without an anchor; quote a value that begins with *")
             }
+            templates.insert(template)
             return value
         case .scalar(let text, let isPlain, let tag, let anchor):
             return record(try Self.scalar(text, isPlain: isPlain, tag: tag, line: line), as: anchor)
@@ -48,23 +80,25 @@ private struct Composer {
             var items: [YAMLValue] = []
             while let item = try next(depth: depth + 1) { items.append(item) }
             return record(.sequence(items), as: anchor)
-        case .mapping(let anchor): return record(.mapping(try pairs(depth: depth + 1)), as: anchor)
+        case .mapping(let anchor):
+            let pairs: [String: YAMLValue] = try pairs(depth: depth + 1)
+            return record(.mapping(pairs), as: anchor)
         }
-    }
-
-    private mutating func record(_ value: YAMLValue, as anchor: String?) -> YAMLValue {
-        if let anchor { anchors[anchor] = value }
-        return value
     }
 
     /// What is written later wins. In etcd that holds for a merge, too, although YAML prefers the mapping's own keys.
     private mutating func pairs(depth: Int) throws(ValueError) -> [String: YAMLValue] {
         var pairs: [String: YAMLValue] = [:]
-        while let (event, line) = events.first, let key = try next(depth: depth), let value = try next(depth: depth) {
+        while let (event, line) = events.first, let key = try next(depth: depth) {
             guard case .scalar(_, let name) = key else { throw ValueError("line \(line): a key is no text") }
+            path.append(name)
+            defer { path.removeLast() }
+            guard let value = try next(depth: depth) else { break }
             guard case .scalar("<<", let isPlain, let tag, _) = event, isPlain || tag == Self.standardTag + "merge"
             else {
                 pairs[name] = value
+                // What is merged in is a default, too.
+                if !path.contains("<<") { keys.append(YAMLText.Key(path: path, line: line, value: value)) }
                 continue
             }
             // Of several mappings the first one wins.

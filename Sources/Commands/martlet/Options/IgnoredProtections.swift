@@ -1,0 +1,107 @@
+internal import Base
+
+/// Finds the settings that ask for a protection and would have no effect.
+///
+/// etcd ignores a key that is misspelt or in the wrong place, the first of two equal keys, and all documents but the
+/// first. Managers rely on that for most keys. For these few it would leave a port open, so the start is refused. A
+/// stray key is harmless if it asks for nothing, or for what is in effect anyway.
+struct IgnoredProtections {
+    /// The flags without which a member admits more than its operator wants.
+    static let flags: [Flag] = [
+        "client-cert-auth", "trusted-ca-file", "client-crl-file", "client-cert-allowed-hostname",
+        "peer-client-cert-auth", "peer-trusted-ca-file", "peer-crl-file", "peer-cert-allowed-cn",
+        "peer-cert-allowed-hostname", "metrics-trusted-ca-file", "metrics-crl-file", "cipher-suites", "tls-min-version",
+        "cors", "host-whitelist", "auth-token", "initial-root-password-file",
+    ].compactMap(FlagTable.flag(named:))
+
+    /// The flags that a name stands for in the section of clients, and in that of peers.
+    private static let namesInSections: [String: (client: String, peer: String)] = [
+        "clientcertauth": ("client-cert-auth", "peer-client-cert-auth"),
+        "trustedcafile": ("trusted-ca-file", "peer-trusted-ca-file"),
+        // Up to etcd 3.3 this did the work of both.
+        "cafile": ("trusted-ca-file", "peer-trusted-ca-file"),
+        "crlfile": ("client-crl-file", "peer-crl-file"),
+        "allowedhostname": ("client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
+    ]
+
+    /// The values that the file has set, by the names of their flags.
+    var inEffect: [String: FlagValue]
+    /// The path of the configuration file.
+    var path: String
+
+    /// Checks the keys of the file.
+    func check(_ keys: [YAMLText.Key]) throws(ValueError) {
+        // A key that has lost its indentation belongs to the section above it.
+        var isAboutPeers: Bool = false
+        for key in keys {
+            let names: [String] = key.path.flatMap { $0.split(separator: ".") }.map(Self.letters)
+            let section: String? = names.last { $0.contains("transport") }
+            if let section { isAboutPeers = section.contains("peer") }
+            guard let name = names.last, Self.asksForSomething(key.value) else { continue }
+            let written: String = key.path.joined(separator: ".")
+            let place: String = "\(written.debugDescription) in line \(key.line) of configuration file \(path)"
+            if let flag = Self.flag(meantBy: name, isAboutPeers: isAboutPeers) {
+                try check(key.value, of: flag, at: place)
+            } else if names.dropLast().last?.hasSuffix("transportsecurity") == true,
+                !Self.isKnown(name, inSectionOfPeers: isAboutPeers)
+            {
+                throw ValueError("\(place) is no security setting, and would be ignored; correct or remove it")
+            }
+        }
+    }
+
+    /// Checks a flag or a variable beside the file. The file may give the setting another value.
+    func check(_ flag: Flag, _ text: String, origin: String) throws(ValueError) {
+        if let value = inEffect[flag.name], Self.protects(value, as: flag) { return }
+        guard !text.isEmpty, Self.protects(try flag.parse(text, origin: origin), as: flag)
+        else { return }
+        throw ValueError(
+            "\(origin) would be ignored beside the configuration file \(path); set \"\(flag.fileKey)\" there")
+    }
+
+    private func check(_ node: YAMLValue, of flag: Flag, at place: String) throws(ValueError) {
+        let entry: ConfigurationFile.Entry = ConfigurationFile.Entry(key: flag.fileKey, node: node)
+        if let value = try? entry.value(for: flag, origin: place)?.value,
+            value == inEffect[flag.name] || !Self.protects(value, as: flag)
+        {
+            return
+        }
+        let levels: [Substring] = flag.fileKey.split(separator: ".")
+        let wanted: String =
+            levels.count == 1
+            ? "\"\(flag.fileKey)\" without indentation" : "\"\(levels[1])\" indented below one \"\(levels[0])\""
+        throw ValueError("\(place) would be ignored; write it once, in the first document, as \(wanted)")
+    }
+
+    private static func flag(meantBy name: String, isAboutPeers: Bool) -> Flag? {
+        if let meant = namesInSections[name] { return FlagTable.flag(named: isAboutPeers ? meant.peer : meant.client) }
+        // No flag has the clients' list.
+        if name == "allowedcn" {
+            return FlagTable.flag(fileKey: (isAboutPeers ? "peer" : "client") + "-transport-security.allowed-cn")
+        }
+        return flags.first { letters($0.name[...]) == name || letters($0.variable[...]) == name }
+    }
+
+    private static func isKnown(_ name: String, inSectionOfPeers: Bool) -> Bool {
+        let section: String = inSectionOfPeers ? "peer-transport-security." : "client-transport-security."
+        return FlagTable.known.contains { flag in
+            flag.fileKey.hasPrefix(section) && letters(flag.fileKey.dropFirst(section.count)) == name
+        }
+    }
+
+    private static func protects(_ value: FlagValue, as flag: Flag) -> Bool {
+        value != (try? flag.kind.parseOrUnset(flag.defaultText)) && value != .list(["*"])
+    }
+
+    private static func asksForSomething(_ node: YAMLValue) -> Bool {
+        switch node {
+        case .scalar(let kind, let text): kind != .null && kind != .bool(false) && !text.isEmpty && text != "false"
+        case .sequence(let items): !items.isEmpty
+        // Its own keys are checked.
+        case .mapping: false
+        }
+    }
+
+    /// A name without what people get wrong: its case, and the marks between its words.
+    private static func letters(_ name: Substring) -> String { name.lowercased().filter(\.isLetter) }
+}

@@ -1,0 +1,65 @@
+import Base
+import MartletServerCore
+import Testing
+import martlet
+
+/// A protection in or beside a configuration file takes effect, or stops the start.
+@Suite struct IgnoredProtectionTests {
+    private static let clients = "client-transport-security:\n  cert-file: c\n  key-file: k\n"
+    private static let peers = "peer-transport-security:\n  cert-file: c\n  key-file: k\n"
+    private static let demand = "  client-cert-auth: true\n  trusted-ca-file: ca\n"
+
+    private func read(
+        _ text: String, _ flags: [String] = [], environment: [(name: String, value: String)] = []
+    ) throws -> ServerConfiguration {
+        let result = try ConfigurationReader.read(
+            arguments: ["--config-file=c.yml"] + flags, environment: environment, readFile: { _ in text })
+        guard case .serve(let configuration, _) = result else { throw ValueError("nothing to serve") }
+        return configuration
+    }
+
+    private func refusal(_ body: () throws -> ServerConfiguration) -> String? {
+        do { _ = try body() } catch Refusal.invalid(let words) { return words } catch {}
+        return nil
+    }
+
+    @Test(arguments: [
+        (clients + "client-cert-auth: true\n", 4), (clients + "  client_cert_auth: true\n", 4),
+        (clients + "  clientCertAuth: 'true'\n", 4), (clients + "  client-cert-auht: true\n", 4),
+        (clients + demand + clients, 4), (clients + "---\n" + clients + demand, 8),
+        (clients + demand + "  client-cert-auth: false\n", 4), (clients + demand + "  trusted-ca-file: other\n", 5),
+        (clients + demand + peers + "client-cert-auth: true\n", 9), (clients + "  ca-file: ca\n", 4),
+        ("client_transport_security:\n" + demand, 2), ("socket-options:\n  client-cert-auth: true\n", 2),
+        (peers + "peer-cert-allowed-cn: [member]\n", 4), (peers + "  crl-file: list\n", 4),
+        ("x: &unused {client-cert-auth: true}\n", 1), ("tls_min_version: TLS1.3\n", 1),
+        ("ETCD_CLIENT_CERT_AUTH: true\n", 1), ("name: a\n---\ninitial-root-password-file: p\n", 3),
+    ])
+    func aSlipIsRefusedWithItsLine(text: String, line: Int) {
+        #expect(refusal { try read(text) }?.contains("in line \(line) of configuration file c.yml") == true)
+    }
+
+    @Test(arguments: [
+        clients + demand + "client-cert-auth: true\n", clients + demand + clients + demand, clients + demand + "---\n",
+        clients + "client-cert-auth: false\ntrusted-ca-file: ''\n", clients + "  ca-file:\n  auto-tls: false\n",
+        "x: &tls {trusted-ca-file: a}\nclient-transport-security: {<<: *tls, trusted-ca-file: b}\n",
+        "enable-v2: false\nproxy-failure-wait: 5000\ndebug: true\nname: a\nname: b\n", "---\nname: a\n---\ncors: '*'\n",
+    ])
+    func whatIsHarmlessStarts(text: String) throws {
+        #expect(refusal { try read(text) } == nil)
+    }
+
+    @Test func whatEtcdsFilesCannotOrDoNotShowTakesEffect() throws {
+        let found = try read(Self.clients + "  allowed-cn: [app]\nclient-crl-file: list\n").clientSecurity
+        #expect(found.allowedCNs == ["app"] && found.crlFile == "list")
+    }
+
+    @Test func besideTheFile() throws {
+        #expect(try read("", ["--initial-root-password-file=p"]).initialRootPasswordFile == "p")
+        let variable = [(name: "ETCD_INITIAL_ROOT_PASSWORD_FILE", value: "p")]
+        #expect(try read("", environment: variable).initialRootPasswordFile == "p")
+        #expect(refusal { try read(Self.clients, ["--client-cert-auth"]) }?.contains("would be ignored") == true)
+        #expect(refusal { try read("", environment: [("ETCD_PEER_TRUSTED_CA_FILE", "ca")]) } != nil)
+        #expect(refusal { try read(Self.clients + Self.demand, ["--client-cert-auth", "--trusted-ca-file=b"]) } == nil)
+        #expect(refusal { try read("", ["--client-cert-auth=false", "--name=a"]) } == nil)
+    }
+}

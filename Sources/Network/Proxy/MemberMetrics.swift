@@ -27,8 +27,17 @@ final class MemberMetrics {
     private func fetch(from urls: ArraySlice<ServerURL>) {
         guard let url = urls.first else { return deliver(nil) }
         page(at: url).assumeIsolated().whenComplete { [self] result in
-            if let page = try? result.get() { deliver(page) } else { fetch(from: urls.dropFirst()) }
+            if let page = try? result.get() { deliver(Self.withoutKeys(page)) } else { fetch(from: urls.dropFirst()) }
         }
+    }
+
+    /// The member shows the proxy a key's prefix, which those who scrape the proxy may have no right to.
+    private static func withoutKeys(_ page: String) -> String {
+        let start: String = #"martlet_quota_filling_prefix_bytes{prefix=""#
+        return page.split(separator: "\n", omittingEmptySubsequences: false).map { line in
+            guard line.hasPrefix(start), let end = line.lastIndex(of: "\"") else { return String(line) }
+            return start + line[end...]
+        }.joined(separator: "\n")
     }
 
     private func deliver(_ page: String?) { for waiter in exchange(&waiters, with: []) { waiter(page) } }

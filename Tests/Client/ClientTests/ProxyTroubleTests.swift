@@ -16,11 +16,12 @@ private final class BareStream<Response: Message & Sendable>: Sendable {
     private let call: GRPCClientStream
 
     /// It requires a leader, as the streams of etcdctl and kube-apiserver do.
-    init(_ method: String, at front: Front) async throws {
+    init(_ method: String, at front: Front, token: String? = nil) async throws {
         connection = try await GRPCClientConnection.connect(
             host: "127.0.0.1", port: front.port, group: .singletonMultiThreadedEventLoopGroup
         ).get()
-        call = connection.open(path: "/etcdserverpb.\(method)", metadata: [("hasleader", "true")]) {
+        let metadata: [(String, String)] = [("hasleader", "true")] + (token.map { [("token", $0)] } ?? [])
+        call = connection.open(path: "/etcdserverpb.\(method)", metadata: metadata) {
             [responses, end] event in
             switch event {
             case .message(let bytes): responses.change { $0.append((try? .init(serializedBytes: bytes)) ?? .init()) }
@@ -181,6 +182,30 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
         }
     }
 
+    /// Only a caller who can read all keys learns which prefix fills the store.
+    @Test func neitherTheProxyNorAMetricsPortNamesAKey() async throws {
+        guard let martlet = Programs.martlet(for: "a nearly full store") else { return }
+        let pages: String = "http://127.0.0.1:\(LoopbackPorts.next())"
+        let flags = ["--quota-policy=reserve", "--quota-backend-bytes=4000000", "--listen-metrics-urls=\(pages)"]
+        try await withServer(martlet, arguments: flags) { member in
+            try await withClient(EtcdClient.Configuration(endpoints: [member.endpoint])) { client in
+                let value: String = String(repeating: "v", count: 500_000)
+                for number in 0..<7 { try await client.put("/sessions/ann/\(number)", value) }
+            }
+            func page(_ url: String, host: String = "localhost") async throws -> String {
+                let curl: [String] = ["curl", "-s", "--noproxy", "*", "-H", "Host: \(host)", url + "/metrics"]
+                return try await Subprocess.run("/usr/bin/env", curl).text
+            }
+            try await eventually { try await page(member.endpoint).contains("/sessions/ann/") }
+            try await Front.run("grpc-proxy", before: [member]) { front, _ in
+                let others = try await [page(front.endpoint), page(pages), page(member.endpoint, host: "rebound.test")]
+                for text in others {
+                    #expect(text.contains(#"filling_prefix_bytes{prefix=""} "#) && !text.contains("/sessions/"))
+                }
+            }
+        }
+    }
+
     /// The member refuses a read without a user whether it has a quorum or not.
     @Test func withoutAQuorumItIsUnhealthyAndSaysSoToStreams() async throws {
         guard let etcdctl = Programs.etcdctl("3.5", for: "users") else { return }
@@ -189,8 +214,8 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
         try await withCluster(.martlet, arguments: ["--audit-log-path=\(directory)/audit"]) { members, _ in
             let endpoint: String = members[0].endpoint
             try await Front.run("grpc-proxy", before: members) { front, _ in
-                let watches: Watches = try await Watches("Watch/Watch", at: front)
-                try watches.watch("k")
+                let anonymous: Watches = try await Watches("Watch/Watch", at: front)
+                try anonymous.watch("k")
                 try await eventually { try await watchers(at: members[0]) == 1 }
                 for line in ["user add root:r", "auth enable"] {
                     let words: [String] = line.split(separator: " ").map(String.init)
@@ -199,6 +224,18 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
                 #expect(try await front.page("/health").contains(#""health":"true""#))
                 var root: EtcdClient.Configuration = EtcdClient.Configuration(endpoints: [endpoint])
                 root.credentials = .password(user: "root", password: "r")
+                try await eventually { anonymous.end.value != nil }
+                #expect(anonymous.end.value?.message == EtcdError.accessChanged.message)
+                let login: Etcdserverpb_AuthenticateRequest = .with { ($0.name, $0.password) = ("root", "r") }
+                var token: String = ""
+                try await withClient(root) { client in
+                    let response: Etcdserverpb_AuthenticateResponse = try await client.call(
+                        "Auth/Authenticate", login, as: .repeatable)
+                    token = response.token
+                }
+                let watches: Watches = try await Watches("Watch/Watch", at: front, token: token)
+                try watches.watch("k")
+                try await eventually { try await watchers(at: members[0]) == 1 }
                 try await withClient(root) { try await addAbsentVoter($0) }
                 try await eventually { try await front.page("/health").contains(#""health":"false""#) }
                 try await eventually { watches.end.value != nil }

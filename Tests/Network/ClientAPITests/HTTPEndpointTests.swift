@@ -318,7 +318,7 @@ import Testing
         }
         let refusal: UInt? = isKnown ? nil : 421
         #expect(status("/v3/watch", [("Origin", "http://" + host)]) == refusal)
-        for target in ["/console/", "/martlet/v1/keys", "/m%61rtlet/v1/usage"] {
+        for target in ["/console/", "/martlet/v1/keys", "/m%61rtlet/v1/usage", "/v3/watch?r%65quest=%7B%7D"] {
             #expect(status(target) == refusal)
             #expect(status(target, isSecure: true) == nil && status(target, [("Sec-Martlet-Tool", "1")]) == nil)
         }

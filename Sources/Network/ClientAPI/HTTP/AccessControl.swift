@@ -49,9 +49,11 @@ package struct AccessControl: Sendable {
         return !IPAddress.isValid(name) && !namesForPages.contains(Self.canonical(name))
     }
 
-    /// A page's `GET` for its own origin has no `Origin`, so the paths count that show keys on a `GET`.
+    /// A page's `GET` for its own origin has no `Origin`, so all that shows keys on a `GET` counts: the console, its
+    /// endpoints, and the gateway's server-sent events.
     private static func concernsPages(_ request: HTTPRequest) -> Bool {
         request.origin != nil || request.path.hasPrefix("/console") || request.path.hasPrefix("/martlet/v1/")
+            || request.method == "GET" && !request.values(of: "request").isEmpty
     }
 
     private static func canonical(_ name: String) -> String {

@@ -32,6 +32,11 @@ import martlet
         ("client_transport_security:\n" + demand, 2), ("socket-options:\n  client-cert-auth: true\n", 2),
         (peers + "peer-cert-allowed-cn: [member]\n", 4), (peers + "  crl-file: list\n", 4),
         ("x: &unused {client-cert-auth: true}\n", 1), ("tls_min_version: TLS1.3\n", 1),
+        ("client-transport-security: &t\n  client_cert_auth: true\npeer-transport-security: *t\n", 2),
+        ("x: &t {client_cert_auth: true}\nclient-transport-security: {<<: *t}\n", 1),
+        ("x: &t {client-cert-auth: true}\nclient_transport_security: *t\n", 1),
+        ("client-transport-security: &t\n" + demand + "peer-transport-security: *t\n" + clients, 2),
+        (clients + peers + demand + "client-cert-auth: true\n", 9), ("client-certs-auth: true\n", 1),
         ("ETCD_CLIENT_CERT_AUTH: true\n", 1), ("name: a\n---\ninitial-root-password-file: p\n", 3),
     ])
     func aSlipIsRefusedWithItsLine(text: String, line: Int) {
@@ -60,6 +65,7 @@ import martlet
         #expect(refusal { try read(Self.clients, ["--client-cert-auth"]) }?.contains("would be ignored") == true)
         #expect(refusal { try read("", environment: [("ETCD_PEER_TRUSTED_CA_FILE", "ca")]) } != nil)
         #expect(refusal { try read(Self.clients + Self.demand, ["--client-cert-auth", "--trusted-ca-file=b"]) } == nil)
+        #expect(refusal { try read(Self.clients + "  trusted-ca-file: ca\n", ["--client-cert-auth"]) } == nil)
         #expect(refusal { try read("", ["--client-cert-auth=false", "--name=a"]) } == nil)
     }
 }

@@ -31,19 +31,22 @@ struct IgnoredProtections {
 
     /// Checks the keys of the file.
     func check(_ keys: [YAMLText.Key]) throws(ValueError) {
-        // A key that has lost its indentation belongs to the section above it.
-        var isAboutPeers: Bool = false
+        var followsPeers: Bool = false
         for key in keys {
             let names: [String] = key.path.flatMap { $0.split(separator: ".") }.map(Self.letters)
             let section: String? = names.last { $0.contains("transport") }
-            if let section { isAboutPeers = section.contains("peer") }
+            // A template outside the sections counts where it is used.
+            if key.isTemplate, section == nil { continue }
+            if let section { followsPeers = section.contains("peer") }
             guard let name = names.last, Self.asksForSomething(key.value) else { continue }
             let written: String = key.path.joined(separator: ".")
             let place: String = "\(written.debugDescription) in line \(key.line) of configuration file \(path)"
-            if let flag = Self.flag(meantBy: name, isAboutPeers: isAboutPeers) {
-                try check(key.value, of: flag, at: place)
-            } else if names.dropLast().last?.hasSuffix("transportsecurity") == true,
-                !Self.isKnown(name, inSectionOfPeers: isAboutPeers)
+            // Outside the sections it reads like the clients' flag. It may also have lost its indentation.
+            let sides: [Bool] = section == nil ? [false, followsPeers] : [followsPeers]
+            let meant: [Flag] = sides.compactMap { Self.flag(meantBy: name, isAboutPeers: $0) }
+            for flag in meant { try check(key.value, of: flag, at: place) }
+            if meant.isEmpty, names.dropLast().last?.hasSuffix("transportsecurity") == true,
+                !Self.isKnown(name, inSectionOfPeers: followsPeers)
             {
                 throw ValueError("\(place) is no security setting, and would be ignored; correct or remove it")
             }
@@ -53,6 +56,9 @@ struct IgnoredProtections {
     /// Checks a flag or a variable beside the file. The file may give the setting another value.
     func check(_ flag: Flag, _ text: String, origin: String) throws(ValueError) {
         if let value = inEffect[flag.name], Self.protects(value, as: flag) { return }
+        // An authority alone makes certificates mandatory.
+        let authority: String = flag.name.replacing("client-cert-auth", with: "trusted-ca-file")
+        if case .text(let file)? = inEffect[authority], authority != flag.name, !file.isEmpty { return }
         guard !text.isEmpty, Self.protects(try flag.parse(text, origin: origin), as: flag)
         else { return }
         throw ValueError(
@@ -70,7 +76,7 @@ struct IgnoredProtections {
         let wanted: String =
             levels.count == 1
             ? "\"\(flag.fileKey)\" without indentation" : "\"\(levels[1])\" indented below one \"\(levels[0])\""
-        throw ValueError("\(place) would be ignored; write it once, in the first document, as \(wanted)")
+        throw ValueError("\(place) would be ignored; remove it, or write it once, in the first document, as \(wanted)")
     }
 
     private static func flag(meantBy name: String, isAboutPeers: Bool) -> Flag? {
@@ -79,7 +85,14 @@ struct IgnoredProtections {
         if name == "allowedcn" {
             return FlagTable.flag(fileKey: (isAboutPeers ? "peer" : "client") + "-transport-security.allowed-cn")
         }
-        return flags.first { letters($0.name[...]) == name || letters($0.variable[...]) == name }
+        if let named = flags.first(where: { letters($0.name[...]) == name || letters($0.variable[...]) == name }) {
+            return named
+        }
+        // The two that matter most are recognized in other spellings, too.
+        guard name.contains("trustedca") || name.contains("cert") && name.contains("auth") else { return nil }
+        return flag(
+            meantBy: name.contains("trustedca") ? "trustedcafile" : "clientcertauth",
+            isAboutPeers: isAboutPeers || name.contains("peer"))
     }
 
     private static func isKnown(_ name: String, inSectionOfPeers: Bool) -> Bool {

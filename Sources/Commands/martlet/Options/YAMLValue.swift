@@ -25,35 +25,34 @@ struct YAMLText {
         var path: [String]
         var line: Int
         var value: YAMLValue
+        /// Whether it stands below an anchor that is used elsewhere.
+        var isTemplate: Bool = false
     }
 
     /// The first document, which alone counts in etcd. An empty one is null.
     let root: YAMLValue
-    /// Those of all documents, by line. The keys below an anchor that is in use are left out: they are defaults, which
-    /// may be overridden.
+    /// Those of all documents. An alias has the keys of its anchor at its own place.
     let keys: [Key]
 
     init(parsing text: String) throws(ValueError) {
         var composer: Composer = Composer(events: try YAMLEvent.parse(text)[...])
         root = try composer.next(depth: 0) ?? .scalar(.null, "")
         while try composer.next(depth: 0) != nil {}
-        keys = composer.keys.indices.filter { key in !composer.templates.contains { $0.contains(key) } }
-            .map { composer.keys[$0] }
-            .sorted { $0.line < $1.line }
+        keys = composer.keys
     }
 }
 
 private struct Composer {
     /// Bounds the recursion; a configuration has four levels.
     private static let depthLimit: Int = 100
+    /// Bounds the memory, which aliases of aliases multiply.
+    private static let keyLimit: Int = 200_000
     private static let standardTag: String = "tag:yaml.org,2002:"
 
     var events: ArraySlice<(event: YAMLEvent, line: Int)>
-    /// Each with the positions of its keys in `keys`.
-    var anchors: [String: (value: YAMLValue, keys: Range<Int>)] = [:]
+    /// Each with the positions of its keys in `keys`, and the length of its own path.
+    var anchors: [String: (value: YAMLValue, keys: Range<Int>, depth: Int)] = [:]
     var keys: [YAMLText.Key] = []
-    /// The positions in `keys` for each anchor that has been used.
-    var templates: Set<Range<Int>> = []
     /// The keys of the mappings around the next event.
     var path: [String] = []
 
@@ -63,17 +62,23 @@ private struct Composer {
         guard depth < Self.depthLimit else { throw ValueError("line \(line): more than \(Self.depthLimit) levels") }
         let firstKey: Int = keys.count
         func record(_ value: YAMLValue, as anchor: String?) -> YAMLValue {
-            if let anchor { anchors[anchor] = (value, firstKey..<keys.count) }
+            if let anchor { anchors[anchor] = (value, firstKey..<keys.count, path.count) }
             return value
         }
         switch event {
         case .end: return nil
         case .alias(let name):
-            guard let (value, template) = anchors[name] else {
+            guard let anchor = anchors[name] else {
                 throw ValueError("line \(line): an alias without an anchor; quote a value that begins with *")
             }
-            templates.insert(template)
-            return value
+            guard keys.count < Self.keyLimit else { throw ValueError("line \(line): too many aliases") }
+            for position in anchor.keys {
+                let key: YAMLText.Key = keys[position]
+                keys.append(
+                    YAMLText.Key(path: path + key.path.dropFirst(anchor.depth), line: key.line, value: key.value))
+                keys[position].isTemplate = true
+            }
+            return anchor.value
         case .scalar(let text, let isPlain, let tag, let anchor):
             return record(try Self.scalar(text, isPlain: isPlain, tag: tag, line: line), as: anchor)
         case .sequence(let anchor):
@@ -89,26 +94,35 @@ private struct Composer {
     /// What is written later wins. In etcd that holds for a merge, too, although YAML prefers the mapping's own keys.
     private mutating func pairs(depth: Int) throws(ValueError) -> [String: YAMLValue] {
         var pairs: [String: YAMLValue] = [:]
+        var merged: [Int] = []
         while let (event, line) = events.first, let key = try next(depth: depth) {
             guard case .scalar(_, let name) = key else { throw ValueError("line \(line): a key is no text") }
-            path.append(name)
-            defer { path.removeLast() }
+            var isMerge: Bool = false
+            if case .scalar("<<", let isPlain, let tag, _) = event {
+                isMerge = isPlain || tag == Self.standardTag + "merge"
+            }
+            let (outer, firstKey): ([String], Int) = (path, keys.count)
+            if !isMerge { path.append(name) }
+            defer { path = outer }
             guard let value = try next(depth: depth) else { break }
-            guard case .scalar("<<", let isPlain, let tag, _) = event, isPlain || tag == Self.standardTag + "merge"
-            else {
+            guard isMerge else {
                 pairs[name] = value
-                // What is merged in is a default, too.
-                if !path.contains("<<") { keys.append(YAMLText.Key(path: path, line: line, value: value)) }
+                keys.append(YAMLText.Key(path: path, line: line, value: value))
                 continue
             }
+            merged += (firstKey..<keys.count).filter { keys[$0].path.count == path.count + 1 }
             // Of several mappings the first one wins.
             let sources: [YAMLValue] = if case .sequence(let items) = value { items.reversed() } else { [value] }
             for source in sources {
-                guard case .mapping(let merged) = source else {
+                guard case .mapping(let inner) = source else {
                     throw ValueError("line \(line): << takes a mapping or a list of mappings")
                 }
-                pairs.merge(merged) { $1 }
+                pairs.merge(inner) { $1 }
             }
+        }
+        // What is merged in is a default. To override that is no slip.
+        for position in merged {
+            if let value = keys[position].path.last.flatMap({ pairs[$0] }) { keys[position].value = value }
         }
         return pairs
     }

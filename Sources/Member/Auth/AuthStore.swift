@@ -32,6 +32,8 @@ public struct AuthStore: Sendable {
     private var startRevision: UInt64 = 0
     /// Whether authentication has been enabled at any time since the start.
     package private(set) var hasBeenEnabled: Bool = false
+    /// Whether the backend says if authentication is enabled, which it does from the first time that it was.
+    private var hasStoredSwitch: Bool = false
     /// Not stored.
     public internal(set) var tokens = SimpleTokens()
 
@@ -60,7 +62,7 @@ public struct AuthStore: Sendable {
             roles[row.key] = role
         }
         for row in try backend.items(in: .auth) {
-            if row.key == Self.enabledKey { isEnabled = row.value == [1] }
+            if row.key == Self.enabledKey { (isEnabled, hasStoredSwitch) = (row.value == [1], true) }
             if row.key == Self.revisionKey {
                 guard row.value.count == 8 else {
                     throw .malformedRow(bucket: "auth", key: row.key, reason: "not 8 bytes")
@@ -92,7 +94,8 @@ public struct AuthStore: Sendable {
 
     /// Takes over the tokens of the store that this one replaces, except those that the entries in between have ended.
     public mutating func inheritTokens(of former: AuthStore) {
-        hasBeenEnabled = hasBeenEnabled || former.hasBeenEnabled
+        // The entries in between may have enabled authentication and disabled it again.
+        hasBeenEnabled = hasBeenEnabled || former.hasBeenEnabled || hasStoredSwitch && !former.hasStoredSwitch
         for (name, user) in users {
             passwordRevisions[name] =
                 user.password == former.users[name]?.password ? former.passwordRevisions[name] : revision
@@ -180,6 +183,7 @@ public struct AuthStore: Sendable {
 
     mutating func setEnabled(_ enabled: Bool, in backend: BufferedBackend) {
         isEnabled = enabled
+        hasStoredSwitch = true
         if enabled { hasBeenEnabled = true }
         backend.put(Self.enabledKey, [enabled ? 1 : 0], in: .auth)
         rights.removeAll()

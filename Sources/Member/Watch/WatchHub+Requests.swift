@@ -1,3 +1,4 @@
+internal import MartletAuth
 internal import MartletMVCC
 
 // Client requests, handled in order. A request that needs the member's revision delays the following ones on its
@@ -6,6 +7,10 @@ extension WatchHub {
     /// Handles a client's request. Its response may have to wait for an answer of the member.
     public mutating func receive(_ request: WatchRequest, on stream: Int) {
         guard streams[stream] != nil else { preconditionFailure("stream \(stream) is not open") }
+        // A hub without watches hears of no change, so authentication may have been switched off since the last one.
+        if streams[stream].map({ $0.watchers.isEmpty && $0.requests.count == 0 }) == true {
+            streams[stream]?.reader = .anonymous
+        }
         var feedRequest: UInt64 = 0
         switch request {
         case .create(let description):

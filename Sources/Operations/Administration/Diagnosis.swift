@@ -332,7 +332,8 @@ extension Examination {
                 severity: .warning, check: "authentication", subject: "",
                 text: "clients need no login, although a member has --initial-root-password-file",
                 remedy: "The flag has no effect on a member that has joined the cluster, or has seen authentication "
-                    + "on. Run `martletctl user add root` and `martletctl auth enable`, or remove the flag.")
+                    + "on. Give root a password with `user add` or `user passwd`, and run `martletctl auth enable`; or "
+                    + "remove the flag.")
         ]
     }
 

@@ -81,8 +81,9 @@ struct InitialRoot {
                 // Another member may have been quicker with a step: the next round sees that.
                 if lastWarning.duration(to: .now) > .seconds(5) {
                     lastWarning = .now
+                    let need: String = error is ValueError ? "root's password" : "a quorum"
                     logger.warning(
-                        "clients are not served until authentication is enabled, which needs a quorum",
+                        "clients are not served until authentication is enabled, which needs \(need)",
                         metadata: ["flag": "--initial-root-password-file", "error": "\(error)"])
                 }
                 try await Task.sleep(for: pause)

@@ -77,6 +77,22 @@ import Testing
         #expect(watching.values == ["before"] && watching.end == .accessChanged)
     }
 
+    @Test func aWatchFromATimeWithoutAuthenticationIsNotTakenForItsUsers() throws {
+        let site = try UsersSite()
+        var watching = try Watching(site, site.credentials(.certificate))
+        watching.hub.receive(.cancel(0), on: 0)
+        watching.hub.takeOutput { _, _ in }
+        try watching.exchange()
+        try site.change(.authDisable, Etcdserverpb_AuthDisableRequest())
+        let foreign = WatchSubject(KeyRange(key: Array("secret".utf8), rangeEnd: []))
+        watching.hub.receive(.create(WatchDescription(foreign)), on: 0)
+        try watching.exchange()
+        try site.change(.authEnable, Etcdserverpb_AuthEnableRequest())
+        try site.put(["secret"], "after")
+        try watching.exchange()
+        #expect(watching.values.isEmpty && watching.end == .accessChanged)
+    }
+
     @Test func aWatchOutlastsItsTokenAndFurtherRights() throws {
         let site = try UsersSite { $0.tokenTimeToLive = .seconds(2) }
         var watching = try Watching(site, site.credentials(.simpleToken))
@@ -135,6 +151,20 @@ import Testing
                 try site.response(callID, at: follower).get()
             }
         }
+    }
+
+    /// Otherwise its `--initial-root-password-file` would undo `auth disable`.
+    @Test func aSnapshotShowsThatAuthenticationWasOnMeanwhile() throws {
+        let site = try UsersSite(isEnabled: false) { ($0.snapshotCount, $0.snapshotCatchUpEntries) = (10, 5) }
+        let follower = (site.leader + 1) % 3
+        site.cluster.kill(follower)
+        try site.change(.authEnable, Etcdserverpb_AuthEnableRequest())
+        try site.change(.authDisable, Etcdserverpb_AuthDisableRequest())
+        for _ in 0..<60 { try site.put(["k0"], "v") }
+        try site.cluster.pass(.seconds(30))
+        try site.cluster.restart(follower)
+        try #require(try site.cluster.run { $0[follower].isReady })
+        #expect(site.cluster.snapshotsSent > 0 && site.cluster[follower].core.statistics().hasSeenAuthentication)
     }
 
     /// After any grants, the last one that has succeeded for a range says what the role may do there.

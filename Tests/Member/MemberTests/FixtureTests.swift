@@ -204,7 +204,11 @@ import Testing
             let member = try open(configuration)
             _ = member.run(upTo: .seconds(3)) { $0.isReady }
             #expect(version == "3.4.23")
-            #expect(member.core.applier.cluster.isRemoved(member.core.applier.cluster.localID))
+            let cluster = member.core.applier.cluster
+            #expect(member.core.state.contains(.removed), "it serves nobody while it waits for another voter")
+            let voter = try #require(cluster.members.first { $0.id != cluster.localID })
+            member.receive(.removedFromCluster(reportedBy: voter.id))
+            #expect(member.run(upTo: .seconds(3)) { $0.core.applier.cluster.isRemoved(cluster.localID) })
             try member.stop()
         } catch { #expect(version != "3.4.23") }
         let error = #expect(throws: MemberError.self) { try open(configuration) }

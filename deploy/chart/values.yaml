@@ -61,8 +61,8 @@ tls:
   extraDnsNames: []
 
 auth:
-  # A secret whose key `password` is root's password, without a line end. It turns authentication on in a cluster that
-  # has never had it: a new, an existing or a restored one.
+  # A secret whose key `password` is root's password, without a line end. It turns authentication on in a new, an
+  # existing or a restored cluster, unless its members have seen it on before.
   # Pods join, and the backup runs, with it. After a change of the password, change the secret and restart the pods.
   rootPasswordSecret: ""
 

@@ -1,23 +1,32 @@
 {{- /* Without TLS, whoever reaches the peer port gets past root's password. */}}
 {{- $policy := .Values.networkPolicy | default dict }}
-{{- if and .Values.auth.rootPasswordSecret (not .Values.tls.enabled) (dig "enabled" true $policy) }}
+{{- if and .Values.auth.rootPasswordSecret (not .Values.tls.enabled) (ne (toString $policy.enabled) "false") }}
 {{- $name := printf "%s-peers" (include "martlet.name" .) }}
 {{- $labels := include "martlet.memberLabels" . | fromJson }}
 {{- /* Policies add up. If another one already decides who reaches the members, this one must admit nobody else. */}}
-{{- $isGuarded := false }}
+{{- $clients := ternary "auto" $policy.clients (kindIs "invalid" $policy.clients) }}
+{{- if eq (toString $clients) "auto" }}
+{{- $clients = "all" }}
+{{- /* Kubernetes gives each member such labels, with values of its own. */}}
+{{- $added := list "statefulset.kubernetes.io/pod-name" "apps.kubernetes.io/pod-index" "controller-revision-hash" }}
 {{- range (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace "").items | default list }}
 {{- $selects := and (ne .metadata.name $name) (has "Ingress" (.spec.policyTypes | default (list "Ingress"))) }}
+{{- $terms := dig "podSelector" "matchExpressions" list .spec }}
 {{- range $key, $value := dig "podSelector" "matchLabels" dict .spec }}
-{{- if or (not (hasKey $labels $key)) (ne (get $labels $key) $value) }}{{ $selects = false }}{{ end }}
+{{- $terms = append $terms (dict "key" $key "operator" "In" "values" (list $value)) }}
 {{- end }}
-{{- range dig "podSelector" "matchExpressions" list .spec }}
+{{- range $terms }}
 {{- $holds := and (hasKey $labels .key) (or (not .values) (has (get $labels .key) .values)) }}
-{{- if ne (not (not $holds)) (has .operator (list "In" "Exists")) }}{{ $selects = false }}{{ end }}
+{{- if eq .key (first $added) }}
+{{- $holds = or (not .values) (contains (printf `"%s-` (include "martlet.set" $)) (toJson .values)) }}
+{{- else if has .key $added }}
+{{- $holds = true }}
 {{- end }}
-{{- if $selects }}{{ $isGuarded = true }}{{ end }}
+{{- if ne $holds (has .operator (list "In" "Exists")) }}{{ $selects = false }}{{ end }}
 {{- end }}
-{{- $clients := dig "clients" "auto" $policy }}
-{{- if eq (toString $clients) "auto" }}{{ $clients = ternary list "all" $isGuarded }}{{ end }}
+{{- if $selects }}{{ $clients = list }}{{ end }}
+{{- end }}
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -48,6 +48,9 @@ final class WatchStreams<Connection: CallConnection> {
     /// Delay before requests are submitted again for which the member had no room.
     private static var retryDelay: TimeAmount { .milliseconds(10) }
 
+    /// Delay before the hub's next streams are ended. Without one the loop would end them all before it reads a socket.
+    private static var pauseAfterFailures: TimeAmount { .milliseconds(1) }
+
     /// Limits the configured interval, so that a deadline cannot overflow.
     private static var longestProgressInterval: TimeAmount { .hours(24 * 365) }
 
@@ -238,7 +241,8 @@ final class WatchStreams<Connection: CallConnection> {
             adjustWindow()
             hub.work(limit: Self.workLimit, reserve: reserve)
         }
-        for (number, error) in hub.takeFailures() { fail(number, error) }
+        let failures: [(stream: Int, error: EtcdError)] = hub.takeFailures()
+        for (number, error) in failures { fail(number, error) }
         submitFeedRequests()
         var taken: [Int] = []
         let firstWithOutput: Int = changed.count
@@ -262,7 +266,7 @@ final class WatchStreams<Connection: CallConnection> {
         for number in hub.takeNewPayers() { holdRest(of: number) }
         for number in taken { hub.drained(number) }
         pauseReading()
-        if hub.hasWork { scheduleWork(in: .zero) }
+        if hub.hasWork { scheduleWork(in: failures.isEmpty ? .zero : Self.pauseAfterFailures) }
     }
 
     private func adjustWindow() { hub.setWindow(max(limits.memory.window(), 2 * ClientLimits.smallestPart)) }

@@ -43,7 +43,7 @@ import Testing
             }
             let socket = try await HTTPSocket(port: member.server.options.clientPort)
             let paths = (0..<30).map { [KeyUsage.path + "?prefix=/a", Activity.path, "/health"][$0 % 3] }
-            try await socket.send(paths.map { "GET \($0) HTTP/1.1\r\nHost: a\r\n\r\n" }.joined())
+            try await socket.send(paths.map { "GET \($0) HTTP/1.1\r\nHost: localhost\r\n\r\n" }.joined())
             _ = try await socket.wait { $0.components(separatedBy: "HTTP/1.1 200").count == 31 }
             await socket.close()
         }

@@ -156,9 +156,11 @@ class OriginTests(ConsoleTest):
         # The control: the member's own pages can.
         self.assertEqual(self.visit(member, f"{member.url}/version", member.url), (4, 2))
 
-    def test_without_the_flag_all_is_as_in_etcd(self):
+    def test_by_default_there_is_no_console_and_no_other_page(self):
         member = self.start(flags=[])
-        self.assertEqual(self.visit(member, f"{member.peer}/version", member.url), (4, 2))
+        foreign = f"http://evil.test:{member.port}"
+        self.assertEqual(self.visit(member, f"{member.peer}/version", member.url), (0, 0))
+        self.assertEqual(self.visit(member, f"{foreign}/version", foreign), (0, 0))
         for path in ("/console/", "/martlet/v1/keys", "/martlet/v1/cluster"):
             self.assertEqual(self.page.goto(member.url + path).status, 404)
 
@@ -168,7 +170,8 @@ class OriginTests(ConsoleTest):
 
     def test_serves_its_files_under_a_name_and_over_tls(self):
         plain, secure = f"http://{HOST}:12389", f"https://{HOST}:12388"
-        member = self.start(flags=["--enable-console", "--auto-tls", f"--listen-client-urls={plain},{secure}"])
+        urls = [f"--listen-client-urls={plain},{secure}", "--advertise-client-urls=http://etcd.test:12389"]
+        member = self.start(flags=["--enable-console", "--auto-tls", *urls])
         web = ROOT / "Sources/Server/Console/Web"
         for file in web.rglob("*.*"):
             response = member.get(f"/console/{file.relative_to(web)}")

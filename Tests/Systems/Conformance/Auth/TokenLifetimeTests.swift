@@ -62,7 +62,7 @@ import Testing
         }
     }
 
-    @Test func aChangeOfRolesEndsNeitherLeasesNorStatus() async throws {
+    @Test func onlyANewPasswordEndsASignedToken() async throws {
         try await withSignedTokens(lasting: "10m") { client, token in
             let put = Etcdserverpb_PutRequest.with { ($0.key, $0.lease) = (key, 1) }
             let calls: [(String, any Message)] = [
@@ -73,14 +73,18 @@ import Testing
                 ("Lease/LeaseLeases", Google_Protobuf_Empty()), ("Maintenance/Status", Google_Protobuf_Empty()),
                 ("Cluster/MemberList", Google_Protobuf_Empty()), ("Maintenance/Alarm", Google_Protobuf_Empty()),
                 ("Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = 600 }),
-                ("Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.with { $0.id = 1 }),
+                ("KV/Put", put), ("Lease/LeaseRevoke", Etcdserverpb_LeaseRevokeRequest.with { $0.id = 1 }),
             ]
             for (path, request) in calls {
                 try await client.expect(path, request, token: token, as: Google_Protobuf_Empty.self)
             }
-            #expect(
-                try await client.call("KV/Put", put, token: token)
-                    == .failure(.invalidArgument, "etcdserver: revision of auth store is old"))
+            let change = Etcdserverpb_AuthUserChangePasswordRequest.with { ($0.name, $0.password) = ("root", "new") }
+            try await client.expect("Auth/UserChangePassword", change, token: token, as: Google_Protobuf_Empty.self)
+            for (path, request) in calls {
+                #expect(
+                    try await client.call(path, request, token: token)
+                        == .failure(.invalidArgument, "etcdserver: revision of auth store is old"), "\(path)")
+            }
         }
     }
 

@@ -101,7 +101,7 @@ import Testing
             let again = try await HTTPSocket(port: port)
             let parameter = Self.create.addingPercentEncoding(withAllowedCharacters: .alphanumerics) ?? ""
             try await again.send(
-                "GET /v3/watch?request=\(parameter) HTTP/1.1\r\nHost: a\r\nAccept: text/event-stream\r\n"
+                "GET /v3/watch?request=\(parameter) HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n"
                     + "Last-Event-ID: \(id)\r\n\r\n")
             let rest = try await again.wait { $0.contains(#""key":"YTI=""#) }
             #expect(!rest.contains(#""key":"YTE=""#))

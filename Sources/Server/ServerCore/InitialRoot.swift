@@ -116,10 +116,14 @@ struct InitialRoot {
     ) async throws -> (kind: AuthOperation.Change, request: any Message) {
         let hash: String = try hashedPassword ?? hashPassword()
         hashedPassword = hash
+        // etcd 3.4 reads only the clear text of an entry. Without it, root's password would be empty at such a member.
+        let clear: String =
+            known.clusterVersion.hasPrefix("3.4.") ? String(decoding: try Self.password(in: path), as: UTF8.self) : ""
         guard hasRoot else {
-            return (
-                .authUserAdd, Etcdserverpb_AuthUserAddRequest.with { ($0.name, $0.hashedPassword) = ("root", hash) }
-            )
+            let addition = Etcdserverpb_AuthUserAddRequest.with {
+                ($0.name, $0.password, $0.hashedPassword) = ("root", clear, hash)
+            }
+            return (.authUserAdd, addition)
         }
         // Such a user cannot be given a password.
         if known.rootTakesNoPassword {
@@ -127,7 +131,7 @@ struct InitialRoot {
         }
         guard hasSetPassword else {
             let change = Etcdserverpb_AuthUserChangePasswordRequest.with {
-                ($0.name, $0.hashedPassword) = ("root", hash)
+                ($0.name, $0.password, $0.hashedPassword) = ("root", clear, hash)
             }
             return (.authUserChangePassword, change)
         }

@@ -142,8 +142,8 @@ package final class Connections: Sendable {
             // The last attempt may have had no time; the one before it knows why there was no other result.
             if verdict.error.code != .timedOut || last == nil { last = verdict.error }
             if verdict.error.isOldAuthRevision, !hasFixedToken {
-                // Each change of a user or a role makes signed tokens stale. It also fails the calls that are under
-                // way, even those whose user a certificate names.
+                // Each change of a user or a role makes etcd's signed tokens stale. It also fails the calls that are
+                // under way, even those whose user a certificate names.
                 tokens.wasRefused(token)
                 let wait: Duration = Self.pauseAfterOldAuthRevision * Double.random(in: 0.5...1)
                 try await Task.sleep(until: min(deadline, .now + wait))

@@ -96,6 +96,31 @@ import Testing
         }
     }
 
+    @Test func rootHasItsPasswordAtEtcd34Too() async throws {
+        guard let etcd = Programs.etcd34(for: "a first password in a mixed cluster") else { return }
+        try await with { martlet, directory, flags in
+            var options = (0..<2).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
+            for i in 0..<2 { options[i].name = "m\(i)" }
+            let list = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
+            for i in 0..<2 { options[i].initialCluster = list }
+            let (old, open) = (try TestServer(etcd, options[0]), try TestServer(martlet, options[1]))
+            try #require(
+                await becomesTrue {
+                    let version = try? await RawHTTP.ask("GET", "/version", port: options[1].clientPort)
+                    return version?.body.contains(#""etcdcluster":"3.4.0""#) == true
+                })
+            await open.stop()
+            options[1].arguments = flags
+            let closed = try TestServer(martlet, options[1])
+            #expect(try await !servesAnybody(closed))
+            let client = try await AuthClient.connect(to: old)
+            try await client.catchUp()
+            await #expect(throws: AuthClient.Refused.self) { try await client.logIn("root", "") }
+            #expect(try await !client.logIn("root", "se cret").isEmpty)
+            for member in [old, closed] { await member.crash() }
+        }
+    }
+
     @Test func aMemberThatHasJoinedChangesNothing() async throws {
         try await with { martlet, directory, flags in
             var options = (0..<2).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }

@@ -23,6 +23,8 @@ public struct AppliedEntry {
     public var reads: ReadRun?
     /// The entry has had no visible effect yet and must be applied again.
     public var isUnfinished = false
+    /// The entry has had no effect, because that depends on a damaged page. Other members may have applied it.
+    package var isSkipped: Bool = false
     /// The response must wait until the compaction has removed its rows.
     public var waitsForCompaction = false
     /// The write was applied although it exceeds this member's quota: the member must raise NOSPACE.

@@ -151,6 +151,8 @@ public final class Applier {
             // The same bytes fail on every member, so the state stays the same without stopping.
             case .malformed(let error):
                 applied.outcome = .failure(EtcdError(.internal, "malformed request: \(error)"))
+            case .backend(.damaged) where !store.isInsideTransaction && !store.isWriting:
+                (applied.outcome, applied.isSkipped) = (.failure(.damagedPage), true)
             case .backend(let error): throw .backend(index: entry.index, error)
             }
         }

@@ -5,7 +5,7 @@ public import MartletBackend
 public struct PeerChecksums: Sendable, Equatable {
     /// The entry as of which the member copied its data from another one; zero if it has not since its start.
     public var origin: LogIndex
-    /// Whether the member serves no clients, because its data differ.
+    /// Whether the member serves no clients, because its data differ, or has a damaged file.
     public var isQuarantined: Bool
     /// The complete windows of the log, ascending by index.
     public var windows: [ApplyChecksum.Window]

@@ -5,13 +5,14 @@ package import MartletBackend
 extension DataIntegrity {
     /// Whether ``compareChecksums(_:_:)`` has anything to do. O(1): called in each iteration.
     package func needsComparison(of own: [ApplyChecksum.Window], isQuarantined: Bool) -> Bool {
-        checksums.needsUpdate(own, isQuarantined: isQuarantined)
+        checksums.needsUpdate(own, isQuarantined: isQuarantined || damage != nil)
     }
 
     /// Sends new checksums to the peers, and compares when either side has new ones.
     /// - Parameter own: this member's complete windows, ascending by index.
     package mutating func compareChecksums(_ own: [ApplyChecksum.Window], _ step: inout IntegrityStep) {
-        let isQuarantined = step.quarantine != nil
+        // A damaged member that serves is no healthy peer either.
+        let isQuarantined = step.quarantine != nil || damage != nil
         let update = checksums.update(own, isQuarantined: isQuarantined)
         let account: PeerChecksums = PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, windows: own)
         if update.isNew { step.decide(.sendChecksums(account)) }

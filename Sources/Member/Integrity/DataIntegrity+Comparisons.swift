@@ -28,7 +28,7 @@ extension DataIntegrity {
         } else if let due = schedule.nextCompaction, step.now >= due {
             schedule.nextCompaction = configuration.compactionInterval.map { step.now + $0 }
             if isChecking { checkCompactions(&step) }
-        } else if step.quarantine != nil, schedule.nextOwn == nil, step.hasLeader {
+        } else if step.quarantine != nil, damage == nil, schedule.nextOwn == nil, step.hasLeader {
             schedule.nextOwn = step.now + max(ComparisonSchedule.quarantineInterval, step.reading)
         }
     }

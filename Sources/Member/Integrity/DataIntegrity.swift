@@ -49,6 +49,8 @@ package struct DataIntegrity: Sendable {
     var triedSuccessors: [MemberID] = []
     package internal(set) var checksums = ChecksumComparator()
     var records = DivergenceRecords()
+    /// What is wrong with the database file; nil if nothing has been found (`DataIntegrity+Damage.swift`).
+    package internal(set) var damage: String?
     /// Members that a majority contradicts, ordered by ID; each has been logged.
     package internal(set) var suspects: [MemberID] = []
     /// Counts since the start of the process.
@@ -71,6 +73,7 @@ package struct DataIntegrity: Sendable {
         for divergence in records.all { settleDivergence(with: divergence.member, &step) }
         checksums.startOver(from: origin)
         suspects = []
+        fileReplaced(&step)
         assert(records.all.isEmpty, "findings about the former store remain")
     }
 

@@ -51,6 +51,8 @@ package enum IntegrityDecision: Sendable, Equatable {
     /// Write the mark into the store.
     case storeQuarantine(Quarantine)
     case removeQuarantineMark
+    /// Create or remove the file which says that the database is damaged.
+    case recordDamage(Bool)
     /// Refuse the clients that wait for something that depends on the data.
     case refuseClients
     case transferLeadership(to: MemberID)
@@ -74,6 +76,9 @@ package enum IntegrityNotice: Sendable, Equatable {
     case quarantineBegins(reason: String)
     case quarantineContinues(reason: String)
     case quarantineEnds
+    case damaged(reason: String)
+    case quarantineForDamageBegins
+    case quarantineForDamageEnds
     case fetchesDatabase(from: [MemberID])
     case cannotResynchronise(reason: String)
     case comparison(Comparison)

@@ -1,8 +1,8 @@
 package import Base
 internal import Platform
 
-/// Why a member serves no clients: its data differ from those of a quorum. The mark is stored in the differing
-/// database, so it disappears when that database is replaced.
+/// Why a member serves no clients: its data differ from those of a quorum, or its file is damaged. The mark of a
+/// difference is stored in the differing database, so it disappears when that database is replaced.
 package struct Quarantine: Sendable, Equatable {
     /// What has proven the difference.
     package enum Evidence: String, Sendable {
@@ -10,6 +10,8 @@ package struct Quarantine: Sendable, Equatable {
         case rows
         /// The apply checksums: the cause may be outside of those rows, and ends only when the data are replaced.
         case effects = "checksums"
+        /// A damaged page: the quarantine lasts while a healthy peer can serve instead. It has no mark in the database.
+        case damage
     }
 
     package var reason: String
@@ -56,9 +58,10 @@ extension DataIntegrity {
     func enterQuarantine(
         _ reason: String, _ evidence: Quarantine.Evidence, healthy: [MemberID]?, _ step: inout IntegrityStep
     ) {
+        assert(evidence != .damage, "damage has no mark")
         assert(evidence == .rows || configuration.quarantinesByChecksums, "checksums must not lead to quarantine")
         defer { assert(step.quarantine != nil, "the member still serves clients") }
-        if let former = step.quarantine, former.evidence == .effects || evidence == .rows {
+        if let former = step.quarantine, former.evidence == .effects || former.evidence == evidence {
             if let healthy { step.quarantine?.healthy = healthy }
             return
         }

@@ -36,6 +36,7 @@ package final class Member {
     var versions: VersionAgreement
     var snapshots: SnapshotCoordinator
     var integrity: IntegrityChecks
+    private var scrub: ScrubSchedule
     var compaction: Compaction
     var commits: BackendCommits
     var defragmentation = Defragmentation()
@@ -58,6 +59,7 @@ package final class Member {
         versions = VersionAgreement(assumed: restored.assumedVersion, now: now)
         snapshots = SnapshotCoordinator(configuration, index: restored.snapshotIndex)
         integrity = IntegrityChecks(configuration, now: now)
+        scrub = ScrubSchedule(configuration, now: now)
         compaction = Compaction(configuration, now: now)
         reserve = QuotaReserve(configuration, now: now)
         commits = BackendCommits(configuration, now: now)
@@ -68,6 +70,9 @@ package final class Member {
             interval: configuration.heartbeatInterval, electionTicks: configuration.electionTicks, now: now)
         addInitialPeers()
         integrity.restoreQuarantine(context)
+        if restored.wasDamaged {
+            integrity.checkForDamage(context, known: "an earlier run has found damage in \(configuration.backendPath)")
+        }
     }
 
     // MARK: - Iteration
@@ -137,9 +142,18 @@ package final class Member {
         case .committed(let completion):
             commits.committed(completion, context)
             compaction.committed(context)
+        case .commitAbandoned(let reason):
+            commits.abandon(context)
+            integrity.checkForDamage(context, known: reason)
+        case .scrubbed(let isComplete):
+            scrub.stepEnded(isComplete: isComplete, context)
+            // In a cluster with few writes, the checksums of applied entries would not show a difference for long.
+            if isComplete { contact.requestComparison(context) }
         case .copied(let copy): snapshots.databaseCopied(copy, context)
         case .copiedForClient(let order, let copy): commits.copied(copy, for: order, context)
-        case .defragmented(let progress): defragmentation.stepEnded(progress, context)
+        case .defragmented(let progress):
+            defragmentation.stepEnded(progress, context)
+            if case .finished = progress { integrity.fileReplaced(context) }
         case .installed(let installed): adopt(installed)
         case .replaced(let result):
             if let installed = integrity.databaseReplaced(result, context) { adopt(fetched: installed) }
@@ -207,6 +221,8 @@ package final class Member {
                     identity: waiter.identity))
         }
         integrity.expireHashes(context)
+        integrity.checkForDamage(context)
+        if scrub.tick(context) { output.scrubs = true }
         ranges.expire(context)
         ranges.releaseReplacedStore(
             isUrgent: space.isDiskFull(at: context.now) || snapshots.isInstalling, context)
@@ -242,7 +258,7 @@ package final class Member {
         if output.fetch?.survey != nil { reserve?.rows = .requested }
         if context.quarantine != nil {
             integrity.transferLeadership(context)
-            integrity.resynchronise(snapshots, context)
+            integrity.resynchronise(snapshots, isFileStuck: commits.isAbandoned, context)
         }
         integrity.update(context)
         space.clear(context)
@@ -256,10 +272,11 @@ package final class Member {
         precondition(
             output.commit == nil || output.replace == nil, "the commit would go to a file that is about to be replaced")
         precondition(output.install == nil || output.replace == nil, "two databases replace the member's")
-        swap(&output.unwantedDatabases, &integrity.unwantedDatabases)
+        swap(&output.unwantedFiles, &integrity.unwantedFiles)
+        swap(&output.markers, &integrity.markers)
         if context.applier.auth.hasBeenEnabled, !hasRecordedAuthentication {
             hasRecordedAuthentication = true
-            output.marker = context.configuration.authenticationMarkerPath
+            output.markers.append(context.configuration.authenticationMarkerPath)
         }
     }
 

@@ -96,11 +96,11 @@ public struct MemberConfiguration: Sendable {
     /// The history that an early compaction leaves: kube-apiserver's watches resume within it when a member restarts.
     /// Tests make it shorter.
     package var shortestHistory: Duration = .seconds(10)
-    /// `--backend-batch-interval`: how long applied changes wait for their commit to the backend file, once it is
-    /// needed.
+    /// How long applied changes wait for their commit to the backend file, once it is needed.
     public var backendBatchInterval: Duration = .milliseconds(100)
-    /// It is needed when the oldest change has this age, which that flag sets to zero, or so many bytes have gathered.
-    package var checkpointAge: Duration = .seconds(30)
+    /// `--backend-batch-interval`: the commit is needed when the oldest change has this age, or so many bytes have
+    /// gathered. The default leaves it time to end within a second, because a copy of the file serves as a backup.
+    package var checkpointAge: Duration = .milliseconds(800)
     package var checkpointBytes: Int = 4 << 20
     /// `--backend-batch-limit`: the maximum number of applied changes that wait for that commit.
     public var backendBatchLimit = 10_000
@@ -140,6 +140,8 @@ public struct MemberConfiguration: Sendable {
     /// `--compact-hash-check-time`, with the gate CompactHashCheck: how often the leader compares the hashes that the
     /// members' compactions recorded; nil for never.
     public var compactionHashCheckInterval: Duration?
+    /// `--backend-scrub-interval`: how often all pages of the backend file are verified; nil for never.
+    package var scrubInterval: Duration? = .seconds(24 * 3600)
     /// `--resync-corrupt-member`: whether a member whose data are proven to differ copies another member's database.
     public var resyncsCorruptMember = false
     /// `--quarantine-by-rolling-hash`: whether a member is put into quarantine when a majority has other apply
@@ -217,6 +219,8 @@ public struct MemberConfiguration: Sendable {
     public var memberDirectory: String { "\(dataDirectory)/member" }
     /// An empty file, which says that the member has seen authentication enabled.
     package var authenticationMarkerPath: String { "\(memberDirectory)/authentication-seen" }
+    /// An empty file, which says that damage has been found in the backend file. Only a new backend file ends that.
+    package var damageMarkerPath: String { "\(memberDirectory)/database-damaged" }
     public var snapshotDirectory: String { "\(memberDirectory)/snap" }
     public var backendPath: String { "\(snapshotDirectory)/db" }
     public var effectiveWALDirectory: String {
@@ -250,6 +254,8 @@ public struct FoundingMember: Sendable, Equatable {
 
 /// The sizes and times of a member's own work. The limits for its clients' requests are in `ClientLimits`.
 public enum MemberLimits {
+    /// The leaves that one step of a scrub reads from the disk. A commit may wait for that step.
+    package static let scrubStepBytes: Int = 64 << 10
     /// Keys and rows that a compaction may process in one iteration, whatever `--compaction-batch-limit` says: some
     /// milliseconds, in which the member sends no heartbeats.
     public static let compactionSlice = 10_000

@@ -193,9 +193,10 @@ extension MemberContext {
         EtcdError(.internal, "grpc: error unmarshalling request: \(error)")
     }
 
-    /// What a client gets for an error of the store. An unreadable backend ends the member.
+    /// What a client gets for an error of the store. An unreadable backend ends the member; a damaged page does not.
     func clientError(_ error: StoreError) -> EtcdError {
         switch error {
+        case .backend(.damaged), .rejected(.damagedPage): return damagedPageError
         case .rejected(let error): return error
         case .malformed(let error): return Self.malformed(error)
         case .backend(let error):
@@ -203,6 +204,11 @@ extension MemberContext {
             return .stopped
         }
     }
+
+    /// Whether a damaged page has been met in the backend file since it was opened. No copy can be made of it then.
+    var hasDamagedPage: Bool { applier.backend.committedVersion.damage != nil }
+
+    var damagedPageError: EtcdError { reachableVoters.isEmpty ? .damagedPage : .damagedPageHere }
 
     /// Refuses a proposal that may still be committed after its deadline, with etcd's reason.
     /// - Parameter start: when the request arrived.
@@ -248,6 +254,11 @@ extension MemberContext {
             if best.map({ rank < $0.rank }) ?? true { best = (id, rank) }
         }
         return best?.id
+    }
+
+    /// The other voters to which there is a connection.
+    var reachableVoters: [MemberID] {
+        node.configuration.voters.ids.filter { $0 != localID && peers.activity(of: $0) != nil }
     }
 
     func memberName(_ member: MemberID) -> String { applier.cluster[member]?.name ?? "" }

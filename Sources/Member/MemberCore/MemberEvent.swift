@@ -11,6 +11,10 @@ package enum MemberEvent: Sendable {
     case logged(WALCompletion)
     /// The backend thread has committed a batch.
     case committed(BackendCompletion)
+    /// A damaged page prevents the commit for good. The log and the memory keep its changes.
+    case commitAbandoned(reason: String)
+    /// The backend thread has taken a step of the scrub, which may have been the last of its pass.
+    case scrubbed(isComplete: Bool)
     /// A report of the network from or about the other members.
     case peer(PeerReport)
     /// The backend thread has begun to copy its file for peers.

@@ -22,10 +22,12 @@ package struct MemberOutput {
     package var install: Snapshot?
     /// For the backend thread: another member's database becomes the member's.
     package var replace: FetchedDatabase?
-    /// For the backend thread: databases of other members to remove.
-    package var unwantedDatabases: [String] = []
-    /// For the backend thread: the path of an empty file to create.
-    package var marker: String?
+    /// For the backend thread: databases of other members, and markers, to remove.
+    package var unwantedFiles: [String] = []
+    /// For the backend thread: the paths of empty files to create.
+    package var markers: [String] = []
+    /// For the backend thread: the next step of the scrub.
+    package var scrubs: Bool = false
     /// For the thread that reads ahead.
     package var fetch: RowFetch?
     /// For the sinks, in order.

@@ -16,6 +16,8 @@ package struct RestoredMember {
     package var assumedVersion: SemanticVersion
     /// The path of the log segment that is written next.
     package var logFile: String
+    /// Whether an earlier run has found damage in the backend file, which has not been replaced since.
+    package var wasDamaged: Bool = false
 
     package init(
         localID: MemberID, clusterID: ClusterID, node: RawNode<MemoryStorage>, applier: Applier, confState: ConfState,

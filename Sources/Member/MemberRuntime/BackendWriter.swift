@@ -1,5 +1,6 @@
 internal import Base
 package import MartletBackend
+internal import MartletBolt
 package import MartletIntegrity
 package import MartletMemberCore
 package import MartletWAL
@@ -18,6 +19,7 @@ package struct BackendWriter {
         case copy
         case copyForClient(BackendCopyOrder)
         case defragment
+        case scrub
         case install(Snapshot)
         /// Follows `install`, and is retried while the disk is full.
         case openInstalled(Snapshot)
@@ -38,6 +40,7 @@ package struct BackendWriter {
     /// When to try again to allocate the log's next segment.
     private var nextAttempt = Instant(nanoseconds: 0)
     private var defragmenter: Defragmenter
+    private var scrub: Scrub = Scrub()
 
     /// - Parameter pipeline: the log's, whose next segment is created here, and whose removed ones are freed.
     package init(
@@ -126,7 +129,12 @@ package struct BackendWriter {
         switch work {
         case .commit(let changes):
             let start = clock.now()
-            let result = try changes.write(to: slot.file)
+            let result: CommitResult
+            do { result = try changes.write(to: slot.file) } catch {
+                guard case .damaged(let reason) = error else { throw error }
+                report(.commitAbandoned(reason: reason))
+                return nil
+            }
             var completion = BackendCompletion(result: result, seconds: (clock.now() - start).inSeconds)
             let readers = slot.file.longReaders(holding: 0)
             completion.openReaders = readers.count
@@ -135,6 +143,10 @@ package struct BackendWriter {
             defragmenter.committed(changes)
             installer.received.release(behind: slot.file)
         case .defragment: report(.defragmented(try defragmenter.step(slot)))
+        case .scrub:
+            // The member learns of damage from the file. After any other error the step is repeated.
+            let isComplete: Bool? = try? slot.file.step(&scrub, bytes: MemberLimits.scrubStepBytes)
+            report(.scrubbed(isComplete: isComplete ?? false))
         case .copy: report(.copied(try slot.file.beginCopy(named: "snapshot for a peer")))
         case .copyForClient(let order): copy(for: order, report)
         case .install(let snapshot):
@@ -146,7 +158,7 @@ package struct BackendWriter {
             defragmenter.startOver()
             report(.replaced(try installer.replace(with: fetched, in: slot)))
         case .remove(let path): installer.remove(path)
-        // If this fails, the next start with authentication tries again.
+        // If this fails, the next start that has the same reason tries again.
         case .mark(let path): try? installer.disk.createMarker(path)
         // If this fails, the log creates the segment itself.
         case .prepareSegment: if !pipeline.isOverdue { try? pipeline.prepare() }

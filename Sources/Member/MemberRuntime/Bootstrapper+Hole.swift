@@ -4,7 +4,7 @@ internal import MartletMemberCore
 internal import MartletMembership
 internal import MartletWAL
 
-// A log whose disk has lost synced entries, which the backend lacks, too: it may be 30 s old.
+// A log whose disk has lost synced entries, which the backend lacks, too: it is only a checkpoint.
 extension Bootstrapper {
     /// To be called before the log is opened, which erases the proof.
     mutating func checkForHole(beside backend: ExistingBackend) throws(MemberError) {

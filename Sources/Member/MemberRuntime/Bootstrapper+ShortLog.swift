@@ -6,7 +6,8 @@ internal import MartletSnapshotStore
 internal import MartletWAL
 internal import RaftCore
 
-// A log that ends before the backend's last entry, as in a copy of a running member's directory.
+// A log that ends before the backend's last entry, as in a copy of a running member's directory. Beside another
+// member's backend it may instead end with entries that were never committed.
 extension Bootstrapper {
     /// Records the backend's state as a snapshot, behind which the log continues: as if a leader had sent it.
     ///
@@ -18,9 +19,15 @@ extension Bootstrapper {
         let last: LogIndex = contents.entries.last?.index ?? start.snapshot.index
         let identity: WALMetadata = contents.metadata
         guard !configuration.forcesNewCluster, contents.hardState.commit <= last,
-            let backend = try? BufferedBackend(try file.read()), backend.consistentIndex > last,
-            // etcd stores the term since 3.5.
-            backend.consistentTerm >= max(Term(1), contents.entries.last?.term ?? start.snapshot.term),
+            let backend = try? BufferedBackend(try file.read())
+        else { return nil }
+        let (index, term): (LogIndex, Term) = (backend.consistentIndex, backend.consistentTerm)
+        // etcd stores the term since 3.5, and 3.4 leaves an old one in place.
+        let isShort: Bool = index > last && term >= max(Term(1), contents.entries.last?.term ?? start.snapshot.term)
+        let isReplaced: Bool =
+            index > contents.hardState.commit && term > .zero && !file.isCommittedByEtcd
+            && contents.entries.contains { $0.index == index && $0.term != term }
+        guard isShort || isReplaced,
             let cluster = try? RaftCluster(id: identity.clusterID, localID: identity.memberID, recoveringFrom: backend),
             cluster.local != nil, cluster.confState.voters.contains(where: { $0 != identity.memberID })
         else { return nil }

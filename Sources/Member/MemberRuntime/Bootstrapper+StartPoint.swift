@@ -35,6 +35,7 @@ extension Bootstrapper {
         guard try attempt("look for a received database", { try disk.exists(received) }) else { return backend }
         do {
             try database.replace(by: received)
+            try? disk.remove(configuration.damageMarkerPath)
             try backend.file.close()
         } catch {
             throw MemberError(.disk, "cannot put \(received) in the place of \(configuration.backendPath): \(error)")

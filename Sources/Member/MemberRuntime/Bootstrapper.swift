@@ -63,12 +63,14 @@ package struct Bootstrapper {
         if existing == nil { try refuseUnfinishedRestore() }
         try prepareDirectories(hasBackend: existing != nil)
         let hasLog = try attempt("look for a log") { try WriteAheadLog.exists(on: disk, directory: walDirectory) }
-        let (member, files): (RestoredMember, OpenFiles)
+        var member: RestoredMember
+        let files: OpenFiles
         do { (member, files) = try hasLog ? restart(existing) : found(existing) } catch {
             throw namingReplacedFiles(error)
         }
         // Only a restart proves that the file in place is the member's: etcd creates an empty one if it finds none.
         if hasLog { database.removeReplaced() }
+        member.wasDamaged = (try? disk.exists(configuration.damageMarkerPath)) == true
         if let bytes = files.log.directSectorBytes {
             lines.append(LogLine(.info, "writing the WAL with direct I/O", ["sector-bytes": "\(bytes)"]))
         }
@@ -289,7 +291,8 @@ package struct Bootstrapper {
         } catch {
             throw MemberError(
                 .corruption,
-                "failed to open database: \(error); restore the file from a backup, or start from a snapshot")
+                "failed to open database: \(error); replace this member, or start it with --resync-corrupt-member; if "
+                    + "no other member is healthy, restore a backup, or run `martletutl salvage`")
         }
         if let notice = file.notice {
             lines.append(

@@ -122,6 +122,9 @@ public struct DirectoryCheck {
         do {
             if let text = ReplaceableFile(path, on: disk).interruption { return report(.problem, "backend: \(text)") }
             guard try disk.exists(path) else { return report(.problem, "backend: \(path) is missing") }
+            if try disk.exists(configuration.damageMarkerPath) {
+                report(.problem, "backend: the server has found damage in this file, and its log says where")
+            }
             var options = Database.Options()
             options.readOnly = true
             let database = try Database.open(path, on: disk, options: options)

@@ -167,8 +167,9 @@ final class MemberDriver {
         if effects.copiesDatabase { backendThread.post(.copy) }
         if let snapshot = effects.install { backendThread.post(.install(snapshot)) }
         if let fetched = effects.replace { backendThread.post(.replace(fetched)) }
-        for path in effects.unwantedDatabases { backendThread.post(.remove(path)) }
-        if let path = effects.marker { backendThread.post(.mark(path)) }
+        for path in effects.unwantedFiles { backendThread.post(.remove(path)) }
+        for path in effects.markers { backendThread.post(.mark(path)) }
+        if effects.scrubs { backendThread.post(.scrub) }
         if let fetch = effects.fetch { fetchThread.post(fetch) }
         for (sink, response) in effects.responses { sinks[sink].deliver(response) }
         for (reply, value) in effects.statistics { reply(value) }

@@ -164,7 +164,13 @@ public struct EventFeed: Sendable {
         var batch =
             next ?? EventBatch(from: published + 1, hasPrevious: subscribers.contains { $0.hasPrevious })
         next = nil
-        guard try store.readEvents(into: &batch, includingCompacted: true), batch.last > published else {
+        let isWhole: Bool
+        do { isWhole = try store.readEvents(into: &batch, includingCompacted: true) } catch {
+            // The watches detect the gap, and their reads meet the same page.
+            if error.isDamage { published = store.currentRevision }
+            throw error
+        }
+        guard isWhole, batch.last > published else {
             next = batch
             return nil
         }
@@ -188,6 +194,8 @@ public struct EventFeed: Sendable {
             reads.insert(read, at: read.batch.bytes.count >= read.bytes ? 0 : reads.count)
             return nil
         } catch {
+            // That history is lost here, and a compaction is the only way to tell a client so.
+            if error.isDamage { return (read.sink, .compacted(store.currentRevision + 1)) }
             guard case .rejected(.compacted) = error else { throw error }
             return (read.sink, .compacted(store.compactRevision))
         }

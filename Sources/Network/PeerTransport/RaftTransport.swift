@@ -143,6 +143,18 @@ package final class RaftTransport: PeerNetwork {
         }
     }
 
+    /// Fetches another member's database for a member that has not started.
+    /// - Returns: the path of the durable file.
+    package func fetchDatabase(from member: MemberID, at url: String, for identity: PeerIdentity) async throws -> String
+    {
+        let path: EventLoopPromise<String> = eventLoop.makePromise()
+        eventLoop.execute { [settings, eventLoop, logger] in
+            let core = TransportCore(settings, identity: identity, eventLoop: eventLoop, logger: logger)
+            DatabaseFetch(from: member, core: core) { path.completeWith($0) }.start(url)
+        }
+        return try await path.futureResult.get()
+    }
+
     /// From now on passes connections of peers that do not speak HTTP/1 to another server.
     ///
     /// etcd up to 3.5 answers gRPC on its peer ports, too.

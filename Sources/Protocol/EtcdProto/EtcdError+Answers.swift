@@ -26,7 +26,7 @@ extension EtcdError {
         .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost, .timeoutDueToAppliedIndex,
         .leaderTransferTimeout, .deadlineExceeded, .canceled, .contextCanceled, .leaderChanged, .stopped, .corrupt,
         .quarantined, .notCaughtUp, .diskStalled, .logStalled, .notPrimaryLessor, .unknownMethod, .anyResponseTooLarge,
-        .anyProxiedResponseTooLarge, .accessChanged,
+        .anyProxiedResponseTooLarge, .accessChanged, .damagedPage,
         // etcd applies the change that crosses its quota, and then answers with this.
         .noSpace,
     ]
@@ -35,6 +35,7 @@ extension EtcdError {
     package static let variants: [(sent: EtcdError, meant: EtcdError)] = [
         (EtcdError(.resourceExhausted, tooManyRequests.message), .tooManyRequests),
         (EtcdError(.failedPrecondition, notEnoughStartedMembers.message), .notEnoughStartedMembers),
+        (.damagedPageHere, .damagedPage),
         // Up to etcd 3.5 these have the code `UNAVAILABLE`.
         (EtcdError(.unavailable, notSupportedForLearner.message), .notSupportedForLearner),
         (EtcdError(.unavailable, notCapable.message), .notCapable),

@@ -149,6 +149,11 @@ extension EtcdError {
     /// Clients retry at another member on this code.
     public static let quarantined: EtcdError = EtcdError(
         .unavailable, "martlet: this member is in quarantine: its data differ from those of the other members")
+    /// The request needs a row that this member cannot read. A change may have been applied.
+    package static let damagedPage: EtcdError = EtcdError(
+        .dataLoss, "martlet: the request needs a damaged page of this member's database")
+    /// The same while another member may have the row. Clients retry there on this code.
+    package static let damagedPageHere: EtcdError = EtcdError(.unavailable, damagedPage.message)
     /// Only a member's status lists this.
     package static let notCaughtUp: EtcdError = EtcdError(
         .unavailable, "martlet: this member has not caught up since its start")

@@ -102,20 +102,30 @@ enum MemberStart {
         func directory(timeout: Duration) -> ClusterDirectory {
             ClusterDirectory(eventLoop: eventLoop, timeout: timeout, tls: tls.dialling, source: source)
         }
-        let opened: BootstrappedMember = try open(
-            settings, on: platform, logger, asking: directory(timeout: settings.requestTimeout))
+        func identity(_ member: MemberID, _ cluster: ClusterID) -> PeerIdentity {
+            PeerIdentity(
+                localID: member, clusterID: cluster, peerURLs: settings.peerURLs,
+                version: SemanticVersion(ofPeer: Version.api) ?? SemanticVersion(major: 3, minor: 7))
+        }
+        let members: ClusterDirectory = directory(timeout: settings.requestTimeout)
+        let opened: BootstrappedMember
+        do throws(MemberError) { opened = try open(settings, on: platform, logger, asking: members) } catch {
+            guard settings.resyncsCorruptMember, error.kind == .corruption else { throw error }
+            guard let damaged = DamagedMember(settings, on: disk) else { throw error }
+            try await ResyncAtStart(member: damaged, transport: transport, directory: members, logger: logger)
+                .run(as: identity(damaged.memberID, damaged.clusterID), after: error)
+            opened = try open(settings, on: platform, logger, asking: members)
+        }
         if configuration.checksDataAtStart {
             try await InitialCheck(settings, logger, directory: directory).run(opened)
         }
         let member = try MemberLoop.start(
             opened, settings, on: platform, network: transport, logger: logger, onReady: onReady,
             onFailure: onFailure, onRemoved: onRemoved)
-        let identity = PeerIdentity(
-            localID: member.memberID, clusterID: member.clusterID, peerURLs: settings.peerURLs,
-            version: SemanticVersion(ofPeer: Version.api) ?? SemanticVersion(major: 3, minor: 7))
         do {
             try await transport.start(
-                identity, host: member, listeningAt: configuration.listenPeerURLs.map(\.description))
+                identity(member.memberID, member.clusterID), host: member,
+                listeningAt: configuration.listenPeerURLs.map(\.description))
         } catch {
             member.stop()
             await transport.stop()
@@ -216,8 +226,10 @@ extension ServerConfiguration {
         if quotaBackendBytes != 0 { member.quotaBytes = quotaBackendBytes < 0 ? nil : quotaBackendBytes }
         // With a negative interval or limit, etcd commits as often as it can.
         if backendBatchInterval != .zero {
-            (member.backendBatchInterval, member.checkpointAge) = (max(backendBatchInterval, .nanoseconds(1)), .zero)
+            member.checkpointAge = max(backendBatchInterval, .nanoseconds(1))
+            member.backendBatchInterval = min(member.backendBatchInterval, member.checkpointAge)
         }
+        member.scrubInterval = backendScrubInterval > .zero ? backendScrubInterval : nil
         if backendBatchLimit != 0 { member.backendBatchLimit = max(backendBatchLimit.asLimit, 1) }
         member.maxWALs = maxWALs.asLimit
         member.maxSnapshots = maxSnapshots.asLimit

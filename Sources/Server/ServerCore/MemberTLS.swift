@@ -19,6 +19,12 @@ struct MemberTLS {
 
     /// - Throws: `TLSSetupError`, or `DiskError` when a certificate cannot be generated.
     init(_ configuration: ServerConfiguration, logger: Logger) throws {
+        try Self.requireEffect(
+            of: configuration.clientSecurity, at: configuration.listenClientURLs + configuration.listenClientHTTPURLs,
+            flag: "--client-cert-auth", urls: "--listen-client-urls")
+        try Self.requireEffect(
+            of: configuration.peerSecurity, at: configuration.listenPeerURLs, flag: "--peer-client-cert-auth",
+            urls: "--listen-peer-urls")
         let disk = LinuxDisk()
         let system = SystemAuthorities(disk: disk, environment: ProcessInfo.processInfo.environment)
         let client = try Self.withOwnCertificate(
@@ -55,6 +61,19 @@ struct MemberTLS {
             (peers?.reload() ?? []) + (metrics?.reload() ?? []) + dialling.reload()
         }
         return reports
+    }
+
+    /// Refuses a demand for certificates that no listener can make, if other hosts reach one of them. A plain listener
+    /// beside a secure one is the operator's choice.
+    private static func requireEffect(
+        of options: SecurityOptions, at listeners: [ServerURL], flag: String, urls: String
+    ) throws(TLSSetupError) {
+        guard options.clientCertAuth, !listeners.contains(where: \.isSecure),
+            let open = listeners.first(where: { !$0.isUnixSocket && !$0.isLoopback })
+        else { return }
+        throw TLSSetupError(
+            "\(flag) has no effect without TLS, so \(open) would admit everybody: use https in \(urls), or drop the flag"
+        )
     }
 
     /// Any host that can connect to such a URL can write to the cluster like a member, or stop it with a single

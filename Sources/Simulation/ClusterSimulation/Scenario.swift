@@ -212,7 +212,7 @@ package struct Scenario: Codable, Sendable {
         configuration.defragmentationStepBytes = 20_000
         configuration.keptLogBytes = any([500, configuration.keptLogBytes])
         configuration.logBacklogBytes = any([20_000, configuration.logBacklogBytes])
-        configuration.checkpointAge = any([.zero, .seconds(1), configuration.checkpointAge])
+        configuration.checkpointAge = any([.zero, .seconds(1), .seconds(30)])
         configuration.checkpointBytes = any([2_000, configuration.checkpointBytes])
         guard workloads[.bulk] != nil else { return }
         configuration.fetchesAllRows = any([true, false])

@@ -123,7 +123,9 @@ package final class SimulatedMember {
         if effects.copiesDatabase { backendWork.append(.copy) }
         if let snapshot = effects.install { backendWork.append(.install(snapshot)) }
         if let fetched = effects.replace { backendWork.append(.replace(fetched)) }
-        for path in effects.unwantedDatabases { backendWork.append(.remove(path)) }
+        for path in effects.unwantedFiles { backendWork.append(.remove(path)) }
+        for path in effects.markers { backendWork.append(.mark(path)) }
+        if effects.scrubs { backendWork.append(.scrub) }
         if let wanted = effects.fetch { fetch = wanted }
         if !effects.peers.isEmpty { outgoing.append(effects.peers) }
         hasLeft = hasLeft || effects.hasLeft

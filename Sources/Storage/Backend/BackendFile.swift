@@ -149,10 +149,23 @@ public final class BackendFile: Sendable {
         do throws(BoltError) { return try database.check() } catch { throw BackendError(error) }
     }
 
+    /// Takes the next step of a scrub.
+    /// - Returns: true at the end of its pass.
+    package func step(_ scrub: inout Scrub, bytes: Int) throws(BackendError) -> Bool {
+        do throws(BoltError) { return try scrub.step(in: database, bytes: bytes) } catch { throw BackendError(error) }
+    }
+
     /// Writes all changes as one transaction.
+    ///
+    /// In a damaged file it leaves a compaction undone, whose old rows are the most likely to lie in the damaged page.
+    /// The file then has all of the history, and a compaction that is scheduled and not finished.
     func commit(_ changes: BackendChanges, room: Int = 0) throws(BackendError) -> CommitResult {
         try load(changes.removedRows)
-        try write(changes, room: room) { _ in .all }
+        let wasDamaged: Bool = database.damage != nil
+        do { try write(changes, room: room, compacts: !wasDamaged) { _ in .all } } catch {
+            guard case .damaged = error, !wasDamaged else { throw error }
+            try write(changes, room: room, compacts: false) { _ in .all }
+        }
         return CommitResult(version: try read())
     }
 
@@ -177,9 +190,11 @@ public final class BackendFile: Sendable {
         }
     }
 
-    /// - Parameter room: see ``BufferedBackend/room``.
+    /// - Parameters:
+    ///   - room: see ``BufferedBackend/room``.
+    ///   - compacts: whether the rows that a compaction has removed are removed, or left out, here too.
     func write(
-        _ changes: BackendChanges, room: Int = 0, within extent: (BackendBucket) -> Extent
+        _ changes: BackendChanges, room: Int = 0, compacts: Bool = true, within extent: (BackendBucket) -> Extent
     ) throws(BackendError) {
         precondition(changes.tables[BackendBucket.key.rawValue].isEmpty, "changes of bucket key would be lost")
         if let last = changes.removedRows.last, let first = changes.rows.rows.first {
@@ -189,12 +204,12 @@ public final class BackendFile: Sendable {
             let transaction = try database.beginWrite()
             transaction.keepRoom(room)
             do throws(BoltError) {
-                if !changes.removedRows.isEmpty, extent(.key) != .nothing {
+                if compacts, !changes.removedRows.isEmpty, extent(.key) != .nothing {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)
                 }
                 // New rows lie behind all others.
                 if !changes.rows.isEmpty, extent(.key) == .all {
-                    try transaction.putSorted(changes.rows.run, in: BackendBucket.key.nameBytes)
+                    try transaction.putSorted(changes.rows.run(withRemoved: !compacts), in: BackendBucket.key.nameBytes)
                 }
                 for bucket in BackendBucket.allCases where bucket != .key {
                     let table = changes.tables[bucket.rawValue]
@@ -203,6 +218,7 @@ public final class BackendFile: Sendable {
                         _ = try transaction.createBucketIfMissing(bucket.nameBytes)
                     }
                     for (key, change) in table.sorted where extent.contains(key) {
+                        if !compacts, bucket == .meta, key == MetaKey.finishedCompactRevision { continue }
                         switch change {
                         case .put(let value): try transaction.put(key, value, in: bucket.nameBytes)
                         case .delete: try transaction.delete(key, in: bucket.nameBytes)
@@ -227,11 +243,11 @@ public final class BackendFile: Sendable {
 
 extension RowBuffer {
     /// The rows in the form that `putSorted` requires, without a copy of their values.
-    fileprivate var run: SortedRun {
+    fileprivate func run(withRemoved: Bool) -> SortedRun {
         var (keys, items): ([UInt8], [SortedRun.Item]) = ([], [])
         keys.reserveCapacity(rows.count * (RowKey.size + 1))
         items.reserveCapacity(rows.count)
-        for position in rows.indices where !rows[position].isRemoved {
+        for position in rows.indices where withRemoved || !rows[position].isRemoved {
             let value: Range<Int> = valueRange(at: position)
             items.append(
                 SortedRun.Item(

@@ -35,9 +35,12 @@ public final class DefragmentedCopy {
 
     /// Copies about `bytes` more, or up to eight times as many of large values.
     /// - Returns: true when the copy equals the source.
+    /// - Throws: `.damaged` for a damaged page of the source, which must not get a valid checksum.
     public func step(bytes: Int) throws(BackendError) -> Bool {
         do throws(BoltError) {
-            let version: ReadTransaction = try source.database.beginRead(named: "defragmentation")
+            // Commits to a damaged file leave out what the copy repeats.
+            if let damage = source.database.damage { throw damage }
+            let version: ReadTransaction = try source.database.beginVerifiedRead(named: "defragmentation")
             defer { version.close() }
             let transaction: WriteTransaction = try target.database.beginWrite()
             defer { transaction.rollback() }

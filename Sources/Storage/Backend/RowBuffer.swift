@@ -68,8 +68,7 @@ package struct RowBuffer: Sendable {
     }
 
     func valueRange(at position: Int) -> Range<Int> {
-        assert(!rows[position].isRemoved, "the value of row \(rows[position].revision), which was removed")
-        return (rows[position].start + rows[position].keySize)..<end(of: position)
+        (rows[position].start + rows[position].keySize)..<end(of: position)
     }
 
     /// The first row that is not before `revision`. O(1) when every transaction changed one key, else O(log rows).

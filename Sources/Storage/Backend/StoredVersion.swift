@@ -31,6 +31,12 @@ public struct StoredVersion: Sendable {
         }
     }
 
+    /// The first damage that anybody has met in the file since it was opened.
+    package var damage: String? { transaction.damage?.description }
+
+    /// Has each page of the file verified again at its next read.
+    package func forgetVerifiedPages() { transaction.forgetVerifiedPages() }
+
     /// Bucket `key`.
     var rows: Bucket {
         guard let bucket = buckets[BackendBucket.key.rawValue] else { preconditionFailure("`init` has found it") }
@@ -123,6 +129,7 @@ extension BackendError {
         case .locked(let path): self = .locked(path)
         case .disk(let cause) where cause.reason == .noSpace: self = .noSpace("backend: \(error)")
         case .disk(let error): self = .disk("backend: \(error)")
+        case .corrupted: self = .damaged("backend: \(error)")
         default: self = .file("backend: \(error)")
         }
     }

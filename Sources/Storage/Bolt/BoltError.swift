@@ -48,7 +48,7 @@ extension BoltError: CustomStringConvertible {
             "checksum error: \(file): meta page 0: expected \(hex(expected)), found \(hex(found)), and meta page 1 is "
                 + "not valid either; restore the file from a snapshot"
         case .corrupted(let file, let page, let reason):
-            "corrupted database: \(file): page \(page): \(reason); restore the file from a snapshot"
+            "corrupted database: \(file): page \(page): \(reason)"
         case .locked(let file): "\(file): another process has it open"
         case .full(let file, let capacity):
             "\(file): cannot grow beyond the \(capacity) bytes of address space reserved for it"

@@ -6,7 +6,7 @@ extension Bucket {
         var id: UInt64 = rootPage
         for _ in 0..<Layout.maxDepth where contains(page: id) {
             guard version.source.isResident(id, pages: 1) else { return false }
-            guard let page = try? version.page(id) else { break }
+            guard let page = try? version.unverifiedPage(id) else { break }
             if page.overflow > 0, !version.source.isResident(id + 1, pages: page.overflow) { return false }
             guard let child = page.child(for: key) else { break }
             id = child
@@ -28,12 +28,17 @@ extension Bucket {
             for id in Set(searches.map(\.page)).sorted() { version.source.request(id, pages: 1) }
             var pages: [UInt64: Page] = [:]
             for search in searches where pages[search.page] == nil && loaded[search.group] < limit {
-                guard let page = try? version.page(search.page) else { continue }
+                guard let page = try? version.unverifiedPage(search.page) else { continue }
                 pages[page.id] = page
                 if page.overflow > 0 { version.source.request(page.id + 1, pages: page.overflow) }
                 if page.isLeaf { loaded[search.group] += page.bytes.count }
             }
-            for page in pages.values { version.source.touch(page.id, pages: page.overflow + 1) }
+            for id in pages.keys.sorted() {
+                guard let page = pages[id] else { continue }
+                version.source.touch(id, pages: page.overflow + 1)
+                // The disk may return other bytes than those that were verified a moment ago.
+                if (try? version.verify(id, page.bytes)) != nil { version.source.verified.insert(id) }
+            }
             searches = searches.compactMap { search in
                 pages[search.page]?.child(for: search.key).map { (search.key, search.group, $0) }
             }

@@ -86,7 +86,7 @@ struct Checker {
 
     private mutating func checkPage(_ id: UInt64, _ place: Place, nesting: Int) {
         do throws(BoltError) {
-            let page = try version.page(id)
+            let page = try version.unverifiedPage(id)
             guard place.depth < Layout.maxDepth else { return report(id, "deeper than \(Layout.maxDepth) levels") }
             assert(id + UInt64(page.overflow) < version.meta.pageCount, "a page's overflow lies inside the version")
             for used in id...id + UInt64(page.overflow) {
@@ -107,11 +107,7 @@ struct Checker {
     }
 
     private mutating func checkPageChecksum(_ page: Page) {
-        do throws(BoltError) {
-            if try !page.verifyChecksum(), version.meta.addition?.isChecksummed == true {
-                report(page.id, "the page has no checksum, though all pages of this version had one")
-            }
-        } catch { report(error, at: page.id) }
+        do throws(BoltError) { try version.verify(page.id, page.bytes) } catch { report(error, at: page.id) }
     }
 
     private mutating func checkBranch(_ page: Page, _ place: Place, nesting: Int) throws(BoltError) {

@@ -63,6 +63,7 @@ public final class Database: Sendable {
         self.source = source
         self.options = options
         self.notice = notice
+        source.verified.cover(meta.pageCount)
         state = Mutex(State(meta: meta, previousPageCount: previousPageCount, space: space))
     }
 
@@ -78,6 +79,19 @@ public final class Database: Sendable {
         try read(named: name, copiesOnly: false).transaction
     }
 
+    /// Begins to read as ``beginRead(named:)`` does, for a reader that copies: it relies on no earlier verification.
+    package func beginVerifiedRead(named name: String) throws(BoltError) -> ReadTransaction {
+        try read(named: name, copiesOnly: false, verifiesEveryRead: true).transaction
+    }
+
+    /// The first damage that any reader or the writer has met since the file was opened. From then on it does not
+    /// shrink.
+    package var damage: BoltError? { source.damage.withLock { $0 } }
+
+    /// Has each page verified again at its next read. The owner of a file that stays open calls it every few seconds,
+    /// so that a page which has left the memory and is loaded again is verified, and one that is in use seldom is.
+    package func forgetVerifiedPages() { source.verified.removeAll() }
+
     /// Begins a backup of the last committed version, for a snapshot.
     /// - Parameter name: the backup's name in `readers`.
     /// - Throws: `.closed`.
@@ -89,7 +103,7 @@ public final class Database: Sendable {
 
     /// Begins to read, and returns the free pages of the same version.
     func read(
-        named name: String, copiesOnly: Bool
+        named name: String, copiesOnly: Bool, verifiesEveryRead: Bool = false
     ) throws(BoltError) -> (transaction: ReadTransaction, free: Freelist) {
         let (meta, reader, free) = try state.withLock { (state) throws(BoltError) -> (Meta, Reader, Freelist) in
             guard !state.isClosed else { throw .closed }
@@ -97,7 +111,7 @@ public final class Database: Sendable {
             state.readers.add(reader)
             return (state.meta, reader, state.space.free)
         }
-        let version = DatabaseVersion(source: source, meta: meta)
+        let version = DatabaseVersion(source: source, meta: meta, verifiesEveryRead: verifiesEveryRead)
         return (ReadTransaction(database: self, version: version, reader: reader), free)
     }
 
@@ -160,6 +174,7 @@ public final class Database: Sendable {
             precondition(meta.transactionID == state.meta.transactionID + 1, "transaction ids count the commits")
             precondition(space.fileSize >= Int64(meta.pageCount) * Int64(pageSize), "the file has all pages")
             state.previousPageCount = state.meta.pageCount
+            source.verified.cover(meta.pageCount)
             state.meta = meta
             state.space = space
             return state.shortestLength(pageSize: pageSize)
@@ -193,7 +208,8 @@ public final class Database: Sendable {
     // MARK: Statistics
 
     public var statistics: Statistics {
-        state.withLock { state in
+        let isDamaged: Bool = damage != nil
+        return state.withLock { state in
             let pages = Int64(state.meta.pageCount)
             let free = state.space.free
             precondition(
@@ -204,7 +220,7 @@ public final class Database: Sendable {
                 bytesInUse: (pages - Int64(free.freeCount + free.pendingCount)) * Int64(pageSize),
                 fileSize: state.space.fileSize, freePages: free.freeCount, pendingPages: free.pendingCount,
                 openReaders: state.readers.count, oldestReader: state.readers.oldest,
-                hasReclaimWork: !options.readOnly && options.vacuumBytes > 0 && state.failure == nil
+                hasReclaimWork: !options.readOnly && options.vacuumBytes > 0 && state.failure == nil && !isDamaged
                     && state.hasVacuumWork(pageSize: pageSize))
         }
     }

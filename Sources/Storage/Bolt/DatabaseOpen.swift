@@ -1,4 +1,5 @@
 public import Platform
+internal import Synchronization
 
 extension Database {
     /// Opens the file at `path`, or creates it with an empty root bucket if it is missing or has no bytes.
@@ -20,6 +21,15 @@ extension Database {
             try? file.close()
             throw error
         }
+    }
+
+    /// Checks a file that is open already as `open` does, and leaves it open.
+    /// - Returns: the names of its top-level buckets.
+    package static func verify(_ file: any DiskFile, reader: (any OpeningReader)? = nil) throws(BoltError) -> [[UInt8]]
+    {
+        var options: Options = Options()
+        (options.readOnly, options.mapCapacity) = (true, 0)
+        return try open(file, options: options, reader).beginRead().bucketNames()
     }
 
     private static func open(_ file: any DiskFile, options: Options, _ reader: (any OpeningReader)?) throws(BoltError)
@@ -143,9 +153,6 @@ extension Database {
     ) throws(BoltError) -> (free: Freelist, isChecksummed: Bool) {
         try reachable.walk()
         let isChecksummed = reachable.pageWithoutChecksum == nil
-        if let addition = meta.addition, addition.isChecksummed, let page = reachable.pageWithoutChecksum {
-            throw source.corrupted(page, "the page has no checksum, though all pages of this version had one")
-        }
         if meta.freelist != Layout.noFreelist {
             let (run, stored) = try source.freelist(meta)
             for page in stored where reachable.contains(page) {
@@ -183,6 +190,7 @@ extension Database {
         guard let older, (try? older.validate(file: source.path, fileSize: fileSize)) != nil else { return nil }
         var old = Reachability(of: DatabaseVersion(source: source, meta: older), apartFrom: newest)
         try? old.walk()
+        source.damage.withLock { $0 = nil }
         return old
     }
 }

@@ -2,9 +2,21 @@
 struct DatabaseVersion: Sendable {
     let source: PageSource
     let meta: Meta
+    /// Whether a page is verified at every read, however lately that has been done.
+    var verifiesEveryRead: Bool = false
 
-    /// The branch or leaf page `id`.
+    /// The branch or leaf page `id`, verified now or since the last ``Database/forgetVerifiedPages()``.
     @inline(__always) func page(_ id: UInt64) throws(BoltError) -> Page {
+        let page: Page = try unverifiedPage(id)
+        if verifiesEveryRead || !source.verified.contains(id) {
+            try verify(id, page.bytes)
+            source.verified.insert(id)
+        }
+        return page
+    }
+
+    /// The same page, of which only the header has been read.
+    @inline(__always) func unverifiedPage(_ id: UInt64) throws(BoltError) -> Page {
         try source.page(id, pageCount: meta.pageCount)
     }
 
@@ -47,6 +59,7 @@ struct BucketRoot: Sendable {
     func page(in version: DatabaseVersion) throws(BoltError) -> Page {
         assert((header.root == 0) == (inline != nil), "a bucket is either inline or has a root page")
         guard let (page, bytes) = inline else { return try version.page(header.root) }
+        _ = try version.page(page)
         return try Page(bytes: bytes, id: page, source: version.source)
     }
 

@@ -83,7 +83,7 @@ package struct FoundValues {
                 }
                 for number in 0..<count
                 where !root.isLeaf && (number == 0 || leaves[number].id != leaves[number - 1].id) {
-                    try version.page(leaves[number].id).prefetchKeys()
+                    try version.unverifiedPage(leaves[number].id).prefetchKeys()
                 }
                 for number in 0..<count {
                     let leaf: Page = root.isLeaf ? root : try version.page(leaves[number].id)

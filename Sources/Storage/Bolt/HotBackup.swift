@@ -5,13 +5,16 @@ internal import Synchronization
 ///
 /// Both meta pages are valid and contain the version, the second with the preceding transaction id, as in bbolt's own
 /// copies; transaction 0 has none, so both pages have id 0. Pages that the version does not use are zeros, so all
-/// backups of a version are equal and contain no deleted data.
+/// backups of a version are equal and contain no deleted data. A part is returned only when every page in use up to its
+/// end has been verified.
 ///
 /// The backup ends with `close()`, at the latest with the last reference. It expires when it pins more than
 /// `Database.Options.maxHeldBytes` of pages: `read` then throws `.readerExpired`. Safe to use from any thread.
 public final class HotBackup: Sendable {
     private let transaction: ReadTransaction
     private let unused: PageSet
+    /// The first page that has not been verified. It is no overflow of another one.
+    private let unverified: Mutex<UInt64> = Mutex(Layout.firstPage)
 
     init(_ transaction: ReadTransaction, free: Freelist) {
         self.transaction = transaction
@@ -30,7 +33,8 @@ public final class HotBackup: Sendable {
 
     /// A part of the backup. Parts may be read in any size and order.
     /// - Returns: `count` bytes from `offset`, fewer only at the end of the backup.
-    /// - Complexity: O(count); one read call at most.
+    /// - Throws: `.corrupted` for a damaged page.
+    /// - Complexity: O(count) if the parts are read in their order. A page that exceeds its part is read twice.
     public func read(at offset: Int64, count: Int) throws(BoltError) -> [UInt8] {
         guard let part = try part(at: offset, count: count) else { return [] }
         if isUnused(part) { return [UInt8](repeating: 0, count: part.count) }
@@ -41,6 +45,7 @@ public final class HotBackup: Sendable {
         var raw = span.mutableBytes
         complete(part, in: &raw, from: 0)
         try checkStillOpen()
+        try withBytes(bytes) { (bytes) throws(BoltError) in try verifyPages(through: part, bytes) }
         return bytes
     }
 
@@ -59,6 +64,43 @@ public final class HotBackup: Sendable {
         var raw = output.mutableBytes
         complete(part, in: &raw, from: start)
         try checkStillOpen()
+        try withBytes(raw: output.bytes.extracting(droppingFirst: start)) { (bytes) throws(BoltError) in
+            try verifyPages(through: part, bytes)
+        }
+    }
+
+    /// Verifies the pages that begin before the end of a part, in its `bytes` if they lie inside it.
+    private func verifyPages(through part: Range<Int>, _ bytes: PageBytes) throws(BoltError) {
+        let loader: PageLoader = PageLoader(version: transaction.version) { (offset, count) throws(BoltError) in
+            let read: [UInt8] = try onDisk { () throws(DiskError) in
+                try self.transaction.database.file.read(at: offset, count: count)
+            }
+            // The reused pages of an expired backup are no damage.
+            try self.checkStillOpen()
+            return read
+        }
+        try unverified.withLock { (id) throws(BoltError) in
+            while case let start = Int(id) * pageSize, start < part.upperBound {
+                if unused.contains(id) {
+                    id += 1
+                } else if part.contains(start), let length = try verify(id, in: bytes, at: start - part.lowerBound) {
+                    id += UInt64(length)
+                } else {
+                    id += UInt64(try loader.load(id).count / pageSize)
+                }
+            }
+        }
+    }
+
+    /// - Returns: the page's length in pages; nil if it does not end inside `bytes`.
+    private func verify(_ id: UInt64, in bytes: PageBytes, at offset: Int) throws(BoltError) -> Int? {
+        let version: DatabaseVersion = transaction.version
+        guard offset + pageSize <= bytes.count else { return nil }
+        let length: Int = try version.source.length(
+            of: id, header: bytes.slice(offset, pageSize), pageCount: version.meta.pageCount)
+        guard offset + length * pageSize <= bytes.count else { return nil }
+        try version.verify(id, bytes.slice(offset, length * pageSize))
+        return length
     }
 
     /// The fence keeps the reads of the pages before the read of the flag, as in a seqlock. It pairs with the one in

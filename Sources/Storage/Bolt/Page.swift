@@ -1,3 +1,5 @@
+internal import Synchronization
+
 /// A branch or leaf page with a valid header: its elements lie inside its bytes.
 struct Page {
     /// The whole page with its overflow, or an inline bucket's page.
@@ -17,7 +19,7 @@ struct Page {
     }
 
     @inline(never) func corrupted(_ reason: @autoclosure () -> String) -> BoltError {
-        .corrupted(file: source.path, page: id, reason: reason())
+        source.corrupted(id, reason())
     }
 
     /// Checks the header in `bytes`, whose length is already known to be right.
@@ -191,8 +193,12 @@ struct BranchElement {
 }
 
 extension PageSource {
+    /// Records the damage, so that the file's owner learns of it whoever has met it.
     @inline(never) func corrupted(_ page: UInt64, _ reason: @autoclosure () -> String) -> BoltError {
-        .corrupted(file: path, page: page, reason: reason())
+        let error: BoltError = .corrupted(file: path, page: page, reason: reason())
+        damage.withLock { if $0 == nil { $0 = error } }
+        verified.removeAll()
+        return error
     }
 
     /// The branch or leaf page `id` of a version with `pageCount` pages.
@@ -203,16 +209,26 @@ extension PageSource {
 
     /// The bytes of page `id` and its overflow, after checking that they are inside the version.
     @inline(__always) func span(_ id: UInt64, pageCount: UInt64) throws(BoltError) -> PageBytes {
+        try checkRange(of: id, pageCount: pageCount)
+        let header = bytes(id, pages: 1)
+        let pages: Int = try length(of: id, header: header, pageCount: pageCount)
+        return pages == 1 ? header : bytes(id, pages: pages)
+    }
+
+    @inline(__always) func checkRange(of id: UInt64, pageCount: UInt64) throws(BoltError) {
         guard id >= Layout.firstPage, id < pageCount else {
             throw corrupted(id, "referenced, but the pages go from 2 to \(pageCount - 1)")
         }
-        let header = bytes(id, pages: 1)
+    }
+
+    /// The number of pages that page `id` takes with its overflow, according to its header.
+    @inline(__always) func length(of id: UInt64, header: PageBytes, pageCount: UInt64) throws(BoltError) -> Int {
         guard header.u64(at: 0) == id else { throw corrupted(id, "the page says it is page \(header.u64(at: 0))") }
         let overflow = UInt64(header.u32(at: 12))
         guard overflow < pageCount - id else {
             throw corrupted(id, "\(overflow) overflow pages, but the last page is \(pageCount - 1)")
         }
-        return overflow == 0 ? header : bytes(id, pages: Int(overflow) + 1)
+        return Int(overflow) + 1
     }
 }
 

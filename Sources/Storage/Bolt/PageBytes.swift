@@ -2,6 +2,7 @@
 
 internal import CMartletPrefetch
 internal import Platform
+internal import Synchronization
 
 /// A view of bytes that another object owns: a page in the mapping, an item of a node, a caller's key.
 ///
@@ -153,10 +154,19 @@ func withBytes<R>(_ span: Span<UInt8>, _ body: (PageBytes) throws(BoltError) -> 
     }
 }
 
+/// Calls `body` with a view of raw bytes.
+func withBytes<R>(raw span: RawSpan, _ body: (PageBytes) throws(BoltError) -> R) throws(BoltError) -> R {
+    try span.withUnsafeBytes { (buffer) throws(BoltError) -> R in
+        guard let base = buffer.baseAddress else { return try body(.empty) }
+        // SAFETY: the span's memory does not move during the closure.
+        return try body(PageBytes(base: base, count: buffer.count))
+    }
+}
+
 /// The mapped pages of the file.
 ///
-/// SAFETY: immutable; the mapping is read-only memory at a fixed address, and callers read only pages below the
-/// high-water mark of a committed version, which lie inside the file.
+/// SAFETY: its properties are constant or atomic; the mapping is read-only memory at a fixed address, and callers read
+/// only pages below the high-water mark of a committed version, which lie inside the file.
 final class PageSource: @unchecked Sendable {
     let path: String
     let pageSize: Int
@@ -165,6 +175,9 @@ final class PageSource: @unchecked Sendable {
     fileprivate let base: UnsafeRawPointer
     /// Pages of address space.
     private let pageCapacity: Int
+    let verified: VerifiedPages
+    /// The first damage that anybody has met in the file since it was opened.
+    let damage: Mutex<BoltError?> = Mutex(nil)
 
     init(path: String, pageSize: Int, mapping: any DiskMapping) {
         precondition(Layout.isPageSize(pageSize), "the page size is validated before the file is mapped")
@@ -172,6 +185,7 @@ final class PageSource: @unchecked Sendable {
         self.pageSize = pageSize
         self.capacity = mapping.capacity
         pageCapacity = mapping.capacity / pageSize
+        verified = VerifiedPages(capacity: pageCapacity)
         self.mapping = mapping
         // SAFETY: this object retains `mapping` and uses `base` only while it exists.
         self.base = mapping.base
@@ -206,6 +220,48 @@ extension PageSource {
     }
 
     private func range(_ id: UInt64, _ pages: Int) -> Range<Int> { Int(id) * pageSize..<(Int(id) + pages) * pageSize }
+}
+
+/// The pages whose checksums have been verified lately, a bit for each. Readers on any thread use and add to it.
+///
+/// SAFETY: the words below `covered` are initialized, and are only accessed atomically. The others are never touched,
+/// so they take address space and no memory.
+final class VerifiedPages: @unchecked Sendable {
+    private let words: UnsafeMutablePointer<Atomic<UInt64>>
+    private let capacity: Int
+    private let covered: Atomic<Int> = Atomic(0)
+
+    /// - Parameter capacity: the most pages that the file can have.
+    init(capacity: Int) {
+        self.capacity = capacity / 64 + 1
+        // SAFETY: freed by `deinit`.
+        words = .allocate(capacity: self.capacity)
+    }
+
+    deinit { words.deallocate() }
+
+    /// Makes room for the pages below `pageCount`. Only the database's one writer calls it.
+    func cover(_ pageCount: UInt64) {
+        let (start, end): (Int, Int) = (covered.load(ordering: .relaxed), min(capacity, Int(pageCount / 64) + 1))
+        guard start < end else { return }
+        for index in start..<end { (words + index).initialize(to: Atomic(0)) }
+        covered.store(end, ordering: .releasing)
+    }
+
+    @inline(__always) func contains(_ id: UInt64) -> Bool {
+        let index: Int = Int(truncatingIfNeeded: id / 64)
+        return index < covered.load(ordering: .acquiring) && words[index].load(ordering: .relaxed) & 1 &<< id != 0
+    }
+
+    func insert(_ id: UInt64) {
+        let index: Int = Int(id / 64)
+        guard index < covered.load(ordering: .acquiring) else { return }
+        words[index].bitwiseOr(1 &<< id, ordering: .relaxed)
+    }
+
+    func removeAll() {
+        for index in 0..<covered.load(ordering: .acquiring) { words[index].store(0, ordering: .relaxed) }
+    }
 }
 
 /// An append-only buffer; its address is stable until the next append.

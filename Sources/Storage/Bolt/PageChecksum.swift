@@ -39,16 +39,20 @@ extension PageWriter {
     }
 }
 
-extension Page {
-    /// Whether the page has a checksum.
-    /// - Throws: `.corrupted` if the checksum does not match the page.
+extension DatabaseVersion {
+    /// Compares the checksum of page `id`, given with its overflow, with its bytes.
+    /// - Returns: whether the page has a checksum.
+    /// - Throws: `.corrupted` if the checksum does not match, or is missing although the version promises one.
     /// - Complexity: O(bytes).
-    func verifyChecksum() throws(BoltError) -> Bool {
+    @discardableResult @inline(never)
+    func verify(_ id: UInt64, _ bytes: PageBytes) throws(BoltError) -> Bool {
         switch bytes.checksumState {
-        case .missing: return false
         case .whole: return true
+        case .missing:
+            guard meta.addition?.isChecksummed == true else { return false }
+            throw source.corrupted(id, "the page has no checksum, though all pages of this version had one")
         case .broken(let expected, let found):
-            throw corrupted("checksum of the page: expected \(hex(expected)), found \(hex(found))")
+            throw source.corrupted(id, "checksum of the page: expected \(hex(expected)), found \(hex(found))")
         }
     }
 }

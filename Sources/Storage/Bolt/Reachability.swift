@@ -46,10 +46,10 @@ struct Reachability {
 
     private mutating func walk(_ id: UInt64, in place: Place, depth: Int) throws(BoltError) {
         if known.contains(id) { return }
-        let page = try version.page(id)
+        let page = try version.unverifiedPage(id)
         guard depth < Layout.maxDepth else { throw page.corrupted("deeper than \(Layout.maxDepth) levels") }
         try insert(PageRun(start: id, count: page.overflow + 1))
-        if try !page.verifyChecksum() { pageWithoutChecksum = pageWithoutChecksum ?? id }
+        if try !version.verify(id, page.bytes) { pageWithoutChecksum = pageWithoutChecksum ?? id }
         if page.isLeaf {
             try walkLeaf(page, in: place, depth: depth)
         } else {
@@ -70,7 +70,7 @@ struct Reachability {
         }
         var pages: Int = children.count
         for child in children {
-            guard let overflow = try? version.page(child).overflow, overflow > 0 else { continue }
+            guard let overflow = try? version.unverifiedPage(child).overflow, overflow > 0 else { continue }
             version.source.request(child + 1, pages: overflow)
             pages += overflow
         }

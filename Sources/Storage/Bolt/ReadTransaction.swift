@@ -58,4 +58,10 @@ public final class ReadTransaction: Sendable {
 extension ReadTransaction {
     /// Only this library writes a meta page's addition.
     package var isCommittedByBbolt: Bool { version.meta.addition == nil }
+
+    /// See ``Database/damage``.
+    package var damage: BoltError? { database.damage }
+
+    /// See ``Database/forgetVerifiedPages()``.
+    package func forgetVerifiedPages() { database.forgetVerifiedPages() }
 }

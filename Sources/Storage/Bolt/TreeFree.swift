@@ -24,7 +24,7 @@ extension Tree {
         guard depth < Layout.maxDepth else { throw deeper(than: id) }
         let page = try pages.page(id)
         // A wrong child id would free a page that is in use.
-        _ = try page.verifyChecksum()
+        try pages.base.verify(id, page.bytes)
         for index in 0..<page.count {
             if page.isLeaf {
                 let element = try page.leafElement(index)

@@ -108,7 +108,7 @@ extension Tree {
         let count = page.overflow + 1
         guard pages.space.free.hasPage(below: page.id) else { return .page(page.id) }
         // A page without a checksum is rewritten through a node, to get one. Damage must not get a valid checksum.
-        guard try page.verifyChecksum() else { return try node(.page(page.id)) }
+        guard try pages.base.verify(page.id, page.bytes) else { return try node(.page(page.id)) }
         guard let (id, writer) = pages.allocate(count, below: page.id) else { return .page(page.id) }
         assert(id + UInt64(count) <= page.id, "the page moves towards the end of the file")
         writer.put(page.bytes, at: 0)

@@ -78,9 +78,9 @@ final class WritePages {
         isUsable = false
     }
 
-    /// The page `id` as this transaction sees it.
+    /// The page `id` as this transaction sees it. Whoever copies or frees it verifies it first.
     func page(_ id: UInt64) throws(BoltError) -> Page {
-        guard let index = slotOfPage[id] else { return try base.page(id) }
+        guard let index = slotOfPage[id] else { return try base.unverifiedPage(id) }
         let (slot, length): (Slot, Int) = (slots[index], slots[index].pages * pageSize)
         precondition(slot.isLive && slot.page == id, "the memory of a freed page would be read")
         switch slot.content {

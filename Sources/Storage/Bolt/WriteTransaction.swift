@@ -149,7 +149,8 @@ public final class WriteTransaction {
 
     /// Runs this commit's part of a sweep, if one is active or due.
     private func vacuum(_ statistics: inout CommitStatistics) throws(BoltError) {
-        guard database.options.vacuumBytes > 0 else { return }
+        // A sweep would come to the damaged page, and fail this commit.
+        guard database.options.vacuumBytes > 0, database.damage == nil else { return }
         if pages.isVacuumDue(coming: 0) { pages.space.vacuum.begin(pagesInUse: Int(pages.pagesInUse)) }
         guard let position = pages.space.vacuum.position else { return }
         let pace: Int = Vacuum.pace(fileSize: pages.space.fileSize)

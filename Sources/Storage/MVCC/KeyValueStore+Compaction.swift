@@ -101,7 +101,10 @@ extension KeyValueStore {
                 return true
             }
         } catch {
-            throw .backend(error)
+            guard case .damaged = error else { throw .backend(error) }
+            // The compaction goes on without a hash, since later ones wait for it.
+            task.recordsHash = false
+            return nil
         }
         task.hash = hash
         precondition(next.map { start < $0 } ?? true, "a step of the compaction over no rows, at \(start)")
@@ -129,7 +132,8 @@ extension KeyValueStore {
                 return false
             }
         } catch {
-            throw .backend(error)
+            guard case .damaged = error else { throw .backend(error) }
+            ledger = nil
         }
         if let charge { ledger?.add(-charge.bytes, to: charge.prefix) }
     }

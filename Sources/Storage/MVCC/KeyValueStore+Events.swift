@@ -109,7 +109,7 @@ extension KeyValueStore {
     }
 
     /// Appends field `prev_kv` with a key's value before a revision, if the key existed and that revision is not
-    /// compacted.
+    /// compacted. A value in a damaged page is left out like a compacted one, so that the watches go on.
     private func appendPrevious(
         of key: [UInt8], before revision: Int64, to out: inout [UInt8]
     ) throws(BackendError) {
@@ -117,8 +117,11 @@ extension KeyValueStore {
             let previous = index.newest(of: key.span.bytes, through: revision - 1), !previous.isTombstone
         else { return }
         assert(previous.revision.main < revision, "\(previous.revision) is not before \(revision)")
-        guard try backend.appendRow(previous.revision, field: 3, to: &out) else {
-            throw .missingRow(previous.revision)
+        let isFound: Bool
+        do { isFound = try backend.appendRow(previous.revision, field: 3, to: &out) } catch {
+            guard case .damaged = error else { throw error }
+            return
         }
+        guard isFound else { throw .missingRow(previous.revision) }
     }
 }

@@ -122,8 +122,12 @@ extension KeyValueStore {
         var walk = TxnWalk(command, path)
         while let step = walk.next(in: command, path) {
             guard case .operation(.put(let put)) = step else { continue }
-            if put.ignoresValue || put.ignoresLease, !exists(bytes.span.bytes.extracting(put.key)) {
-                throw .rejected(.keyNotFound)
+            if put.ignoresValue || put.ignoresLease {
+                guard let record = index.record(of: bytes.span.bytes.extracting(put.key)), !record.isTombstone else {
+                    throw .rejected(.keyNotFound)
+                }
+                // A damaged row must fail the transaction before its first change.
+                _ = try size(ofRow: record.modified)
             }
             if put.lease != 0, leases[LeaseID(put.lease)] == nil { throw .rejected(.leaseNotFound) }
         }

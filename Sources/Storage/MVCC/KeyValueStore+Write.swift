@@ -4,7 +4,8 @@ public import MartletEtcdProto
 
 // Changes. Each public function is one transaction; the `execute…` functions are the operations inside one.
 extension KeyValueStore {
-    /// Puts a key and appends an encoded `PutResponse`. On an error neither the store nor `out` is changed.
+    /// Puts a key and appends an encoded `PutResponse`. On an error neither the store nor `out` is changed, unless it
+    /// is the previous value that cannot be read.
     public func put(
         _ command: PutCommand, in bytes: [UInt8], header: ResponseHeader, into out: inout [UInt8]
     ) throws(StoreError) {
@@ -17,8 +18,9 @@ extension KeyValueStore {
         var header = header
         header.revision = readRevision
         header.append(to: &out)
-        if command.returnsPrevious, let previous { try appendRow(previous, field: 2, to: &out) }
         endTransaction()
+        guard command.returnsPrevious, let previous else { return }
+        do { try appendRow(previous, field: 2, to: &out) } catch { throw error.inResponse }
     }
 
     /// Deletes the keys of a range and appends an encoded `DeleteRangeResponse`. Reads the previous values without a

@@ -68,6 +68,9 @@ public final class KeyValueStore {
 
     // MARK: Transactions
 
+    /// Whether an error has interrupted a transaction that had made changes.
+    package var isInsideTransaction: Bool { changes > 0 }
+
     /// The revision that a read inside the open transaction sees and reports.
     var readRevision: Int64 { changes > 0 ? currentRevision + 1 : currentRevision }
 
@@ -86,7 +89,7 @@ public final class KeyValueStore {
     func finish(
         _ run: ReadRun, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> ReadRun? {
-        guard try run.finish(in: self, &budget, into: &out) else { return run }
+        do { guard try run.finish(in: self, &budget, into: &out) else { return run } } catch { throw error.inResponse }
         spareResponse = run.takeMemory(retaining: Self.spareBytes)
         return nil
     }

@@ -3,11 +3,18 @@ public import MartletEtcdProto
 
 /// Why the store did not execute a request.
 public enum StoreError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// The error for the client; the store is unchanged.
+    /// The error for the client; the store is unchanged, unless it is `damagedPage`.
     case rejected(EtcdError)
     /// The request is not a valid message.
     case malformed(WireError)
     case backend(BackendError)
+
+    /// Whether a damaged page is the cause.
+    package var isDamage: Bool { if case .backend(.damaged) = self { true } else { false } }
+
+    /// The error as that of a read which only serves a response. A damaged page then concerns the client alone: the
+    /// changes of its request have been made.
+    var inResponse: StoreError { isDamage ? .rejected(.damagedPage) : self }
 
     public var description: String {
         switch self {

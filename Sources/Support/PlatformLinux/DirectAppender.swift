@@ -28,17 +28,8 @@ final class DirectAppender: GatheringAppender {
     private var mean: Int = 0
     private var isRefused: Bool = false
 
-    /// Nil unless the file is on ext4 or XFS. Other file systems ignore the flag, copy on write, or are remote.
-    init?(of descriptor: Int32, path: String) {
-        var (status, other): (stat, stat) = (stat(), stat())
-        guard fstat(descriptor, &status) == 0, let sector = Self.sectorSize(of: status.st_dev) else { return nil }
-        let direct: Int32 = retryingInterrupts { open(path, O_RDWR | O_CLOEXEC | directFlag) }
-        guard direct >= 0 else { return nil }
-        let file: LinuxFile = LinuxFile(descriptor: direct, path: path)
-        guard fstat(direct, &other) == 0, (other.st_dev, other.st_ino) == (status.st_dev, status.st_ino) else {
-            return nil
-        }
-        (self.file, self.sector) = (file, sector)
+    init(_ direct: DirectFile) {
+        (file, sector) = (direct.file, direct.sector)
         buffer = .allocate(byteCount: Self.longestWrite + 2 * Self.pageSize, alignment: Self.pageSize)
     }
 
@@ -98,27 +89,4 @@ final class DirectAppender: GatheringAppender {
         try file.read(at: offset, count: sector, into: &output)
         guard output.finalize(for: memory) == sector else { throw systemError(EIO, "read", file.path) }
     }
-
-    /// The physical sector: the device would read it to write a part of it. The kernel has a directory for each device
-    /// that ext4 or XFS has mounted, and the queue of a partition is that of its disk.
-    private static func sectorSize(of device: dev_t) -> Int? {
-        let major: dev_t = (device >> 8) & 0xfff | (device >> 32) & 0xffff_f000
-        let minor: dev_t = device & 0xff | (device >> 12) & 0xffff_ff00
-        let directory: String = "/sys/dev/block/\(major):\(minor)"
-        var link: [CChar] = [CChar](repeating: 0, count: Int(PATH_MAX))
-        let length: Int = readlink(directory, &link, link.count)
-        guard length > 0, let last = link[..<length].split(separator: 0x2f).last else { return nil }
-        let name: String = String(decoding: last.map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
-        guard ["ext4", "xfs"].contains(where: { access("/sys/fs/\($0)/\(name)", F_OK) == 0 }) else { return nil }
-        for queue in ["queue", "../queue"] {
-            let file: (any DiskFile)? = try? LinuxDisk().open("\(directory)/\(queue)/physical_block_size", .read)
-            guard let text = try? file?.read(at: 0, count: 16) else { continue }
-            let size: Int? = Int(String(decoding: text.prefix { $0 != 0x0a }, as: UTF8.self))
-            return [512, 1024, 2048, pageSize].first { $0 == size }
-        }
-        return nil
-    }
 }
-
-/// `O_DIRECT`, which the Swift import of fcntl.h has only under glibc's own name.
-private let directFlag: Int32 = __O_DIRECT

@@ -8,7 +8,7 @@ internal import Synchronization
 ///
 /// Any thread may close the file while others are inside a call: `uses` counts the calls, and the last one closes the
 /// descriptor, so that no call can reach another file under a reused number.
-final class LinuxFile: GatheringFile {
+final class LinuxFile: GatheringFile, UncachedFile {
     let path: String
     private let descriptor: Int32
     /// The number of running calls, plus `closedMark` once the file is closed.
@@ -188,7 +188,13 @@ final class LinuxFile: GatheringFile {
     }
 
     func makeAppender() -> (any DiskAppender)? {
-        try? use("open") { descriptor throws(DiskError) in DirectAppender(of: descriptor, path: path) }
+        openDirectly(O_RDWR).map(DirectAppender.init)
+    }
+
+    func makeUncachedReader() -> (any UncachedReader)? { openDirectly(O_RDONLY) }
+
+    private func openDirectly(_ access: Int32) -> DirectFile? {
+        try? use("open") { descriptor throws(DiskError) in DirectFile(of: descriptor, path: path, access: access) }
     }
 
     func syncData() throws(DiskError) {

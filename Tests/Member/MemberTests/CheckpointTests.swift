@@ -15,7 +15,8 @@ import Testing
         -> SimulatedCluster
     {
         let cluster = try SimulatedCluster(members) {
-            $0.snapshotCount = 100_000
+            // A long interval shows what else causes a commit.
+            ($0.snapshotCount, $0.checkpointAge) = (100_000, .seconds(30))
             configure(&$0)
         }
         #expect(try cluster.run { $0.members.allSatisfy { $0?.isReady ?? false } })
@@ -32,7 +33,7 @@ import Testing
 
     private func value(_ bytes: Int) -> String { String(repeating: "v", count: bytes) }
 
-    @Test func aFewChangesWaitForHalfAMinute() throws {
+    @Test func aFewChangesWaitForTheInterval() throws {
         let cluster = try started()
         try put("a", "1", at: 0, cluster)
         _ = try cluster.run(upTo: .seconds(20)) { _ in false }
@@ -40,10 +41,11 @@ import Testing
         #expect((.seconds(9)...Duration.seconds(11)).contains(try waitForCommit(cluster)))
     }
 
-    @Test func theOnlyCopyWaitsForASecond() throws {
-        let cluster = try started(members: 1)
+    /// A copy of the file serves as a backup.
+    @Test(arguments: [1, 3]) func byDefaultAChangeIsInTheFileWithinASecond(members: Int) throws {
+        let cluster = try started(members: members) { $0.checkpointAge = MemberConfiguration().checkpointAge }
         try put("a", "1", at: 0, cluster)
-        #expect((.milliseconds(900)...Duration.milliseconds(1100)).contains(try waitForCommit(cluster)))
+        #expect((.milliseconds(500)...Duration.milliseconds(950)).contains(try waitForCommit(cluster)))
     }
 
     @Test func theFlagBoundsTheWait() throws {
@@ -93,7 +95,7 @@ import Testing
 
     /// A member without a quorum applies what its log calls committed, and no more.
     @Test func theLastPutSurvivesTheLossOfPowerAndQuorum() throws {
-        let cluster = try SimulatedCluster(3) { $0.snapshotCount = 100_000 }
+        let cluster = try SimulatedCluster(3) { ($0.snapshotCount, $0.checkpointAge) = (100_000, .seconds(30)) }
         #expect(try cluster.run { $0.members.allSatisfy { $0?.isReady ?? false } })
         _ = try cluster.run(upTo: .seconds(2)) { _ in false }
         try put("last", "1", at: 0, cluster)

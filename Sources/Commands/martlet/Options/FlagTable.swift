@@ -88,7 +88,7 @@ package enum FlagTable {
                 "Type of the backend's freelist."),
             .duration(
                 "backend-batch-interval", "0s", \.backendBatchInterval,
-                "Maximum time before the backend commits; 0 means when enough has gathered, within 30s."),
+                "Maximum time before the backend commits; 0 means within a second."),
             .signed(
                 "backend-batch-limit", "0", \.backendBatchLimit,
                 "Maximum number of operations before the backend commits; 0 means 10000."),
@@ -345,7 +345,10 @@ package enum FlagTable {
                 "Rate limit in bytes per second for all snapshots that this member sends; 0 means no limit."),
             .bool(
                 "resync-corrupt-member", "false", \.resyncCorruptMember,
-                "Replace this member's data with another member's if a majority confirms state divergence."),
+                "Replace this member's data with another member's if they are damaged, or differ from a majority's."),
+            .duration(
+                "backend-scrub-interval", "24h0m0s", \.backendScrubInterval,
+                "Time between two slow passes that verify every page of the backend on the disk; 0 means never."),
             .bool(
                 "insecure-database-transfer", "false", \.insecureDatabaseTransfer,
                 "Send the database for --resync-corrupt-member also to members without a verified certificate."),

@@ -40,7 +40,7 @@ extension Member {
         case .snapshotSent(let id, let failed): snapshots.sent(to: id, failed: failed, context)
         case .activity(let id, let since):
             context.peers.setActivity(of: id, since: since)
-            if since != nil { contact.made(context) }
+            if since != nil { contact.requestComparison(context) }
         case .ended(let id): processEnded(of: id)
         case .versions(let answers): versions.received(answers, context)
         case .program(let id, let isMartlet):

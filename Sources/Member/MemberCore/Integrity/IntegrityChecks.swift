@@ -25,8 +25,10 @@ struct IntegrityChecks {
     private(set) var state: DataIntegrity
     /// The database that the backend thread is to put into use.
     var replacement: FetchedDatabase?
-    /// Fetched databases that are not needed; the backend thread removes them.
-    var unwantedDatabases: [String] = []
+    /// Fetched databases that are not needed, and markers that no longer hold; the backend thread removes them.
+    var unwantedFiles: [String] = []
+    /// Empty files that the backend thread is to create.
+    var markers: [String] = []
     /// Quarantine has begun, and waiting clients have not been refused yet.
     var hasEnteredQuarantine = false
 
@@ -85,6 +87,10 @@ struct IntegrityChecks {
         case .removeQuarantineMark:
             assert(context.quarantine == nil, "after a restart the member would serve clients from wrong data")
             context.applier.backend.delete(MartletKey.quarantine, in: .martlet)
+        case .recordDamage(true): markers.append(context.configuration.damageMarkerPath)
+        case .recordDamage(false):
+            markers.removeAll()
+            unwantedFiles.append(context.configuration.damageMarkerPath)
         case .refuseClients: hasEnteredQuarantine = true
         case .transferLeadership(let target):
             context.log(
@@ -104,7 +110,7 @@ struct IntegrityChecks {
         case .replaceDatabase(let database):
             assert(replacement == nil, "a fetched database is neither used nor removed")
             replacement = database
-        case .removeDatabase(let path): unwantedDatabases.append(path)
+        case .removeDatabase(let path): unwantedFiles.append(path)
         case .log(let notice): context.log(notice)
         }
     }
@@ -165,8 +171,8 @@ extension IntegrityChecks {
         let status: Status = context.node.status
         func match(_ id: MemberID) -> LogIndex { status.progress[id]?.match ?? .zero }
         // The longest log first: this member sends no snapshot to one that is far behind.
-        let voters: [MemberID] = context.node.configuration.voters.ids
-            .filter { $0 != context.localID && match($0) > .zero && context.peers.activity(of: $0) != nil }
+        let voters: [MemberID] = context.reachableVoters
+            .filter { match($0) > .zero }
             .sorted { (match($1), $0) < (match($0), $1) }
         handle(context) { $0.transferLeadership(among: voters, &$1) }
     }
@@ -182,14 +188,37 @@ extension IntegrityChecks {
         }
     }
 
+    // MARK: Damage
+
+    /// Takes note of damage that any thread has met in the file, and begins or ends the quarantine for it.
+    /// - Parameter known: damage that the file itself does not report.
+    mutating func checkForDamage(_ context: MemberContext, known: String? = nil) {
+        let found: String? = context.applier.backend.committedVersion.damage ?? known
+        guard found != nil || state.damage != nil || context.quarantine?.evidence == .damage else { return }
+        handle(context) { state, step in
+            if let found { state.fileIsDamaged(found, &step) }
+            state.considerDamage(among: context.reachableVoters, &step)
+        }
+    }
+
+    mutating func entrySkipped(_ index: LogIndex, _ context: MemberContext) {
+        checkForDamage(context)
+        handle(context) { $0.entrySkipped(index, &$1) }
+    }
+
+    /// A defragmentation has put a verified copy in the file's place.
+    mutating func fileReplaced(_ context: MemberContext) { handle(context) { $0.fileReplaced(&$1) } }
+
     // MARK: Replacement of the store
 
     /// Takes the next step to the right data for a member in quarantine.
-    mutating func resynchronise(_ snapshots: SnapshotCoordinator, _ context: MemberContext) {
+    /// - Parameter isFileStuck: whether the commit under way will never end, nor the snapshot that waits for it.
+    mutating func resynchronise(_ snapshots: SnapshotCoordinator, isFileStuck: Bool, _ context: MemberContext) {
         let trimmed = context.configuration.has(.trimBehindFetchedDatabase) ? 0 : context.node.firstIndex.rawValue - 1
         let files = FileUse(
-            isReceivingSnapshot: snapshots.isReceiving, isTakingSnapshot: snapshots.isTaking,
-            isCommitting: context.applier.backend.isCommitting || context.node.applied > context.node.stableIndex,
+            isReceivingSnapshot: snapshots.isReceiving, isTakingSnapshot: snapshots.isTaking && !isFileStuck,
+            isCommitting: context.applier.backend.isCommitting && !isFileStuck
+                || context.node.applied > context.node.stableIndex,
             snapshotIndex: max(snapshots.index, LogIndex(trimmed)))
         handle(context) { $0.resynchronise(files, &$1) }
     }
@@ -288,86 +317,5 @@ extension Quarantine {
         assert(Quarantine(mark: mark).evidence == evidence, "after a restart the quarantine would end at another time")
         assert(Quarantine(mark: mark).reason == reason, "after a restart the quarantine would have another reason")
         backend.put(MartletKey.quarantine, mark, in: .martlet)
-    }
-}
-
-// MARK: - Log
-
-extension MemberContext {
-    fileprivate func log(_ notice: IntegrityNotice) {
-        switch notice {
-        case .diverged(let found):
-            log(
-                .error, "state divergence: applying the same entries gave different results",
-                [
-                    "local-member-id": "\(localID)", "local-member-name": configuration.name,
-                    "remote-member-id": "\(found.member)", "remote-member-name": memberName(found.member),
-                    "agreed-through-index": found.agreedThrough.map { "\($0)" } ?? "unknown",
-                    "differs-at-index": "\(found.index)", "local-hash": "\(found.local.hash)",
-                    "remote-hash": "\(found.remote.hash)",
-                    "advice": "find the member that is wrong with 'etcdctl endpoint hashkv --cluster', then remove it, "
-                        + "delete its data directory and add it again",
-                ])
-        case .settled(let member):
-            log(
-                .info, "state divergence settled: the member has another state, or has left the cluster",
-                ["local-member-id": "\(localID)", "remote-member-id": "\(member)"])
-        case .suspected(let suspect, let index):
-            log(
-                .error, "state divergence: a majority of the members contradicts this member's data",
-                [
-                    "suspect-member-id": "\(suspect)", "suspect-member-name": memberName(suspect),
-                    "is-local": "\(suspect == localID)", "differs-at-index": "\(index)",
-                    "advice": "remove this member, delete its data directory and add it again",
-                ])
-        case .quarantineBegins(let reason):
-            log(
-                .error, "the member's data differ from those of the other members; it serves no clients from now on",
-                ["local-member-id": "\(localID)", "reason": "\(reason)"])
-        case .quarantineContinues(let reason):
-            log(
-                .error, "the member is still in quarantine: its data differ from those of the other members",
-                ["local-member-id": "\(localID)", "reason": "\(reason)"])
-        case .quarantineEnds:
-            log(
-                .info, "the member's data are those of the other members again; it serves clients",
-                ["local-member-id": "\(localID)"])
-        case .fetchesDatabase(let members):
-            log(
-                .info, "fetching the database of a member that is right",
-                ["local-member-id": "\(localID)", "members": "\(members)"])
-        case .cannotResynchronise(let reason):
-            log(
-                .warn, "cannot resynchronise; only a Martlet gives its database to another member, no etcd does",
-                ["local-member-id": "\(localID)", "reason": reason])
-        case .comparison(let result): log(result)
-        }
-    }
-
-    private func log(_ result: IntegrityNotice.Comparison) {
-        switch result {
-        case .timedOut(let stage):
-            log(
-                .warn, "gave up a comparison of the members' data: no answer in time",
-                ["local-member-id": "\(localID)", "stage": stage])
-        case .peersCompared(let count):
-            log(.info, "finished peer corruption check", ["number-of-peers-checked": "\(count)"])
-        case .compactionCompared(let revision):
-            log(
-                .info, "finished compaction hash check",
-                ["number-of-hashes-checked": "1", "revision": "\(revision)"])
-        case .noCommonCompaction:
-            log(
-                .info, "finished compaction hash check",
-                ["number-of-hashes-checked": "0", "reason": "no compaction was recorded by all members"])
-        case .differs(let finding):
-            log(
-                .warn, "found a member whose data differ",
-                ["member-id": "\(finding.member)", "reason": finding.reason, "is-proven": "\(finding.isProven)"])
-        case .peerQuarantined(let member):
-            log(.warn, "the member whose data differ serves no clients any more", ["member-id": "\(member)"])
-        case .peerConfirmed(let member):
-            log(.info, "the member's data are those of a majority after all", ["member-id": "\(member)"])
-        }
     }
 }

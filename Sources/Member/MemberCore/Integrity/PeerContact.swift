@@ -5,7 +5,7 @@ internal import MartletMembership
 internal import Platform
 
 /// Decides when a member compares its data with the others' because it has got into contact with one. That one may have
-/// been restored from a backup under the same IDs, which raft cannot notice.
+/// been restored from a backup under the same IDs, which raft cannot notice. It also compares after each scrub.
 struct PeerContact {
     /// Lets the member catch up, and the other peers connect.
     private static let delay: Duration = .seconds(1)
@@ -15,7 +15,7 @@ struct PeerContact {
     private var due: Instant?
     private var earliest: Instant = Instant(nanoseconds: 0)
 
-    mutating func made(_ context: MemberContext) {
+    mutating func requestComparison(_ context: MemberContext) {
         guard context.configuration.comparesOnContact, due == nil else { return }
         due = max(earliest, context.now + Self.delay)
     }

@@ -76,6 +76,11 @@ extension Member {
                 context.applier.backend.consistentIndex < entry.index, "the rest of the entry would be skipped")
             return false
         }
+        if applied.isSkipped {
+            integrity.entrySkipped(entry.index, context)
+            // The next entry is applied to a state that the other members do not have.
+            refuseClientsInQuarantine()
+        }
         // Also if its client has given up: the change was in the way of others until now.
         admission.window.end(applied.requestID)
         if applied.exceedsQuota { space.raise(context) }

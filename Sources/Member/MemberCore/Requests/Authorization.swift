@@ -3,8 +3,10 @@ internal import MartletApply
 internal import MartletAuth
 internal import MartletEtcdProto
 internal import MartletMVCC
+internal import MartletMembership
 internal import MartletWatch
 internal import Platform
+internal import SwiftProtobuf
 
 /// The client of a request that waits after its rights were checked.
 struct Caller: Sendable {
@@ -30,6 +32,25 @@ extension MemberContext {
         let request = try decode { () throws(WireError) in try AuthRequest(change, message, at: message.indices) }
         try request.checkBeforeProposal()
         try applier.auth.checkEffect(of: request)
+    }
+
+    /// The request as the log is to have it. etcd 3.4 reads only the clear text of a password, and would store an empty
+    /// one without it. In every later cluster the hash is enough.
+    func withoutClearPassword(_ kind: AuthOperation.Change, _ message: [UInt8]) throws(EtcdError) -> [UInt8] {
+        if applier.cluster.version?.majorMinor == SemanticVersion(major: 3, minor: 4) { return message }
+        do {
+            if kind == .authUserAdd {
+                var request = try Etcdserverpb_AuthUserAddRequest(serializedBytes: message)
+                if !request.hashedPassword.isEmpty { request.password = "" }
+                return try request.serializedBytes()
+            }
+            guard kind == .authUserChangePassword else { return message }
+            var request = try Etcdserverpb_AuthUserChangePasswordRequest(serializedBytes: message)
+            if !request.hashedPassword.isEmpty { request.password = "" }
+            return try request.serializedBytes()
+        } catch {
+            throw .malformedRequest
+        }
     }
 
     func answer(_ operation: AuthOperation, to address: RequestToken) {

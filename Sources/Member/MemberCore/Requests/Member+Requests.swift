@@ -128,7 +128,7 @@ extension Member {
             if !leases.arrived(waiter, context) { awaitReadIndex(request, address, deadline) }
         case .auth(.change(let kind, let message)):
             try context.checkAuthChange(kind, message)
-            try propose(kind, message, request, address, deadline)
+            try propose(kind, try context.withoutClearPassword(kind, message), request, address, deadline)
         case .auth(.authenticate(let command)):
             try propose(.authenticate, command.encoded, request, address, deadline)
         case .auth(.localAdministrator): answer(request.body, to: address, of: request.caller, until: deadline)

@@ -72,6 +72,11 @@ extension Member {
                 }
             }
             if let (sink, report) = try watches.read(store) {
+                if case .compacted = report {
+                    // If the cause is a damaged page, a healthy member has this history, and the watches move there.
+                    integrity.checkForDamage(context)
+                    if context.quarantine != nil { return }
+                }
                 releasePublications(to: sink)
                 context.responses.report(report, to: sink)
             }

@@ -95,6 +95,7 @@ extension Member {
             context.responses.report(.ended(.leaderChanged), to: sink)
         }
         integrity.restartHashes(context)
+        commits.isAbandoned = false
         defragmentation.storeReplaced(context)
         compaction.refuseAll(.timeout, context)
         membershipReplaced(former)
@@ -114,6 +115,7 @@ extension Member {
             throw context.cannotApply(entry, error)
         }
         precondition(!applied.isUnfinished, "entry \(entry.index) has had no effect, and the next one follows")
+        if applied.isSkipped { throw context.cannotApply(entry, EtcdError.damagedPage) }
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }
     }
 }

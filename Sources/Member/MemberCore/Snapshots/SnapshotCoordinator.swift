@@ -151,10 +151,11 @@ struct SnapshotCoordinator {
     // MARK: Snapshots for peers
 
     /// 1. Raft requests a snapshot for a peer. It is sent when the backend file is in a known state. A member in
-    /// quarantine sends none, and a peer whose disk hangs gets none: they would pile up there.
+    /// quarantine or with a damaged file sends none, and a peer whose disk hangs gets none: they would pile up there.
     mutating func send(_ message: Message, _ context: MemberContext) {
         let isStalled = context.health.reports(of: [message.to]).contains(where: \.report.isStalled)
-        guard context.quarantine == nil, !isStalled, sending.request(message, at: context.now) else {
+        guard context.quarantine == nil, !context.hasDamagedPage, !isStalled, sending.request(message, at: context.now)
+        else {
             return context.node.reportSnapshot(to: message.to, failed: true)
         }
     }
@@ -191,13 +192,14 @@ struct SnapshotCoordinator {
             preconditionFailure("a copy of the database that was not requested")
         }
         precondition(
-            context.failure != nil || context.applier.backend.committedIndex >= snapshot.metadata.index,
+            context.failure != nil || context.hasDamagedPage
+                || context.applier.backend.committedIndex >= snapshot.metadata.index,
             "the copy lacks changes that the snapshot at \(snapshot.metadata.index) promises")
         for var message in messages {
             message.snapshot = snapshot
             // The term may have changed since raft's request; the receiver would ignore the former one.
             message.term = context.node.term
-            guard context.node.isLeader, context.quarantine == nil else {
+            guard context.node.isLeader, context.quarantine == nil, !context.hasDamagedPage else {
                 sending.dropped(message.to)
                 context.node.reportSnapshot(to: message.to, failed: true)
                 continue

@@ -48,6 +48,8 @@ struct BackendCommits {
     private var held: (batch: CommitBatch, sequence: UInt64)?
     /// The file is to be copied for peers, behind that batch if there is one.
     var copiesDatabase = false
+    /// The commit under way will never end, because it needs a damaged page. Only another file can take a commit.
+    var isAbandoned: Bool = false
     /// When the backend thread got the commit under way, and after how long that is logged again.
     private var running: (since: Instant, nextReport: Duration)?
 
@@ -78,8 +80,7 @@ struct BackendCommits {
         schedule.update(
             CheckpointSchedule.Gathered(
                 bytes: max(backend.pendingBytes, entryBytes),
-                isUrgent: isUrgent || freesSpace || backend.hasPendingSettings,
-                isOnlyCopy: context.node.configuration.voters.ids.count == 1), at: context.now)
+                isUrgent: isUrgent || freesSpace || backend.hasPendingSettings), at: context.now)
         return schedule.due.map { $0 <= context.now } ?? false
     }
 
@@ -121,6 +122,13 @@ struct BackendCommits {
             ["path": context.configuration.backendPath, "stalled-for": "\(stall.inSeconds)s"])
     }
 
+    mutating func abandon(_ context: MemberContext) {
+        (running, isAbandoned) = (nil, true)
+        context.log(
+            .error, "the damaged database takes no more commits; changes stay in the WAL and in memory",
+            ["path": context.configuration.backendPath])
+    }
+
     mutating func committed(_ completion: BackendCompletion, _ context: MemberContext) {
         running = nil
         assert(completion.longReaders.count <= completion.openReaders, "a reader that has closed the file holds pages")
@@ -160,6 +168,10 @@ struct BackendCommits {
     /// entries a full disk keeps out of the file.
     mutating func takeCopies(isDiskFull: Bool, _ context: MemberContext) -> [BackendCopyOrder] {
         guard !copies.isEmpty else { return [] }
+        if context.hasDamagedPage {
+            refuseAll(context.damagedPageError, context)
+            return []
+        }
         let committed = context.applier.backend.committedIndex
         func isDecided(_ order: BackendCopyOrder) -> Bool {
             order.index <= committed || isDiskFull && context.now >= order.patience

@@ -1,24 +1,18 @@
 internal import Platform
 
 /// When the applied state is committed to the backend file. The log holds every change, so the file is a checkpoint:
-/// it only shortens the next start and frees memory. A pure state machine: docs/internals/storage.md, "Checkpoints".
+/// it shortens the next start, frees memory, and is what a copy of the file holds. A pure state machine:
+/// docs/internals/storage.md, "Checkpoints".
 package struct CheckpointSchedule {
     /// What has been applied since the last commit began.
     struct Gathered {
         var bytes: Int
         /// Something other than the next start depends on the commit.
         var isUrgent: Bool
-
-        /// No other voter has the entries.
-        var isOnlyCopy: Bool
     }
 
     /// What applying the entries again may add to a start.
     package static let replayLimit: Duration = .milliseconds(250)
-
-    /// Damage near the end of the log can pass for a torn write. A member with peers then refuses to start if later
-    /// records prove the loss; a lone member, whose log is the only one, only if its file is ahead of what is left.
-    private static let onlyCopyLimit: Duration = .seconds(1)
 
     private let shortest: Duration
     private let longest: Duration
@@ -43,7 +37,7 @@ package struct CheckpointSchedule {
         guard let gathered else { return began() }
         let since: Instant = oldestChange ?? now
         let isEnough: Bool = gathered.bytes >= byteLimit || replay >= Self.replayLimit
-        let wait: Duration = isEnough ? shortest : gathered.isOnlyCopy ? min(longest, Self.onlyCopyLimit) : longest
+        let wait: Duration = isEnough ? shortest : longest
         let planned: Instant = since + max(shortest, wait)
         // Not at once: a compaction may remove the rows that wait.
         if gathered.isUrgent, urgentBy == nil { urgentBy = now + shortest }

@@ -34,6 +34,7 @@ struct Defragmentation {
     private var waiting: [(address: RequestToken, revision: Int64)] = []
 
     var isRequested: Bool { !waiting.isEmpty }
+    private var isCopying: Bool { if case .copying = stage { true } else { false } }
     var awaitsCommit: Bool { if case .awaitingCommit = stage { true } else { isRequested } }
 
     mutating func accept(_ address: RequestToken, _ context: MemberContext) throws(EtcdError) {
@@ -44,6 +45,12 @@ struct Defragmentation {
     /// Whether the backend thread is to take the next step now. Not to be called while the file is being replaced.
     mutating func takeStep(_ context: MemberContext) -> Bool {
         if served.isEmpty, waiting.isEmpty { return false }
+        // A copy that has begun fails at its next step, which removes it.
+        if context.hasDamagedPage, !isCopying {
+            refuseAll(context.damagedPageError, context)
+            stage = .idle
+            return false
+        }
         let backend: BufferedBackend = context.applier.backend
         let removed: Int64 = context.applier.store.removedRevision
         if case .idle = stage, let first = waiting.first, first.revision <= removed {

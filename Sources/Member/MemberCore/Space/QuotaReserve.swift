@@ -135,6 +135,8 @@ struct QuotaReserve {
 
     fileprivate func beginLedger(of store: KeyValueStore) {
         guard store.ledger == nil, store.bytesForQuota >= percent(Int(MemberLimits.scarceQuotaPercent)) else { return }
+        // The rows of a damaged file cannot all be counted.
+        guard store.backend.committedVersion.damage == nil else { return }
         store.ledger = SpaceLedger(stepBytes: min(quota, size) / 1024)
     }
 
@@ -146,6 +148,7 @@ struct QuotaReserve {
         guard store.hasRowsToSurvey else { return nil }
         do throws(StoreError) { try store.surveyRows(limit: Self.surveySlice, isFetched: rows == .fetched) } catch {
             _ = context.clientError(error)
+            store.ledger = nil
         }
         guard rows != .requested else { return nil }
         let fetch: SurveyFetch? = store.rowsToFetch(limit: Self.surveySlice)

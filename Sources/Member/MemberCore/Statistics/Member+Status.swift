@@ -120,6 +120,7 @@ extension Member {
         metrics.rootTakesNoPassword = context.applier.auth.user(AuthStore.rootUser)?.hasNoPassword ?? false
         metrics.alarms = alarms
         metrics.quarantine = context.quarantine?.reason
+        metrics.isDamaged = integrity.state.damage != nil
         assert(metrics.isLeader == context.node.isLeader, "the metrics show another role than raft's")
         assert(
             metrics.effectsAgreed.allSatisfy { $0.through <= context.appliedIndex },

@@ -126,6 +126,8 @@ public struct MemberStatistics: Sendable {
     /// Why this member is in quarantine and serves no clients: its data are proven to differ from the others'. Nil if
     /// it is not.
     public var quarantine: String?
+    /// Whether damage has been found in the backend file.
+    package var isDamaged: Bool = false
     /// Comparisons of the members' data that this member has started.
     public var corruptionChecks: UInt64 = 0
 

@@ -55,11 +55,11 @@ struct AuthService {
         return account
     }
 
+    /// The member removes the clear text before it proposes the request, unless its cluster needs that.
     func addUser(_ message: [UInt8]) async throws -> [UInt8] {
         var request = try AuthRequests.decode(Etcdserverpb_AuthUserAddRequest.self, message)
-        request.hashedPassword =
-            request.options.noPassword ? "" : try await hash(request.password)
-        request.password = ""
+        if request.options.noPassword { request.password = "" }
+        request.hashedPassword = request.options.noPassword ? "" : try await hash(request.password)
         return try await member.auth(.change(.authUserAdd, request.serializedBytes()))
     }
 
@@ -69,7 +69,6 @@ struct AuthService {
         if !request.password.isEmpty {
             request.hashedPassword = try await hash(request.password)
         }
-        request.password = ""
         return try await member.auth(.change(.authUserChangePassword, request.serializedBytes()))
     }
 

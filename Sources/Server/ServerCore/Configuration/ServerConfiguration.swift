@@ -135,6 +135,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var resyncCorruptMember = false
     package var insecureDatabaseTransfer = false
     package var quarantineByRollingHash = true
+    package var backendScrubInterval: Duration = .seconds(24 * 3600)
     package var compareOnContact = true
 
     package var checksDataAtStart: Bool { isOn(.initialCorruptCheck) }

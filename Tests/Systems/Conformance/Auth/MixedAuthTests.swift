@@ -17,6 +17,29 @@ import Testing
         try await run(beside: etcd, signsTokens: signsTokens, isWithin35: false)
     }
 
+    /// That release reads only the clear text of a password. No later cluster may have it in its log.
+    @Test(arguments: [false, true]) func aPasswordWorksAtEveryMember(hasEtcd34: Bool) async throws {
+        guard let martlet = Programs.martlet(for: "passwords"),
+            let other = hasEtcd34 ? Programs.etcd34(for: "passwords") : martlet
+        else { return }
+        try await ClusterUnderTest.with([martlet, other], arguments: ["--bcrypt-cost=4"]) { cluster in
+            let version = hasEtcd34 ? "3.4" : "3.7"
+            try await cluster.wait("the cluster's version") {
+                try await RawHTTP.ask("GET", "/version", port: cluster.members[0].options.clientPort)?.body
+                    .contains("\"etcdcluster\":\"\(version)") == true
+            }
+            let client = try await AuthClient.connect(to: #require(cluster.members[0].server))
+            try await client.addUser("root", "a clear text", roles: ["root"])
+            try await client.enable()
+            let peer = try await AuthClient.connect(to: #require(cluster.members[1].server))
+            try await cluster.wait("a login") { (try? await peer.logIn("root", "a clear text")) != nil }
+            await #expect(throws: (any Error).self) { try await peer.logIn("root", "") }
+            let log = cluster.members[0].options.dataDirectory + "/member/wal/0000000000000000-0000000000000000.wal"
+            let text = try FileHandle(forReadingFrom: URL(fileURLWithPath: log)).read(upToCount: 1 << 20)
+            #expect((text?.range(of: Data("a clear text".utf8)) != nil) == hasEtcd34)
+        }
+    }
+
     private func run(beside etcd: ServerProgram, signsTokens: Bool, isWithin35: Bool) async throws {
         guard let martlet = Programs.martlet(for: "users in a mixed cluster") else { return }
         let directory = try PackageFiles.temporaryDirectory("tokens")

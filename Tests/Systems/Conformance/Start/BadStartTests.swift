@@ -33,6 +33,18 @@ import Testing
         return failure.log
     }
 
+    /// The address is not this machine's, so a start that went on could listen nowhere.
+    @Test(arguments: [("client", "--client-cert-auth"), ("peer", "--peer-client-cert-auth")])
+    func aDemandForCertificatesWithoutTLS(side: String, flag: String) async throws {
+        guard let martlet = Programs.martlet(for: "bad starts") else { return }
+        let directory = try PackageFiles.temporaryDirectory("start")
+        defer { try? FileManager.default.removeItem(atPath: directory) }
+        let arguments = [flag, "--listen-\(side)-urls=http://192.0.2.1:2379"]
+        try await expectRefusal(
+            martlet, TestServer.Options(dataDirectory: directory, arguments: arguments),
+            saying: ["\(flag) has no effect without TLS"])
+    }
+
     /// A data directory with the keys a = 1 and b = 2, left by a kill or an orderly end.
     private func dataDirectory(_ program: ServerProgram, in directory: String, killed: Bool) async throws -> String {
         let data = directory + "/data"

@@ -1,0 +1,86 @@
+package import Base
+internal import MartletBackend
+internal import MartletBolt
+package import MartletMemberCore
+internal import MartletMembership
+internal import MartletWAL
+package import Platform
+internal import RaftCore
+
+/// The data directory of a member that cannot start, because its backend file is damaged. Its log brings another
+/// member's file up to date. No server can start in the directory while this exists.
+package struct DamagedMember {
+    package let memberID: MemberID
+    package let clusterID: ClusterID
+    /// Of the other members, as far as the file and the flags name them.
+    package let peerURLs: [String]
+
+    private let configuration: MemberConfiguration
+    private let disk: any Disk
+    /// Holds the lock.
+    private let database: DamagedDatabase
+
+    /// Nil if the backend file is not what is wrong, or the log cannot be read either.
+    /// - Complexity: O(size of the file).
+    package init?(_ configuration: MemberConfiguration, on disk: any Disk) {
+        var options: BackendFile.Options = configuration.backendFileOptions
+        options.isReadOnly = true
+        do {
+            try BackendFile.openUntouched(configuration.backendPath, on: disk, options: options).close()
+            return nil
+        } catch {
+            switch error {
+            case .damaged, .file: break
+            default: return nil
+            }
+        }
+        guard let database = try? DamagedDatabase(configuration.backendPath, on: disk),
+            let owner = try? Self.owner(ofLog: configuration.effectiveWALDirectory, on: disk)
+        else { return nil }
+        var urls: [String] = []
+        _ = try? database.read(BackendBucket.members.nameBytes) { rows in
+            for index in 0..<rows.count {
+                urls += (try? ClusterMember(try JSON.parse(Array(rows.value(at: index)))))?.peerURLs ?? []
+            }
+        }
+        urls += configuration.initialCluster.map(\.peerURL).filter { !urls.contains($0) }
+        peerURLs = urls.filter { !configuration.peerURLs.contains($0) }
+        (memberID, clusterID) = (owner.memberID, owner.clusterID)
+        (self.configuration, self.disk, self.database) = (configuration, disk, database)
+    }
+
+    private static func owner(ofLog directory: String, on disk: any Disk) throws -> WALMetadata? {
+        guard let name = try WriteAheadLog.segmentNames(on: disk, directory).first else { return nil }
+        let path: String = "\(directory)/\(name)"
+        var reader: RecordReader = try RecordReader([SegmentFile(name: name, path: path, file: disk.open(path, .read))])
+        while let record = try reader.next() {
+            if case .metadata(let data) = try reader.content(of: record, after: HardState()) {
+                return try WALMetadata(decoding: data)
+            }
+        }
+        return nil
+    }
+
+    /// Puts another member's database in the place of the damaged one, or removes it if it cannot be used.
+    /// - Complexity: O(size of that database).
+    package func replaceDatabase(by path: String) throws {
+        do {
+            let file: BackendFile = try BackendFile.openUntouched(
+                path, on: disk, options: configuration.backendFileOptions)
+            let index: UInt64 = try file.schema().consistentIndex
+            try file.close()
+            let newest: LogIndex? = try WriteAheadLog.validSnapshots(
+                on: disk, directory: configuration.effectiveWALDirectory, reaching: nil
+            ).map(\.index).max()
+            if let newest, index < newest.rawValue {
+                throw MemberError(.dataDirectory, "it holds the state of entry \(index), and this member had \(newest)")
+            }
+        } catch {
+            try? disk.remove(path)
+            throw error
+        }
+        try ReplaceableFile(configuration.backendPath, on: disk).replace(by: path)
+        database.close()
+        try? disk.remove(configuration.damageMarkerPath)
+    }
+}

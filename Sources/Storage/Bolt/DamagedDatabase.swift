@@ -1,0 +1,205 @@
+package import Platform
+
+/// Reads what is intact in a file that `Database.open` refuses. It never writes, and locks the file against writers.
+package final class DamagedDatabase {
+    /// A damaged page, and the keys that lay in or below it.
+    package struct Gap: Sendable {
+        package var page: UInt64
+        /// The keys were not below this one; nil at the start of the bucket.
+        package var from: [UInt8]?
+        /// The keys were below this one; nil at the end of the bucket.
+        package var upTo: [UInt8]?
+        /// Whether the page may have been a branch, whose leaves can be intact.
+        package var mayHideLeaves: Bool
+        /// What the page shows if it is read as a leaf in spite of its damage. Any of these bytes may be wrong.
+        package var remnants: SortedRun
+    }
+
+    /// Receives the items of an intact leaf.
+    package typealias LeafReceiver = (SortedRun) throws -> Void
+
+    /// Whether the last commit is, or may be, unreadable, so that the version before it is read.
+    package private(set) var lacksLastCommit: Bool = false
+    /// The top-level buckets; nil if the root bucket of both versions is damaged.
+    private var buckets: [[UInt8]: [UInt8]]?
+    private let file: any DiskFile
+    private var loader: PageLoader
+    private var visited: PageSet = PageSet()
+
+    /// - Throws: `.locked` while a writer has the file open, `.disk`, and `.invalidDatabase` if it has no page.
+    package init(_ path: String, on disk: any Disk) throws(BoltError) {
+        let file: any DiskFile = try onDisk { () throws(DiskError) in try disk.open(path, .read) }
+        self.file = file
+        let size: Int64 = try onDisk { () throws(DiskError) in
+            try file.lock(.flock)
+            return try file.size()
+        }
+        let metas = try? Meta.load(file)
+        let pageSize: Int = metas.flatMap { Layout.isPageSize($0.newest.pageSize) ? $0.newest.pageSize : nil } ?? 4096
+        let pageCount: UInt64 = UInt64(size) / UInt64(pageSize)
+        guard pageCount > Layout.firstPage else { throw .invalidDatabase(file: path, reason: "it has no pages") }
+        let mapping: any DiskMapping = try onDisk { () throws(DiskError) in try file.map(capacity: pageSize) }
+        let source: PageSource = PageSource(path: path, pageSize: pageSize, mapping: mapping)
+        func makeLoader(_ meta: Meta) -> PageLoader {
+            var meta: Meta = meta
+            // The file may have lost its end.
+            meta.pageCount = min(meta.pageCount, pageCount)
+            return PageLoader(version: DatabaseVersion(source: source, meta: meta)) { offset, count throws(BoltError) in
+                try onDisk { () throws(DiskError) in try file.read(at: offset, count: count) }
+            }
+        }
+        loader = makeLoader(Meta(pageSize: pageSize, root: Layout.firstPage, pageCount: pageCount, transactionID: 0))
+        lacksLastCommit = metas?.damage != nil
+        for meta in [metas?.newest, metas?.older].compactMap(\.self) {
+            loader = makeLoader(meta)
+            buckets = readRootBucket(meta.root)
+            if buckets != nil { return }
+            lacksLastCommit = true
+        }
+    }
+
+    /// Releases the lock, as the last reference does.
+    package func close() { try? file.close() }
+
+    /// The names of the top-level buckets, ascending; nil if they cannot be read.
+    package var bucketNames: [[UInt8]]? { buckets?.keys.sorted { $0.lexicographicallyPrecedes($1) } }
+
+    /// Reads the intact leaves of a top-level bucket.
+    /// - Returns: what is missing between them.
+    package func read(_ bucket: [UInt8], into receive: LeafReceiver) throws -> [Gap] {
+        guard let buckets else { return [Gap(page: 0, mayHideLeaves: true, remnants: SortedRun())] }
+        guard let value = buckets[bucket] else { return [] }
+        let (root, inline): (UInt64, SortedRun?) = try withBytes(value) { (value) throws(BoltError) in
+            let (header, page) = try BucketHeader.decode(value, page: 0, source: loader.version.source)
+            return (header.root, try page.map(Self.items))
+        }
+        guard let inline else { return try walk(root, from: nil, upTo: nil, depth: 0, receive) }
+        try receive(inline)
+        return []
+    }
+
+    /// Reads the intact leaves of the whole file that no ``read(_:into:)`` has reached. They may be of any bucket, and
+    /// of any earlier version.
+    package func readUnreachedLeaves(into receive: LeafReceiver) throws {
+        var id: UInt64 = Layout.firstPage
+        while id < loader.version.meta.pageCount {
+            guard !visited.contains(id), let (content, length) = try load(id) else {
+                id += 1
+                continue
+            }
+            if case .leaf(let items) = content { try receive(items) }
+            id += UInt64(length)
+        }
+    }
+
+    // MARK: Trees
+
+    private enum Content {
+        case branch([(key: [UInt8], page: UInt64)])
+        case leaf(SortedRun)
+
+        var firstKey: [UInt8]? {
+            switch self {
+            case .branch(let children): children.first?.key
+            case .leaf(let items): items.count > 0 ? Array(items.key(at: 0)) : nil
+            }
+        }
+    }
+
+    private func readRootBucket(_ root: UInt64) -> [[UInt8]: [UInt8]]? {
+        var found: [[UInt8]: [UInt8]] = [:]
+        visited = PageSet()
+        let gaps: [Gap]? = try? walk(root, from: nil, upTo: nil, depth: 0) { items in
+            for index in 0..<items.count { found[Array(items.key(at: index))] = Array(items.value(at: index)) }
+        }
+        return gaps?.isEmpty == true ? found : nil
+    }
+
+    private func walk(_ id: UInt64, from: [UInt8]?, upTo: [UInt8]?, depth: Int, _ receive: LeafReceiver) throws -> [Gap]
+    {
+        var content: Content?
+        if depth < Layout.maxDepth, !visited.contains(id), let (loaded, length) = try load(id) {
+            for page in id..<id + UInt64(length) { _ = visited.insert(page) }
+            content = loaded
+        } else if depth < Layout.maxDepth, case .branch(let children)? = remnants(of: id), try areIntact(children) {
+            content = .branch(children)
+        }
+        switch content {
+        case .leaf(let items)?:
+            try receive(items)
+            return []
+        case .branch(let children)?:
+            return try children.indices.flatMap { index in
+                try walk(
+                    children[index].page, from: index == 0 ? from : children[index].key,
+                    upTo: index + 1 < children.count ? children[index + 1].key : upTo, depth: depth + 1, receive)
+            }
+        case nil:
+            guard case .leaf(let items)? = remnants(of: id) else {
+                return [Gap(page: id, from: from, upTo: upTo, mayHideLeaves: true, remnants: SortedRun())]
+            }
+            return [Gap(page: id, from: from, upTo: upTo, mayHideLeaves: false, remnants: items)]
+        }
+    }
+
+    /// Whether each child of a damaged branch is an intact page that begins between its separator and the next.
+    private func areIntact(_ children: [(key: [UInt8], page: UInt64)]) throws(BoltError) -> Bool {
+        for (index, child) in children.enumerated() {
+            guard let first = try load(child.page)?.content.firstKey, !first.lexicographicallyPrecedes(child.key),
+                index + 1 == children.count || first.lexicographicallyPrecedes(children[index + 1].key)
+            else { return false }
+        }
+        return true
+    }
+
+    // MARK: Pages
+
+    /// A verified page and its length in pages; nil if it is damaged.
+    private func load(_ id: UInt64) throws(BoltError) -> (content: Content, length: Int)? {
+        do {
+            return try loader.withPage(id) { (page) throws(BoltError) in (try Self.content(page), page.overflow + 1) }
+        } catch {
+            guard case .corrupted = error else { throw error }
+            return nil
+        }
+    }
+
+    /// What a damaged page seems to hold.
+    private func remnants(of id: UInt64) -> Content? {
+        let version: DatabaseVersion = loader.version
+        guard let first = try? loader.unverified(id, pages: 1) else { return nil }
+        let length: Int? = try? withBytes(first) { (header) throws(BoltError) in
+            try version.source.length(of: id, header: header, pageCount: version.meta.pageCount)
+        }
+        return try? withBytes(try loader.unverified(id, pages: length ?? 1)) { (bytes) throws(BoltError) in
+            try Self.content(try Page(bytes: bytes, id: id, source: version.source))
+        }
+    }
+
+    private static func content(_ page: Page) throws(BoltError) -> Content {
+        if page.isLeaf { return .leaf(try items(page)) }
+        // The keys begin behind the last element, which shows a wrong count.
+        guard try page.branchElement(0).keyStart == Layout.pageHeader + page.count * Layout.element else {
+            throw page.corrupted("the keys do not begin behind the elements")
+        }
+        return .branch(
+            try (0..<page.count).map { (index) throws(BoltError) in
+                let element: BranchElement = try page.branchElement(index)
+                return (page.key(element).array, element.child)
+            })
+    }
+
+    private static func items(_ leaf: Page) throws(BoltError) -> SortedRun {
+        var run: SortedRun = SortedRun()
+        var previous: PageBytes = .empty
+        for index in 0..<leaf.count {
+            let element: LeafElement = try leaf.leafElement(index)
+            guard leaf.key(element).compare(previous) > 0, element.keyCount <= Layout.maxKeyCount else {
+                throw leaf.corrupted("key \(index) is out of order")
+            }
+            previous = leaf.key(element)
+            run.append(key: previous.array, value: leaf.value(element).array)
+        }
+        return run
+    }
+}

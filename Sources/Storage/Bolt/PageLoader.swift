@@ -1,0 +1,41 @@
+internal import Platform
+
+/// Reads the pages of a version by system calls. A sector that the disk cannot read is then an error, where the mapping
+/// would end the process.
+struct PageLoader {
+    let version: DatabaseVersion
+    let read: (_ offset: Int64, _ count: Int) throws(BoltError) -> [UInt8]
+
+    /// The verified bytes of page `id` with its overflow.
+    /// - Throws: `.corrupted`, also for an I/O error.
+    func load(_ id: UInt64) throws(BoltError) -> [UInt8] {
+        let (source, pageCount): (PageSource, UInt64) = (version.source, version.meta.pageCount)
+        var bytes: [UInt8] = try unverified(id, pages: 1)
+        let length: Int = try withBytes(bytes) { (header) throws(BoltError) in
+            try source.length(of: id, header: header, pageCount: pageCount)
+        }
+        if length > 1 { bytes = try unverified(id, pages: length) }
+        try withBytes(bytes) { (bytes) throws(BoltError) in _ = try version.verify(id, bytes) }
+        return bytes
+    }
+
+    /// Calls `body` with the verified branch or leaf page `id`.
+    func withPage<Result>(_ id: UInt64, _ body: (Page) throws(BoltError) -> Result) throws(BoltError) -> Result {
+        try withBytes(try load(id)) { (bytes) throws(BoltError) in
+            try body(try Page(bytes: bytes, id: id, source: version.source))
+        }
+    }
+
+    /// The bytes of some pages from `id` on, whatever they hold.
+    func unverified(_ id: UInt64, pages: Int) throws(BoltError) -> [UInt8] {
+        let source: PageSource = version.source
+        try source.checkRange(of: id, pageCount: version.meta.pageCount)
+        let bytes: [UInt8]
+        do { bytes = try read(Int64(id) * Int64(source.pageSize), pages * source.pageSize) } catch {
+            guard case .disk(let cause) = error, cause.reason == .io else { throw error }
+            throw source.corrupted(id, "\(cause)")
+        }
+        guard bytes.count == pages * source.pageSize else { throw source.corrupted(id, "the file ends inside it") }
+        return bytes
+    }
+}

@@ -1,0 +1,60 @@
+internal import Platform
+
+/// One pass over the pages in use that verifies them as the disk has them, in steps between commits.
+///
+/// Each step reads the newest version, so none stays pinned. The position is therefore a key and not a page. Buckets
+/// inside top-level buckets are not entered.
+package struct Scrub: Sendable {
+    /// The top-level bucket that is being read; empty for the root bucket, which comes first.
+    private var bucket: [UInt8] = []
+    /// The next step begins at the leaf of this key.
+    private var key: [UInt8] = []
+
+    package init() {}
+
+    /// Verifies about `bytes` more of leaves, one at least, and the branches above them.
+    /// - Returns: true at the end of the pass; the next step begins a new one.
+    /// - Throws: `.corrupted`, which ``Database/damage`` then has, too.
+    package mutating func step(in database: Database, bytes: Int) throws(BoltError) -> Bool {
+        let transaction: ReadTransaction = try database.beginRead(named: "scrub")
+        defer { transaction.close() }
+        let uncached: (any UncachedReader)? = (database.file as? any UncachedFile)?.makeUncachedReader()
+        let loader: PageLoader = PageLoader(version: transaction.version) { (offset, count) throws(BoltError) in
+            try onDisk { () throws(DiskError) in
+                if let uncached { return try uncached.read(at: offset, count: count) }
+                return try database.file.read(at: offset, count: count)
+            }
+        }
+        var left: Int = bytes
+        while left > 0 {
+            let tree: Bucket? = bucket.isEmpty ? transaction.rootBucket : try transaction.bucket(bucket)
+            if let tree, !tree.isInline, let next = try verify(tree.rootPage, loader, left: &left, depth: 0) {
+                key = next
+                return false
+            }
+            let following: [UInt8]? = try transaction.bucketNames().first { bucket.lexicographicallyPrecedes($0) }
+            (bucket, key) = (following ?? [], [])
+            if following == nil { return true }
+        }
+        return false
+    }
+
+    /// Verifies the subtree of page `id` from `key` on.
+    /// - Returns: the key at which to go on; nil at the end of the subtree.
+    private func verify(_ id: UInt64, _ loader: PageLoader, left: inout Int, depth: Int) throws(BoltError) -> [UInt8]? {
+        try loader.withPage(id) { (page) throws(BoltError) in
+            guard !page.isLeaf else {
+                left -= page.bytes.count
+                return nil
+            }
+            guard depth < Layout.maxDepth else { throw page.corrupted("deeper than \(Layout.maxDepth) levels") }
+            let first: Int = try withBytes(key) { (key) throws(BoltError) in try page.childIndex(for: key) }
+            for index in first..<page.count {
+                let element: BranchElement = try page.branchElement(index)
+                if index > first, left <= 0 { return page.key(element).array }
+                if let next = try verify(element.child, loader, left: &left, depth: depth + 1) { return next }
+            }
+            return nil
+        }
+    }
+}

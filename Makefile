@@ -170,8 +170,8 @@ PROMTOOL := $(or $(shell command -v promtool),.build/peers/prometheus/usr/bin/pr
 	    dpkg-deb --extract ./*.deb . && rm ./*.deb
 
 .PHONY: alerts
-alerts: $(PROMTOOL) ## Test the backup's alert rules with promtool
-	$(PROMTOOL) test rules Tests/Backup/alerts-test.yml
+alerts: $(PROMTOOL) ## Test the alert rules with promtool
+	$(PROMTOOL) test rules Tests/Backup/alerts-test.yml Tests/Operations/alerts-test.yml
 
 .PHONY: seaweedfs
 seaweedfs: ## Fetch the object store that tests of backups write to (needs micromamba)

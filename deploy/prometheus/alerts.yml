@@ -9,6 +9,28 @@ groups:
         annotations:
           summary: A member has no leader, and accepts no changes.
           description: Check whether a majority of the members run, and whether {{ $labels.instance }} reaches them.
+      - alert: MartletMemberDown
+        # No other member misses a lone one, or the last one.
+        expr: up == 0 and on (job, instance) last_over_time(etcd_server_has_leader[7d])
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: A member does not answer.
+          description: Start {{ $labels.instance }}, or remove it from the targets if it has left its cluster.
+      - alert: MartletNoSpaceAlarm
+        expr: etcd_debugging_server_alarms{alarm_type="NOSPACE"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The quota is reached, and the cluster refuses all puts.
+          description: >-
+            `martletctl du` shows what fills {{ $labels.instance }}. Delete keys and compact, or raise
+            --quota-backend-bytes.
+      - alert: MartletCorruptAlarm
+        expr: etcd_debugging_server_alarms{alarm_type="CORRUPT"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The members' data differ, and the cluster refuses all writes.
+          description: Replace the member of the cluster of {{ $labels.instance }} that is wrong, and disarm the alarm.
       - alert: MartletMemberMissing
         # A member that has not been reached since the start has no sample in etcd_network_active_peers.
         expr: >-
@@ -67,10 +89,18 @@ groups:
         expr: martlet_server_quarantined == 1
         labels: {severity: critical}
         annotations:
-          summary: A member serves no clients, because its data differ from those of a majority.
+          summary: A member serves no clients, because its data are damaged, or differ from those of a majority.
           description: >-
             Restart {{ $labels.instance }} with --resync-corrupt-member, or remove the member, delete its data and add
             it again. The other members go on.
+      - alert: MartletDatabaseDamaged
+        expr: martlet_backend_damaged == 1
+        labels: {severity: critical}
+        annotations:
+          summary: A member's database has a damaged page. The member gives no snapshot, and may not start again.
+          description: >-
+            Replace {{ $labels.instance }}. If no other member is healthy, restore a backup, or stop it and run
+            `martletutl salvage`.
       - alert: MartletMembersDiverged
         expr: increase(martlet_divergences_found_total[10m]) > 0
         labels: {severity: critical}
@@ -86,6 +116,18 @@ groups:
           description: >-
             The log of {{ $labels.instance }} names the file and the reason. The former certificate stays in use until
             it expires. Without a readable revocation list new connections are refused.
+      - alert: MartletCertificateExpiresSoon
+        expr: martlet_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate expires within two weeks.
+          description: Replace {{ $labels.file }} at {{ $labels.instance }}. The member reads it without a restart.
+      - alert: MartletCertificateExpires
+        expr: martlet_tls_certificate_expiry_timestamp_seconds - time() < 86400
+        labels: {severity: critical}
+        annotations:
+          summary: A certificate expires within a day, or has expired. New connections then fail.
+          description: Replace {{ $labels.file }} at {{ $labels.instance }}. The member reads it without a restart.
       - alert: MartletQuotaNearlyUsed
         expr: etcd_mvcc_db_total_size_in_use_in_bytes / etcd_server_quota_backend_bytes > 0.9
         for: 5m

@@ -13,6 +13,8 @@ package struct ReloadStatus: Sendable, Equatable {
     package var failures: UInt64
     /// Why the last attempt has failed; nil if what the file holds is in use.
     package var error: String?
+    /// When the certificate in use expires, in seconds since 1970; nil for a revocation list.
+    package var expiry: Int?
 
     package init(kind: Kind, file: String, failures: UInt64, error: String?) {
         (self.kind, self.file, self.failures, self.error) = (kind, file, failures, error)
@@ -29,6 +31,7 @@ package struct ReloadStatus: Sendable, Equatable {
             }
             merged[known].failures += next.failures
             merged[known].error = merged[known].error ?? next.error
+            merged[known].expiry = [merged[known].expiry, next.expiry].compactMap(\.self).min()
         }
     }
 }

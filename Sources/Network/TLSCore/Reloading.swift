@@ -85,9 +85,11 @@ package final class Reloading<Value: Sendable>: Sendable {
                 self.isRefreshing.store(false, ordering: .releasing)
             }
         }
-        return paths.first.map {
-            ReloadStatus(kind: kind, file: $0, failures: known.failures, error: known.failure?.error.description)
-        }
+        guard let file = paths.first else { return nil }
+        var status: ReloadStatus = ReloadStatus(
+            kind: kind, file: file, failures: known.failures, error: known.failure?.error.description)
+        status.expiry = (known.value as? any Expiring)?.expiry
+        return status
     }
 
     private func refreshed(waits: Bool) -> State {

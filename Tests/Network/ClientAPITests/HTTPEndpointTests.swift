@@ -213,6 +213,17 @@ import Testing
         #expect(page.contains(#"martlet_tls_reload_failures_total{kind="\#(kind.rawValue)",file="a\"b"} 4"#))
     }
 
+    @Test func theMetricsShowTheReleaseAndWhenACertificateExpires() throws {
+        become { _ in }
+        var status = ReloadStatus(kind: .certificate, file: "a", failures: 0, error: nil)
+        status.expiry = 2000
+        var files = TLSFileReports()
+        files.clients = { [status] in [status] }
+        let page = try ask("/metrics", tlsFiles: files).body
+        #expect(page.contains(#"martlet_tls_certificate_expiry_timestamp_seconds{kind="certificate",file="a"} 2000"#))
+        #expect(page.contains(#"martlet_build_info{version="\#(Version.martlet)"} 1"#))
+    }
+
     @Test func aMemberWhoseChangesTimeOutIsNotReady() throws {
         become { $0.isCommitStalled = true }
         let ready = try ask("/readyz")

@@ -10,5 +10,12 @@ extension MetricsPage {
                 "martlet_tls_reload_failures_total", "Failed attempts to reload a certificate, a CA file or a CRL.",
                 status.failures, [("kind", status.kind.rawValue), ("file", status.file)])
         }
+        for status in tlsFiles {
+            guard let expiry = status.expiry else { continue }
+            out.gauge(
+                "martlet_tls_certificate_expiry_timestamp_seconds",
+                "When a loaded certificate expires, or the next one of a CA file.", Double(expiry),
+                [("kind", status.kind.rawValue), ("file", status.file)])
+        }
     }
 }

@@ -52,6 +52,7 @@ package struct MetricsPage: Sendable {
 
     private func addServer(to out: inout MetricsText) {
         out.gauge("etcd_server_version", "The version served; always 1.", 1, [("server_version", serverVersion)])
+        out.gauge("martlet_build_info", "The member's release of Martlet; always 1.", 1, [("version", Version.martlet)])
         out.gauge(
             "etcd_server_id", "The member's ID in hexadecimal; always 1.", 1, [("server_id", "\(member.memberID)")])
         if !member.clusterVersion.isEmpty {
@@ -75,8 +76,11 @@ package struct MetricsPage: Sendable {
             member.priorityTransfers)
         out.gauge("martlet_server_max_learners", "The value of --max-learners.", Double(member.learnerLimit))
         out.gauge(
-            "martlet_server_quarantined", "1 while this member refuses clients because its data differ.",
+            "martlet_server_quarantined", "1 while this member refuses clients because its data are wrong.",
             member.quarantine == nil ? 0 : 1)
+        out.gauge(
+            "martlet_backend_damaged", "1 once a damaged page has been found, until the file is replaced.",
+            member.isDamaged ? 1 : 0)
         out.counter(
             "martlet_server_corruption_checks_total", "Comparisons of the members' data started.",
             member.corruptionChecks)

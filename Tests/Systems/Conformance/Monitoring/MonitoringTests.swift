@@ -33,6 +33,8 @@ import Testing
             with: Data(contentsOf: URL(fileURLWithPath: "\(PackageFiles.root)/deploy/grafana/dashboard.json")))
         let wanted = Self.mixin.union(try families(in: "prometheus/alerts.yml"))
             .union(try families(in: "grafana/dashboard.json"))
+            // These exist only with TLS, and after an alarm.
+            .subtracting(["martlet_tls_certificate_expiry_timestamp_seconds", "etcd_debugging_server_alarms"])
         try await ClusterUnderTest.with([martlet, martlet, martlet], arguments: ["--metrics=extensive"]) { cluster in
             try await cluster.put("a", "b", at: 0)
             // Failures to reach a member are counted for each member that failed.

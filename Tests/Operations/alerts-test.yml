@@ -1,0 +1,42 @@
+# Unit tests of the members' alert rules, for `promtool test rules`; `make alerts` runs them.
+rule_files: [../../deploy/prometheus/alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: a healthy member, and a target of another program that is down, fire nothing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="m",instance="a"}', values: "1+0x20"}
+      - {series: 'etcd_server_has_leader{job="m",instance="a"}', values: "1+0x20"}
+      - {series: 'etcd_debugging_server_alarms{alarm_type="NOSPACE"}', values: "0+0x20"}
+      - {series: martlet_backend_damaged, values: "0+0x20"}
+      - {series: martlet_tls_certificate_expiry_timestamp_seconds, values: "1300000+0x20"}
+      - {series: 'up{job="web",instance="b"}', values: "0+0x20"}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: &firing count by (alertname, severity) (ALERTS{alertstate="firing"})
+        exp_samples: []
+  - name: a lone member that has been down for an hour is still critical
+    interval: 1m
+    input_series:
+      - {series: 'up{job="m",instance="a"}', values: "1 1 0+0x70"}
+      - {series: 'etcd_server_has_leader{job="m",instance="a"}', values: "1 1 stale"}
+    promql_expr_test:
+      - eval_time: 70m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="MartletMemberDown",severity="critical"}', value: 1}]
+  - name: whatever stops writes or threatens the data is critical
+    interval: 1m
+    input_series:
+      - {series: 'etcd_debugging_server_alarms{alarm_type="NOSPACE"}', values: "1+0x5"}
+      - {series: 'etcd_debugging_server_alarms{alarm_type="CORRUPT"}', values: "1+0x5"}
+      - {series: martlet_backend_damaged, values: "1+0x5"}
+      - {series: martlet_tls_certificate_expiry_timestamp_seconds, values: "80000+0x5"}
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="MartletNoSpaceAlarm",severity="critical"}', value: 1}
+          - {labels: '{alertname="MartletCorruptAlarm",severity="critical"}', value: 1}
+          - {labels: '{alertname="MartletDatabaseDamaged",severity="critical"}', value: 1}
+          - {labels: '{alertname="MartletCertificateExpires",severity="critical"}', value: 1}
+          - {labels: '{alertname="MartletCertificateExpiresSoon",severity="warning"}', value: 1}

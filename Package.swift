@@ -233,7 +233,8 @@ var targets: [Target] = [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "RaftCore", "MartletRaftProto",
             "MartletWAL",
             "MartletSnapshotStore", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletMembership",
-            "MartletMemberCore", "MartletMemberRuntime", "MartletApply", "MartletStreams", crypto, protobuf,
+            "MartletMemberCore", "MartletMemberRuntime", "MartletApply", "MartletAuth", "MartletStreams", crypto,
+            protobuf,
         ]),
     layer(
         "MartletBackupFormat", at: "Sources/Backup/BackupFormat",

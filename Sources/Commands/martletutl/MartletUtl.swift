@@ -10,7 +10,7 @@ internal import MartletCommandSupport
         abstract: "Works on snapshots and data directories of Martlet and etcd, with the commands of etcdutl.",
         subcommands: [
             Snapshot.self, Check.self, HashKV.self, Defrag.self, Migrate.self, Backup.self, PrintVersion.self,
-            Completion.self, Recover.self,
+            Completion.self, Recover.self, SalvageCommand.self,
         ])
 
     static func main() {

@@ -19,3 +19,12 @@ extension Database {
         }
     }
 }
+
+extension WriteTransaction {
+    /// Raises the revision as etcdutl does, and marks all earlier ones as compacted.
+    func bumpRevision(to revision: Int64) throws {
+        let row: [UInt8] = RowKey(Revision(main: revision)).encoded
+        try put(row, [], in: BackendBucket.key.nameBytes)
+        try put(MetaKey.scheduledCompactRevision, row, in: BackendBucket.meta.nameBytes)
+    }
+}

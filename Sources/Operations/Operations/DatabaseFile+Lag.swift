@@ -6,13 +6,17 @@ internal import Platform
 internal import RaftCore
 
 extension DatabaseFile {
+    /// Where a data directory has its log, if the file is the database of one.
+    package static func logDirectory(beside path: String) -> String? {
+        let absolute: String = LinuxDisk().absolutePath(path)
+        return absolute.hasSuffix("/snap/db") ? absolute.dropLast("snap/db".count) + "wal" : nil
+    }
+
     /// A warning if the file is in a data directory whose log has changes that it lacks, as after a kill; nil
     /// otherwise.
     package static func lagWarning(for path: String) -> String? {
         let disk: LinuxDisk = LinuxDisk()
-        let absolute: String = disk.absolutePath(path)
-        guard absolute.hasSuffix("/snap/db") else { return nil }
-        let log: String = absolute.dropLast("snap/db".count) + "wal"
+        guard let log = logDirectory(beside: path) else { return nil }
         let advice: String =
             "use `snapshot save` at a running member, or start this one and stop it cleanly, or use `martletutl recover`"
         do {

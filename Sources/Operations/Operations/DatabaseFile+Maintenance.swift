@@ -31,6 +31,11 @@ extension DatabaseFile {
             if !(error is ReplaceableFile.Failure) { copy.discard() }
             throw error
         }
+        // Every page of the new file has been verified.
+        guard path.hasSuffix("/member/snap/db") else { return }
+        var member: MemberConfiguration = MemberConfiguration()
+        member.dataDirectory = String(path.dropLast("/member/snap/db".count))
+        try? disk.remove(member.damageMarkerPath)
     }
 
     /// Sets the storage version. From 3.5 to 3.7 nothing else of the file differs.

@@ -14,6 +14,9 @@ internal import RaftCore
 /// Makes the data directory of one founder of a new cluster from a snapshot. Its IDs and rows are those that etcdutl
 /// gives, so each member may be restored by either tool.
 package struct Restore {
+    /// More revisions than clients can have seen beyond a backup.
+    package static let usualBump: UInt64 = 1_000_000_000
+
     package var name: String = "default"
     package var dataDirectory: String
     package var walDirectory: String?
@@ -175,11 +178,7 @@ package struct Restore {
             value.append(bigEndian: UInt64(number))
             try transaction.put(key, value, in: BackendBucket.meta.nameBytes)
         }
-        if let revision {
-            let row: [UInt8] = RowKey(Revision(main: revision)).encoded
-            try transaction.put(row, [], in: BackendBucket.key.nameBytes)
-            try transaction.put(MetaKey.scheduledCompactRevision, row, in: BackendBucket.meta.nameBytes)
-        }
+        if let revision { try transaction.bumpRevision(to: revision) }
         try transaction.commit()
         return revision
     }

@@ -1,8 +1,11 @@
+internal import MartletBackend
+internal import MartletBolt
+internal import MartletEtcdProto
 internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// A snapshot that is being received. It replaces the file of its name only when it is whole.
+/// A snapshot that is being received. It replaces the file of its name only when it can be restored.
 package final class SnapshotWriter: Sendable {
     private let path: String
     private let file: any DiskFile
@@ -30,6 +33,7 @@ package final class SnapshotWriter: Sendable {
         let written: SnapshotReader = try SnapshotReader(file)
         guard written.hasChecksum else { throw OperationError("sha256 checksum not found [bytes: \(written.size)]") }
         try written.read(verifying: true, progress: { _, _ in }) { _, _ in }
+        try verifyDatabase()
         try file.sync()
         isFinished.store(true, ordering: .relaxed)
         // Another program may be reading the former snapshot. The mark must match none of the user's own files.
@@ -40,8 +44,34 @@ package final class SnapshotWriter: Sendable {
         try file.close()
     }
 
+    /// The SHA-256 only shows that the file is what the member has sent, and etcd sends damaged pages, too.
+    private func verifyDatabase() throws {
+        let rows: RowCheck = RowCheck()
+        let problem: String
+        do throws(BoltError) {
+            let buckets: [[UInt8]] = try Database.verify(file, reader: rows)
+            let isWhole: Bool = [BackendBucket.key, .meta].allSatisfy { buckets.contains($0.nameBytes) }
+            if isWhole, rows.areSound { return }
+            problem = isWhole ? "a row cannot be decoded" : "it is no database of etcd or Martlet"
+        } catch {
+            if case .disk = error { throw error }
+            problem = "\(error)"
+        }
+        throw OperationError("the member has sent a damaged snapshot, and \(path) is unchanged: \(problem)")
+    }
+
     /// Does nothing once `finish` has found the file whole.
     package func discard() {
         if !isFinished.load(ordering: .relaxed) { try? LinuxDisk().remove(file.path) }
+    }
+}
+
+/// Decodes the rows of a file while its pages are checked.
+private final class RowCheck: OpeningReader {
+    let bucket: [UInt8] = BackendBucket.key.nameBytes
+    private(set) var areSound: Bool = true
+
+    func read(key: Span<UInt8>, value: Span<UInt8>) {
+        if RowKey(key.bytes) == nil || (try? StoredKeyValue(decoding: value)) == nil { areSound = false }
     }
 }

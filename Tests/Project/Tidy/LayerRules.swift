@@ -129,7 +129,7 @@ enum LayerRules {
         ],
         "Operations": [
             "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
-            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Apply", "Streams", "Crypto",
+            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Apply", "Auth", "Streams", "Crypto",
             "SwiftProtobuf", "FoundationEssentials", "Synchronization", "Dispatch",
         ],
         "Streams": ["Base", "Platform", "PlatformLinux", "CZlib", "CZstd", "Crypto", "FoundationEssentials"],

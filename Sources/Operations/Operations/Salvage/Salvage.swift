@@ -1,0 +1,270 @@
+internal import Base
+internal import Crypto
+internal import MartletApply
+internal import MartletAuth
+internal import MartletBackend
+internal import MartletBolt
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
+internal import MartletPlatformLinux
+internal import MartletWAL
+internal import Platform
+internal import RaftCore
+
+/// Writes a snapshot of all that can be read in a damaged database, and in the log behind it. The source is only read.
+///
+/// Clients have seen revisions and values that the snapshot lacks, so it has the bump of a restore in it.
+package final class Salvage {
+    /// The time to live of a lease whose record is lost. Without a lease its keys would never end.
+    package static let leaseSeconds: Int64 = 60
+    private static let stepBytes: Int = 16 << 20
+
+    private let source: DatabaseFile
+    private let walDirectory: String?
+    private let output: String
+    private let disk: LinuxDisk = LinuxDisk()
+    private var report: SalvageReport = SalvageReport()
+    /// The leases that any row names.
+    private var leases: Set<Int64> = []
+    /// The database that becomes the snapshot.
+    private var workPath: String { output + ".rows" }
+
+    /// - Parameter walDirectory: nil if there is only the file.
+    package init(_ source: DatabaseFile, walDirectory: String?, to output: String) {
+        (self.source, self.walDirectory, self.output) = (source, walDirectory, output)
+    }
+
+    /// - Complexity: O(size of the file), and memory for an index of its keys.
+    package func run() throws -> SalvageReport {
+        for path in [output, workPath] where try disk.exists(path) {
+            throw OperationError("\(path) exists; choose another name, or remove it")
+        }
+        let damaged: DamagedDatabase = try source.whenReleased { _ in
+            do throws(BoltError) { return try DamagedDatabase(source.path, on: disk) } catch {
+                guard case .locked = error else { throw error }
+                return nil
+            }
+        }
+        let writer: SnapshotWriter = try SnapshotWriter(output)
+        defer {
+            writer.discard()
+            try? disk.remove(workPath)
+        }
+        let applied: LogIndex? = try withDatabase { try copyRows(of: damaged, to: $0) }
+        let entries: [Entry] = readLog(behind: applied)
+        report.lacksLastCommit = damaged.lacksLastCommit && report.logProblem != nil
+        try withDatabase { try keepAuthentication(in: $0) }
+        try replay(entries)
+        try withDatabase { database in
+            let revision: Int64 = try database.revision() + Int64(Restore.usualBump)
+            try database.change { try $0.bumpRevision(to: revision) }
+            report.revision = revision
+            try write(database, to: writer)
+        }
+        return report
+    }
+
+    private func withDatabase<Result>(_ body: (Database) throws -> Result) throws -> Result {
+        var options: Database.Options = Database.Options()
+        (options.noSync, options.mapCapacity) = (true, 1 << 40)
+        let database: Database = try Database.open(workPath, on: disk, options: options)
+        defer { try? database.close() }
+        return try body(database)
+    }
+
+    // MARK: Rows
+
+    /// - Returns: the last entry of the log whose effects the rows have; nil if that is lost.
+    private func copyRows(of damaged: DamagedDatabase, to database: Database) throws -> LogIndex? {
+        var transaction: WriteTransaction = try database.beginWrite()
+        defer { transaction.rollback() }
+        var bytes: Int = 0
+        func put(_ items: SortedRun, in bucket: BackendBucket) throws {
+            try transaction.putSorted(items, in: bucket.nameBytes)
+            bytes += (0..<items.count).reduce(0) { $0 + items.key(at: $1).count + items.value(at: $1).count }
+            guard bytes >= Self.stepBytes else { return }
+            try transaction.commit()
+            (transaction, bytes) = (try database.beginWrite(), 0)
+        }
+        var hidden: [DamagedDatabase.Gap] = []
+        for bucket in BackendBucket.shared {
+            try transaction.createBucket(bucket.nameBytes)
+            let gaps: [DamagedDatabase.Gap] = try damaged.read(bucket.nameBytes) { items in
+                try put(bucket == .key ? rows(among: items) : items, in: bucket)
+            }
+            report.losses += gaps.map { Self.loss($0, in: bucket) }
+            if bucket == .key { hidden = gaps.filter(\.mayHideLeaves) }
+        }
+        if !hidden.isEmpty {
+            try damaged.readUnreachedLeaves { items in try put(rows(among: items, within: hidden), in: .key) }
+        }
+        let index: [UInt8]? = try transaction.get(MetaKey.consistentIndex, in: BackendBucket.meta.nameBytes)
+        try transaction.commit()
+        return index.map { LogIndex(UInt64(bigEndianBytes: $0)) }
+    }
+
+    /// The items that are rows of the bucket `key`. One that cannot be decoded is lost: a page of etcd's has no
+    /// checksum that would have shown the damage.
+    /// - Parameter gaps: for a leaf of unknown origin, the only ranges from which rows are taken.
+    private func rows(among items: SortedRun, within gaps: [DamagedDatabase.Gap]? = nil) -> SortedRun {
+        var rows: SortedRun = SortedRun()
+        for index in 0..<items.count {
+            let (key, value): ([UInt8], [UInt8]) = (Array(items.key(at: index)), Array(items.value(at: index)))
+            if let gaps, !gaps.contains(where: { $0.contains(key) }) { continue }
+            let row: RowKey? = RowKey(key.span.bytes)
+            if let row, let stored = try? StoredKeyValue(decoding: value.span), stored.isPossible(in: row, value) {
+                if stored.lease != 0 { leases.insert(stored.lease) }
+                rows.append(key: key, value: value)
+            } else if gaps == nil {
+                let revision: Int64? = row?.revision.main
+                report.losses.append(.init(bucket: BackendBucket.key.name, page: 0, revisions: (revision, revision)))
+            }
+        }
+        return rows
+    }
+
+    private static func loss(_ gap: DamagedDatabase.Gap, in bucket: BackendBucket) -> SalvageReport.Loss {
+        var loss: SalvageReport.Loss = SalvageReport.Loss(bucket: bucket.name, page: gap.page)
+        let items: Range<Int> = 0..<gap.remnants.count
+        switch bucket {
+        case .key:
+            let next: Revision? = gap.upTo.flatMap { RowKey($0.span.bytes)?.revision }
+            loss.revisions.first = gap.from.flatMap { RowKey($0.span.bytes)?.revision.main }
+            loss.revisions.last = next.map { $0.sub == 0 ? $0.main - 1 : $0.main }
+            loss.wasSearched = gap.mayHideLeaves
+            var seen: Set<[UInt8]> = []
+            loss.names = items.compactMap { index in
+                let value: [UInt8] = Array(gap.remnants.value(at: index))
+                return (try? StoredKeyValue.keyRange(in: value.span)).map { Array(value[$0]) }
+            }.filter { seen.insert($0).inserted }
+        case .authUsers, .authRoles: loss.names = items.map { Array(gap.remnants.key(at: $0)) }
+        default: break
+        }
+        return loss
+    }
+
+    // MARK: Authentication
+
+    /// Keeps the snapshot closed unless the rows prove that the cluster was open, and lets root in again.
+    private func keepAuthentication(in database: Database) throws {
+        let (switchKey, root): ([UInt8], [UInt8]) = (Array("authEnabled".utf8), Array("root".utf8))
+        let isUnknown: Bool = report.lacksLastCommit || report.losses.contains { $0.bucket == BackendBucket.auth.name }
+        try database.change { transaction in
+            if try transaction.get(switchKey, in: BackendBucket.auth.nameBytes) != [1] {
+                guard isUnknown else { return }
+                try transaction.put(switchKey, [1], in: BackendBucket.auth.nameBytes)
+                report.enabledAuthentication = true
+            }
+            let stored: [UInt8]? = try transaction.get(root, in: BackendBucket.authUsers.nameBytes)
+            if stored.flatMap({ try? UserRecord(decoding: $0) })?.roles.contains(root) == true { return }
+            let user: UserRecord = UserRecord(name: root, password: try newPassword(), roles: [root])
+            try transaction.put(root, user.encoded, in: BackendBucket.authUsers.nameBytes)
+        }
+    }
+
+    /// Writes a random password beside the snapshot.
+    /// - Returns: its hash.
+    private func newPassword() throws -> [UInt8] {
+        func randomBytes() -> [UInt8] { (0..<16).map { _ in UInt8.random(in: 0 ... .max) } }
+        let password: [UInt8] = Array(Hexadecimal.text(randomBytes()).utf8)
+        guard let hash = LinuxPasswords().bcrypt(password, salt: randomBytes(), cost: 10) else {
+            throw OperationError("cannot hash a new password for root")
+        }
+        let file: any DiskFile = try disk.open(output + ".root-password", .truncate)
+        let line: [UInt8] = password + [UInt8(ascii: "\n")]
+        try file.write(line.span.bytes, at: 0)
+        try file.sync()
+        report.passwordFile = file.path
+        return hash
+    }
+
+    // MARK: The log
+
+    /// The entries that follow the rows without a gap. As in a recovery, those that may not be committed count, too.
+    private func readLog(behind applied: LogIndex?) -> [Entry] {
+        guard let walDirectory, let applied else {
+            report.logProblem = applied == nil ? "the position in the log is lost" : "there is no log"
+            return []
+        }
+        do {
+            let log: StoredLog = try StoredLog(walDirectory, after: applied)
+            let entries: [Entry] = log.entries.enumerated().prefix { $1.index == applied + $0 + 1 }.map(\.element)
+            let isWhole: Bool = entries.count == log.entries.count && log.snapshot.index <= applied + entries.count
+            report.logProblem = log.loss?.description ?? (isWhole ? nil : "the log does not continue the database")
+            return entries
+        } catch {
+            report.logProblem = "cannot read the log: \(error)"
+            return []
+        }
+    }
+
+    /// Applies the entries as a server would, and gives the keys of lost leases an end.
+    private func replay(_ entries: [Entry]) throws {
+        var options: BackendFile.Options = BackendFile.Options()
+        (options.syncs, options.mapCapacity) = (false, 1 << 40)
+        let file: BackendFile = try BackendFile.open(workPath, on: disk, options: options)
+        defer { try? file.close() }
+        let backend: BufferedBackend = try BufferedBackend(try file.read())
+        let store: KeyValueStore = try KeyValueStore(backend)
+        func commit() throws { if let batch = backend.freeze() { backend.committed(try batch.write(to: file)) } }
+        for id in leases.sorted().map({ LeaseID($0) }) where store.lease(id) == nil && !store.keys(ofLease: id).isEmpty
+        {
+            store.grantLease(LeaseRecord(id: id, timeToLive: Self.leaseSeconds))
+            report.renewedLeases += 1
+        }
+        let applier: Applier = try Applier(
+            store, cluster: try RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: backend),
+            limits: ApplyLimits(quotaBytes: 0)
+        ) { LinuxPasswords().bcrypt($0, salt: $1, cost: 10) }
+        let header: ResponseHeader = ResponseHeader(clusterID: ClusterID(0), memberID: .none, term: .zero)
+        for entry in entries where entry.type == .normal {
+            var (budget, response): (ReadBudget, [UInt8]) = (ReadBudget(units: .max), [])
+            _ = try applier.apply(entry, header: header, &budget, isAwaited: { _ in false }, into: &response)
+            report.replayedEntries += 1
+            if backend.needsCommit { try commit() }
+        }
+        try commit()
+        report.keys = store.liveKeyCount
+    }
+
+    // MARK: The snapshot
+
+    private func write(_ database: Database, to writer: SnapshotWriter) throws {
+        let copy: HotBackup = try database.beginCopy()
+        var hash: SHA256 = SHA256()
+        for offset in stride(from: 0, to: copy.size, by: Self.stepBytes) {
+            let block: [UInt8] = try copy.read(at: offset, count: Self.stepBytes)
+            hash.update(data: block)
+            try writer.append(block)
+        }
+        try writer.append(Array(hash.finalize()))
+        try writer.finish()
+    }
+}
+
+extension DamagedDatabase.Gap {
+    fileprivate func contains(_ key: [UInt8]) -> Bool {
+        (from.map { !precedes(key, $0) } ?? true) && (upTo.map { precedes(key, $0) } ?? true)
+    }
+}
+
+extension StoredKeyValue {
+    /// Whether a server could have written these fields, decoded from `value`, into that row.
+    fileprivate func isPossible(in row: RowKey, _ value: [UInt8]) -> Bool {
+        if row.isTombstone { return !key.isEmpty }
+        // The row of a bump is empty.
+        return value.isEmpty
+            || !key.isEmpty && modRevision == row.revision.main && createRevision <= modRevision
+                && (0..<RowKey.mainLimit).contains(version)
+    }
+}
+
+extension Database {
+    fileprivate func change(_ body: (WriteTransaction) throws -> Void) throws {
+        let transaction: WriteTransaction = try beginWrite()
+        defer { transaction.rollback() }
+        try body(transaction)
+        try transaction.commit()
+    }
+}

@@ -18,6 +18,12 @@ package protocol FileStore: Sendable {
     func remove(_ path: String) throws
 }
 
+/// An error of a ``FileStore`` that can tell whether waiting may help.
+package protocol StoreFailure: Error {
+    /// Whether the store has answered that it will not do this, as for a wrong key or bucket.
+    var isLasting: Bool { get }
+}
+
 /// A store to restore from, with the keys that decrypt its files.
 package struct BackupLocation: Sendable {
     /// The newest leftovers of merges in a history, up to this number, are checked for forks; see `LinkedFiles`.

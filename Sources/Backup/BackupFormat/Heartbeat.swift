@@ -53,7 +53,7 @@ package struct Heartbeat: Sendable {
         return "\(BackupName.history(history))/alive-" + fields.map { String($0, radix: 16) }.joined(separator: "-")
     }
 
-    /// Empty objects count as missing, so the file has one byte.
+    /// Empty objects count as missing, so the file has one byte. An uploaded one may have its backup's `--keep`.
     package var content: any ByteSource { BufferedSource(holding: [10]) }
 
     package func isFresh(at now: Int64) -> Bool { !isFinal && abs(now - time) < Self.timeout }

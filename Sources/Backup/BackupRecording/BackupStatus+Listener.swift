@@ -5,7 +5,8 @@ internal import NIOPosix
 extension BackupStatus {
     private static let connectionLifetime: TimeAmount = .seconds(10)
 
-    /// Serves `/metrics` until the process ends, one request on each connection.
+    /// Serves `/metrics` until the process ends, one request on each connection. `/metrics?ready` is a readiness probe:
+    /// it fails until the remote store has taken an upload.
     package func listen(host: String, port: Int) async throws {
         let bootstrap: ServerBootstrap = ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -34,13 +35,18 @@ private final class MetricsHandler: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard case .head(let request) = unwrapInboundIn(data) else { return }
         let isFound: Bool = request.uri.prefix { $0 != "?" } == "/metrics"
-        let body: ByteBuffer = ByteBuffer(string: isFound ? status.metrics : "see /metrics\n")
+        let (code, text): (HTTPResponseStatus, String) =
+            if request.uri == "/metrics?ready", !status.figures.isReady {
+                (.serviceUnavailable, "the store has not taken an upload yet\n")
+            } else {
+                isFound ? (.ok, status.metrics) : (.notFound, "see /metrics\n")
+            }
+        let body: ByteBuffer = ByteBuffer(string: text)
         let headers: HTTPHeaders = [
             "Content-Type": "text/plain; version=0.0.4", "Content-Length": "\(body.readableBytes)",
             "Connection": "close",
         ]
-        let head: HTTPResponseHead = HTTPResponseHead(
-            version: .http1_1, status: isFound ? .ok : .notFound, headers: headers)
+        let head: HTTPResponseHead = HTTPResponseHead(version: .http1_1, status: code, headers: headers)
         context.write(wrapOutboundOut(.head(head)), promise: nil)
         if request.method != .HEAD { context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil) }
         context.writeAndFlush(wrapOutboundOut(.end(nil))).whenComplete { [channel = context.channel] _ in

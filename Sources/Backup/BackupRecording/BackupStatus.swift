@@ -21,6 +21,8 @@ package final class BackupStatus: Sendable {
         var isIntact: Bool = false
         var revision: Int64 = 0
         var failures: Int = 0
+        /// Whether the remote store has ever taken an upload, or there is none.
+        var isReady: Bool = false
         var isTakingSnapshot: Bool = false
         /// Nil if the backup has no remote store.
         var remote: RemoteAge?

@@ -8,8 +8,8 @@ internal import MartletOperations
 package struct ContinuousBackup: Sendable {
     package struct Settings: Sendable {
         package var snapshots: Pace
-        /// How far back every state can be restored.
-        package var retention: Duration
+        /// How far back every state can be restored; nil for as far as at the last start.
+        package var retention: Duration?
         /// How long writes are collected for one change file.
         package var flushInterval: Duration
         /// Of the trial restores.
@@ -17,7 +17,7 @@ package struct ContinuousBackup: Sendable {
 
         /// An interval that is nil follows the size of the store.
         package init(
-            snapshotInterval: Duration?, retention: Duration, flushInterval: Duration, verifyInterval: Duration?
+            snapshotInterval: Duration?, retention: Duration?, flushInterval: Duration, verifyInterval: Duration?
         ) {
             snapshots = Pace(snapshotInterval, default: .seconds(3600))
             trials = Pace(verifyInterval, default: .seconds(1800))
@@ -58,20 +58,25 @@ package struct ContinuousBackup: Sendable {
         (self.settings, self.status) = (settings, status)
         status.update { ($0.snapshotInterval, $0.verifyInterval) = (settings.snapshots.least, settings.trials.least) }
         let clock: BackupClock = BackupClock(after: try writer.runTime())
-        copy = try destination.map {
-            try RemoteCopy(of: writer, to: $0, settings, status: status)
-        }
+        let keep: RememberedKeep = try RememberedKeep(settings.retention, in: directory, warn: status.failed)
+        if settings.retention == nil { status.log("keeping every state for \(GoDuration.format(keep.span))") }
+        copy = try destination.map { try RemoteCopy(of: writer, to: $0, settings, keep: keep, status: status) }
         let recipients: UInt32 = destination?.recipientsChecksum ?? 0
         recorder = try ChangeRecorder(writer, clock, status, copy: copy, recipients: recipients)
         housekeeping = Housekeeping(
-            settings: settings, writer: writer, clock: clock, status: status, copy: copy, recipients: recipients)
+            settings: settings, writer: writer, clock: clock, status: status, copy: copy, keep: keep,
+            recipients: recipients)
         snapshots = SnapshotSchedule(settings: settings, writer: writer, recorder: recorder, status: status, copy: copy)
     }
 
     /// Runs until its task is cancelled, and then flushes all that it has received.
     /// - Parameter unlimited: a client like `client`, without the limit of `responseBytes`.
-    /// - Throws: if the user lacks permissions, or the first files cannot be stored. Any other failure is retried.
-    package func run(_ client: EtcdClient, unlimited: EtcdClient) async throws {
+    /// - Parameter onReady: called when the remote store is known to take uploads, or at once without one.
+    /// - Throws: if the user lacks permissions, the first files cannot be stored, or the remote store has never taken
+    ///   an upload. Any other failure is retried.
+    package func run(_ client: EtcdClient, unlimited: EtcdClient, onReady: @escaping @Sendable () -> Void = {})
+        async throws
+    {
         copy?.start()
         async let _: Void = housekeeping.run()
         let beating = Task {
@@ -80,7 +85,14 @@ package struct ContinuousBackup: Sendable {
             } while (try? await Task.sleep(for: .milliseconds(Heartbeat.interval))) != nil
         }
         var failure: (any Error)?
-        do { try await followMembers(client, unlimited: unlimited) } catch { failure = error }
+        do {
+            try await withThrowingTaskGroup(of: Void.self) { group in
+                group.addTask { try await followMembers(client, unlimited: unlimited) }
+                group.addTask { try await awaitFirstUpload(onReady) }
+                defer { group.cancelAll() }
+                while try await group.next() != nil {}
+            }
+        } catch { failure = error }
         beating.cancel()
         await Task {
             await beating.value
@@ -89,11 +101,24 @@ package struct ContinuousBackup: Sendable {
             await awaitCopy { copy?.hasHeartbeats }
         }.value
         if let failure { throw failure }
+        if copy?.firstUpload.hasSucceeded == false { throw OperationError("the store has not taken a single upload") }
+    }
+
+    /// Returns when the task is cancelled, too.
+    private func awaitFirstUpload(_ onReady: () -> Void) async throws {
+        while let upload = copy?.firstUpload, !upload.hasSucceeded {
+            if let refusal = upload.refusal {
+                throw OperationError("the store has never taken an upload of this backup, and refuses: \(refusal)")
+            }
+            guard (try? await Task.sleep(for: .milliseconds(50))) != nil else { return }
+        }
+        status.update { $0.isReady = true }
+        onReady()
     }
 
     private func awaitCopy(until isDone: () -> Bool?) async {
         let end: ContinuousClock.Instant = .now + Self.copyPatience
-        while copy != nil, isDone() != true {
+        while let copy, copy.firstUpload.refusal == nil, isDone() != true {
             guard .now < end else { return status.log("warning: the copy lacks files; the next start sends them") }
             try? await Task.sleep(for: .milliseconds(20))
         }

@@ -41,6 +41,7 @@ package final class Copier: Sendable {
     private let failures: Mutex<[String: ContinuousClock.Instant]> = Mutex([:])
     private let onReach: @Sendable (CopyState.Reach?) -> Void
     private let warn: @Sendable (String) -> Void
+    let firstUpload: FirstUpload
 
     package var state: CopyState { guarded.withLock { $0 } }
 
@@ -57,7 +58,11 @@ package final class Copier: Sendable {
         let file: ReceiptFile = ReceiptFile(in: directory)
         (self.directory, self.destination, self.onReach, receipts) = (directory, destination, onReach, file)
         let isEncrypted: Bool = !destination.recipients.isEmpty
-        guarded = Mutex(try state ?? CopyState(of: destination.store, isEncrypted: isEncrypted, receipts: file.read()))
+        let known: CopyState =
+            try state ?? CopyState(of: destination.store, isEncrypted: isEncrypted, receipts: file.read())
+        guarded = Mutex(known)
+        firstUpload = FirstUpload(
+            from: directory, to: destination.store.name, hasReceipts: known.receipts.values.contains { $0.sent != nil })
     }
 
     package func localLines() throws -> [BackupLine] { try BackupLocation(directory: directory).lines() }
@@ -67,7 +72,7 @@ package final class Copier: Sendable {
         guarded.withLock { $0.beginListing() }
         let sizes: [String: Int64] = try destination.store.sizes()
         guard !destination.recipients.isEmpty || !sizes.keys.contains(where: { $0.hasSuffix(BackupName.encrypted) })
-        else { throw OperationError("\(destination.store.name) has encrypted files, and --encrypt-to is not set") }
+        else { throw EncryptionMissing(store: destination.store.name) }
         let local: [String: Int64] = try DirectoryStore(directory).sizes()
         return guarded.withLock { state in
             let faulty: [String] = state.listed(sizes, local: local)
@@ -116,7 +121,8 @@ package final class Copier: Sendable {
     }
 
     /// Uploads heartbeats, and removes the ones that they replace.
-    package func sendHeartbeats(_ beats: [Heartbeat]) throws {
+    /// - Parameter content: see ``RememberedKeep``.
+    package func sendHeartbeats(_ beats: [Heartbeat], content: [UInt8] = [10]) throws {
         for var beat in unsent(beats) {
             let (reach, sent) = guarded.withLock { ($0.reach, $0.heartbeats) }
             let earlier = sent.filter { $0.value.history == beat.history }
@@ -124,8 +130,9 @@ package final class Copier: Sendable {
             let stored = reach.flatMap { $0.history == beat.history ? $0.revision : nil } ?? 0
             beat.stored = earlier.values.map(\.stored).reduce(stored, max)
             change(beat.path) { $0.willSend(beat.path) }
-            try destination.store.write(beat.content, size: 1, to: beat.path)
-            defer { change(beat.path) { $0.didSend(beat.path, size: 1, checksum: 0) } }
+            try destination.store.write(BufferedSource(holding: content), size: Int64(content.count), to: beat.path)
+            firstUpload.succeeded()
+            defer { change(beat.path) { $0.didSend(beat.path, size: Int64(content.count), checksum: 0) } }
             // Readers take the newest heartbeat, so it does no harm if the store forbids removals.
             try? remove(Array(earlier.keys.sorted().prefix(Self.stride)))
         }
@@ -234,6 +241,7 @@ package final class Copier: Sendable {
         if !destination.recipients.isEmpty { bytes = try AgeEncryption(file, for: destination.recipients) }
         let source: SummedSource = SummedSource(bytes)
         try destination.store.write(source, size: file.size, to: object)
+        firstUpload.succeeded()
         change(object) { $0.didSend(object, size: source.size, checksum: source.checksum.value) }
     }
 

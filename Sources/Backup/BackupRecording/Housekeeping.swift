@@ -14,6 +14,7 @@ struct Housekeeping: Sendable {
     private static let intervals: ClosedRange<Duration> = .milliseconds(500)...(.seconds(20))
 
     private let settings: ContinuousBackup.Settings
+    private let keep: RememberedKeep
     private let writer: BackupWriter
     private let clock: BackupClock
     private let status: BackupStatus
@@ -29,8 +30,9 @@ struct Housekeeping: Sendable {
 
     init(
         settings: ContinuousBackup.Settings, writer: BackupWriter, clock: BackupClock, status: BackupStatus,
-        copy: RemoteCopy?, recipients: UInt32
+        copy: RemoteCopy?, keep: RememberedKeep, recipients: UInt32
     ) {
+        self.keep = keep
         (self.settings, self.writer, self.clock, self.status, self.copy) = (settings, writer, clock, status, copy)
         merger = ChangeMerger(recipients: recipients)
         // The span is half an interval short, because snapshots are not taken exactly on time.
@@ -42,7 +44,7 @@ struct Housekeeping: Sendable {
 
     /// Runs until its task is cancelled.
     func run() async throws {
-        let wanted = min(settings.retention / 8, settings.trials.least)
+        let wanted = min(keep.span / 8, settings.trials.least)
         var state = self
         while true {
             state = try await blocking { [state] interrupt in
@@ -82,7 +84,7 @@ struct Housekeeping: Sendable {
 
     /// - Returns: the timelines that are left.
     private mutating func removeExpired(_ interrupt: () throws -> Void) throws -> [BackupLine] {
-        let (now, span) = (clock.read(), Int64(settings.retention / .milliseconds(1)))
+        let (now, span) = (clock.read(), keep.milliseconds)
         var lines = try writer.location.lines()
         // Files of format 1 have run time 0, so they count as written when a later release first started.
         let (removed, damaged) = try retention.removeExpired(
@@ -100,7 +102,7 @@ struct Housekeeping: Sendable {
     private mutating func scrub(_ interrupt: () throws -> Void) throws {
         var isIntact = false
         defer { status.update { $0.isIntact = isIntact } }
-        let horizon = clock.read().time - Int64(settings.retention / .milliseconds(1))
+        let horizon = clock.read().time - keep.milliseconds
         let problems = try checked.scrub.round(
             at: writer.location, advancing: nextScrub != nil, horizon: horizon, interrupt: interrupt)
         for problem in problems { status.failed("older states are lost: \(problem)") }

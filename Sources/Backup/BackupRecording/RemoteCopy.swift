@@ -16,6 +16,8 @@ final class RemoteCopy: Sendable {
         var hasListed: Bool = false
         /// Whether the last listing has succeeded. Removals and snapshot uploads pause without one.
         var isKnown: Bool = true
+        /// Whether the `--keep` of the store's other backups has been read. None of their histories expires before.
+        var knowsKeep: Bool = false
         var base: Retention.Base?
         /// The timelines that conflicted with this backup's at the last comparison.
         var rivals: [String]?
@@ -39,11 +41,11 @@ final class RemoteCopy: Sendable {
 
     private let writer: BackupWriter
     private let store: String
+    private let files: any FileStore
     private let copier: Copier
     private let listingInterval: Duration
     private let verifyInterval: Duration
-    /// `--keep` in milliseconds.
-    private let keep: Int64
+    private let keep: RememberedKeep
     private let status: BackupStatus
     private let state: Mutex<State> = Mutex(State())
     private let arrivals: DispatchSemaphore = DispatchSemaphore(value: 0)
@@ -52,21 +54,22 @@ final class RemoteCopy: Sendable {
 
     var predecessor: (history: Int64, fingerprint: UInt64)? { state.withLock { $0.predecessor } }
     var rivalContacts: ClosedRange<Int64>? { state.withLock { $0.rivalContacts } }
+    var firstUpload: FirstUpload { copier.firstUpload }
     var hasHeartbeats: Bool { copier.unsent(writer.heartbeats).isEmpty }
     /// Whether a new change file would only wait for the last upload. A larger file later needs fewer requests.
     var isBusy: Bool { state.withLock { !$0.hasFailed && .now < $0.busyUntil } }
 
     init(
         of writer: BackupWriter, to destination: BackupDestination, _ settings: ContinuousBackup.Settings,
-        status: BackupStatus
+        keep: RememberedKeep, status: BackupStatus
     ) throws {
         copier = try Copier(
             of: writer.directory, to: destination, onReach: { reach in status.update { $0.remote?.copied(reach) } },
             warn: { status.failed($0) })
         (self.writer, store, self.status) = (writer, destination.store.name, status)
         listingInterval = min(
-            max(settings.retention / 8, Self.listingIntervals.lowerBound), Self.listingIntervals.upperBound)
-        (verifyInterval, keep) = (settings.trials.least, Int64(settings.retention / .milliseconds(1)))
+            max(keep.span / 8, Self.listingIntervals.lowerBound), Self.listingIntervals.upperBound)
+        (verifyInterval, self.keep, files) = (settings.trials.least, keep, destination.store)
         status.update { $0.remote = RemoteAge() }
     }
 
@@ -83,7 +86,7 @@ final class RemoteCopy: Sendable {
         DispatchQueue(label: "changes").async { self.repeating { try self.sendChanges() } }
         DispatchQueue(label: "heartbeats").async {
             self.repeating {
-                try self.copier.sendHeartbeats(self.writer.heartbeats)
+                try self.copier.sendHeartbeats(self.writer.heartbeats, content: self.keep.text)
                 self.heartbeats.wait()
             }
         }
@@ -121,6 +124,7 @@ final class RemoteCopy: Sendable {
                 try work()
                 pause = Self.retryPauses.lowerBound
             } catch {
+                firstUpload.failed(error)
                 status.failed("cannot copy: \(error); the files wait in \(writer.directory)")
                 Self.sleep(pause)
                 pause = min(pause * 2, Self.retryPauses.upperBound)
@@ -199,6 +203,14 @@ final class RemoteCopy: Sendable {
             return !exchange(&state.hasListed, with: true)
         }
         let foreign: [BackupLine] = known.foreign
+        if !state.withLock({ $0.knowsKeep }) {
+            do {
+                try keep.inherit(from: foreign, in: files)
+                state.withLock { $0.knowsKeep = true }
+            } catch {
+                status.failed("cannot read how long the other backups in \(store) are kept: \(error)")
+            }
+        }
         reportLosses(in: foreign.filter { !known.forks.contains(where: $0.isSame) })
         if isFirst {
             startOthers()
@@ -215,7 +227,7 @@ final class RemoteCopy: Sendable {
     private func reportLosses(in foreign: [BackupLine]) {
         let now = LinuxClock().unixMilliseconds()
         let ended = foreign.filter { $0.heartbeats.last?.isFresh(at: now) == false }
-        let losses = BackupListing.missingFiles(in: ended, horizon: now - keep)
+        let losses = BackupListing.missingFiles(in: ended, horizon: now - keep.milliseconds)
         status.update { $0.remote?.lacksForeignFiles = !losses.isEmpty }
         for loss in losses { status.failed("older states are lost: \(loss)") }
     }
@@ -228,7 +240,8 @@ final class RemoteCopy: Sendable {
         state.withLock { $0.listed = nil }
         let (local, figures) = (foreign.isEmpty ? [] : try copier.localLines(), status.figures)
         let isVerified = figures.verifiedAt != nil && figures.remote?.reach?.history == local.last?.start
-        let found = try StoreReview(of: local, among: foreign, keep: isVerified ? keep : nil)
+        let mayExpire: Bool = isVerified && state.withLock { $0.knowsKeep }
+        let found = try StoreReview(of: local, among: foreign, keep: mayExpire ? keep.milliseconds : nil)
         let (rivals, history) = (found.rivals, local.last?.start ?? 0)
         state.withLock { $0.expired = found.expired }
         for old in found.expired { status.log("\(old.path) has expired") }

@@ -20,6 +20,8 @@ package struct BackupRestore {
     package var fallbackLeaseSeconds: Int64 = 60
     /// Restores the keys even if the backup lacks the users and roles of the target.
     package var acceptsOlderUsers: Bool = false
+    /// Whether the bump is chosen here, so that the new cluster begins far above every revision of the backup.
+    package var choosesBump: Bool = false
     /// Called often; it throws to stop the work.
     package var interrupt: () throws -> Void = {}
     private let location: BackupLocation
@@ -32,15 +34,7 @@ package struct BackupRestore {
         _ restore: Restore, warn: (String) -> Void, progress: Progress = { _, _ in }
     ) throws -> (point: Point, founded: Restore.Founded) {
         let (choice, all): (RestoreChoice, [BackupLine]) = try choose(warn)
-        guard try restore.newCluster().members.count == 1 || target != .newest else {
-            let reason = "all members must restore the same state: give each the same --revision or --time"
-            var refusal = RestoreRefusal(reason, offering: [choice.sources[0]])
-            // `--history` would leave out another history's later changes.
-            if history == nil, choice.sources[0].revision < choice.head.revision {
-                refusal.candidates = [(summary: "the newest state", flags: "--revision \(choice.head.revision)")]
-            }
-            throw refusal
-        }
+        let restore: Restore = try settled(restore, for: choice, among: all)
         var reached: Point?
         let founded: Restore.Founded = try restore.build(from: choice.head.line.path) { database in
             let point: Point = try fill(database, choice, warn, progress)
@@ -58,13 +52,46 @@ package struct BackupRestore {
             return try restore.newCluster(origin: "/\(point.line.history)/\(point.snapshot)/\(state)\(fork)")
         }
         guard let reached else { preconditionFailure("a restore without a database") }
-        if let start = founded.revision, let known = all.map(\.lastRevision).max(), start <= known {
-            warn(
-                "the new cluster starts at revision \(start), but clients may have seen \(known), which the backup has: "
-                    + "their caches stay wrong. Restore again, and add far more than \(known - start) to --bump-revision"
-            )
-        }
         return (reached, founded)
+    }
+
+    /// The settings with the bump to use.
+    /// - Throws: `RestoreRefusal` if the members could come to different states, or clients miss the new writes.
+    private func settled(_ restore: Restore, for choice: RestoreChoice, among all: [BackupLine]) throws -> Restore {
+        // Clients have seen every revision of every history, also those of an earlier restore.
+        let known: Int64 = all.flatMap { [$0.lastRevision] + $0.heartbeats.map(\.position.revision) }.max() ?? 0
+        let revision: Int64 = choice.head.revision
+        let bump: UInt64 = UInt64(max(0, known - revision)) + Restore.usualBump
+        let bumpFlag: String = "--bump-revision \(bump)"
+        let hasPeers: Bool = try restore.newCluster().members.count > 1
+        if hasPeers, target == .newest {
+            let reason = "all members must restore the same state: give each the same --revision or --time"
+            var refusal = RestoreRefusal(reason, offering: [choice.sources[0]])
+            // `--history` would leave out another history's later changes.
+            if history == nil, choice.sources[0].revision < revision {
+                refusal.candidates = [(summary: "the newest state", flags: "--revision \(revision)")]
+            }
+            if choosesBump { refusal.candidates = refusal.candidates.map { ($0.summary, "\($0.flags) \(bumpFlag)") } }
+            throw refusal
+        }
+        func refusal(_ reason: String) -> RestoreRefusal {
+            var refusal: RestoreRefusal = RestoreRefusal(reason, offering: [])
+            refusal.candidates = [(summary: "far above revision \(known), the last of the backup", flags: bumpFlag)]
+            return refusal
+        }
+        var restore: Restore = restore
+        if choosesBump {
+            // The backup may record more between the restores of two members.
+            guard !hasPeers else { throw refusal("all members must get the same --bump-revision") }
+            restore.revisionBump = bump
+        }
+        let start: Int128 = max(Int128(revision) + Int128(restore.revisionBump), Int128(restore.bumpTarget))
+        guard restore.revisionBump == 0 || start > known else {
+            throw refusal(
+                "the new cluster would start at revision \(start), but clients may have seen \(known), and would miss "
+                    + "the new writes")
+        }
+        return restore
     }
 
     /// The target's keys in a range, as `DatabaseFile.entries` gives them. It restores into a temporary directory.
@@ -98,7 +125,7 @@ package struct BackupRestore {
         return try database.revision()
     }
 
-    /// Waits at most for the heartbeats' timeout, if the choice depends on whether an earlier backup is still running.
+    /// Waits at most for the heartbeats' timeout, if the choice depends on whether a backup is still running.
     private func choose(_ warn: (String) -> Void) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
         let deadline = ContinuousClock.now + .milliseconds(Heartbeat.timeout)
         while true {
@@ -106,8 +133,12 @@ package struct BackupRestore {
                 return try RestoreChoice.make(
                     target, named: history, at: location, now: LinuxClock().unixMilliseconds(), warn)
             } catch let refusal as RestoreRefusal where .now < deadline {
-                if (try? RestoreChoice.make(target, named: history, at: location) { _ in }) == nil { throw refusal }
-                warn("waiting to see whether the backup of an earlier history is still running")
+                if refusal.awaitsHeartbeat {
+                    warn("waiting to see whether the backup is still running")
+                } else {
+                    if (try? RestoreChoice.make(target, named: history, at: location) { _ in }) == nil { throw refusal }
+                    warn("waiting to see whether the backup of an earlier history is still running")
+                }
                 Parker().park(until: LinuxClock().now() + .seconds(5))
                 try interrupt()
             }

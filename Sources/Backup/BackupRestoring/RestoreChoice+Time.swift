@@ -38,6 +38,14 @@ extension RestoreChoice {
             guard all.allSatisfy({ $0.time < time }) else { throw RestoreRefusal(unknown, offering: ends) }
             try checkNothingFollows(head, among: all)
             let ending = "the backup ends at \(RFC3339.text(milliseconds: head.time)), before that time"
+            let beats: [Heartbeat] = try all.filter { try $0.line.isSame(as: head.line) || head.isReplica(of: $0) }
+                .flatMap(\.line.heartbeats)
+            // The cluster may have taken any number of writes since. Old formats do not show when they stopped.
+            guard beats.isEmpty || beats.contains(where: { $0.time >= time }) else {
+                var refusal: RestoreRefusal = RestoreRefusal(ending + ", and was not running then", offering: [head])
+                refusal.awaitsHeartbeat = beats.contains { beat in now.map(beat.isFresh) ?? false }
+                throw refusal
+            }
             let isRecent = isNamed || head.line.heartbeats.isEmpty || time - head.time < Heartbeat.timeout
             if isRecent { warn(ending) } else { throw RestoreRefusal(ending, offering: [head]) }
         }

@@ -4,8 +4,10 @@ internal import MartletBackupFormat
 /// A restore that could give wrong keys or users, and the restores that the operator can run instead.
 package struct RestoreRefusal: Error, CustomStringConvertible {
     package internal(set) var reason: String
-    /// The flags replace `--history`, `--revision` and `--time`.
+    /// Flags with `--revision` replace `--history`, `--revision` and `--time`; those with `--bump-revision`, that one.
     package internal(set) var candidates: [(summary: String, flags: String)] = []
+    /// Whether the next heartbeat of a backup that seems to run may end the doubt.
+    var awaitsHeartbeat: Bool = false
 
     init(_ reason: String, offering ends: [LineEnd], adding flag: String = "") {
         self.reason = reason

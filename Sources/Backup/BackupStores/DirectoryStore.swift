@@ -2,7 +2,7 @@ package import MartletBackupFormat
 internal import MartletOperations
 internal import MartletPlatformLinux
 package import MartletStreams
-internal import Platform
+package import Platform
 
 package struct DirectoryStore: FileStore {
     package let name: String
@@ -79,4 +79,8 @@ package struct DirectoryStore: FileStore {
 
 extension BackupLocation {
     package init(directory: String) { self.init(DirectoryStore(directory)) }
+}
+
+extension DiskError: StoreFailure {
+    package var isLasting: Bool { [.permissionDenied, .readOnlyFileSystem, .notADirectory].contains(reason) }
 }

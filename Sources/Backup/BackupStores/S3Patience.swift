@@ -14,5 +14,8 @@ package struct S3Patience: Sendable {
     /// A request that is still repeated after this time is reported.
     package var unreported: Duration = .seconds(5)
 
+    /// For one part of an upload, whose failure would waste all the parts before it.
+    var part: Duration { busy * 120 }
+
     package init() {}
 }

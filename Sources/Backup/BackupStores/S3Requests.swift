@@ -2,13 +2,14 @@ internal import Base
 internal import Crypto
 internal import FoundationEssentials
 internal import Glibc
+internal import MartletBackupFormat
 internal import MartletOperations
 internal import NIOHTTP1
 internal import Platform
 internal import Synchronization
 
 /// What a store has refused.
-struct S3Refusal: Error, CustomStringConvertible {
+struct S3Refusal: StoreFailure, CustomStringConvertible {
     let status: UInt
     let code: String
     /// The URL of the object, or of the whole backup.
@@ -17,6 +18,7 @@ struct S3Refusal: Error, CustomStringConvertible {
 
     var description: String { "\(place): \(reason)" }
     var isPassing: Bool { [408, 429, 500, 502, 503, 504].contains(status) || Self.passing.contains(code) }
+    var isLasting: Bool { !isPassing && status < 500 }
     private static let passing: Set<String> = [
         "RequestTimeout", "SlowDown", "InternalError", "OperationAborted", "ThrottlingException",
         "KMS.ThrottlingException",
@@ -111,6 +113,24 @@ final class S3Requests: Sendable {
         preconditionFailure("the last attempt returns or throws")
     }
 
+    /// Sends a part of an upload. It outlasts an outage, and a refusal that does not repeat itself, so that the upload
+    /// resumes at this part.
+    func sendPart(_ part: [UInt8], number: Int, of upload: String, to key: String) throws -> HTTPAnswer {
+        let start: ContinuousClock.Instant = .now
+        var refusals: Int = 0
+        while true {
+            do { return try send(.PUT, key, query: ["partNumber": "\(number)", "uploadId": upload], body: part) } catch
+            {
+                let refusal: S3Refusal? = error as? S3Refusal
+                if refusal?.isPassing == false { refusals += 1 }
+                guard refusal?.code != "NoSuchUpload", refusals < Self.leastAttempts, .now - start < patience.part
+                else { throw error }
+                warn("\(error); the upload goes on with part \(number)")
+                usleep(UInt32(min(patience.busy / 30, .seconds(1)) / .microseconds(1)))
+            }
+        }
+    }
+
     /// Each attempt takes the credentials anew, so an upload in parts outlasts them.
     private func attempt(_ request: Request, number: Int) throws -> Outcome {
         let credentials: S3Settings.Credentials
@@ -144,7 +164,9 @@ final class S3Requests: Sendable {
         let refusal: S3Refusal = refusal(answer, of: request.key, credentials)
         let isCorrected: Bool = learn(from: answer) != used
         if let failure = supply.refused(credentials, with: refusal) {
-            return .failed(setback(failure, isKnown: hasServed.load(ordering: .relaxed)))
+            let rejection: S3Refusal = S3Refusal(status: answer.status, code: "", place: settings.url, reason: failure)
+            let allowed: Duration = hasServed.load(ordering: .relaxed) ? patience.busy : patience.unknown
+            return .failed(Setback(error: rejection, reason: failure, allowed: allowed))
         }
         guard refusal.isPassing || isCorrected else { throw refusal }
         let allowed: Duration = refusal.isPassing ? patience.busy : .zero

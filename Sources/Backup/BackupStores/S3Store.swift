@@ -7,9 +7,10 @@ package import Platform
 
 /// The files of a backup in a bucket of S3, or of a store with its API.
 package final class S3Store: FileStore {
-    /// S3 takes 10,000 parts of at least 5 MiB. Some stores want all but the last to be equal.
+    /// S3 wants parts of at least 5 MiB. Some stores want all but the last to be equal.
     private static let partBytes: Int = 8 << 20
-    private static let plannedParts: Int64 = 9000
+    /// Some stores take only 1,000 parts, and encryption adds a little to the size that is known beforehand.
+    private static let plannedParts: Int64 = 950
     /// All paths of a backup begin so.
     private static let stem: String = "history-"
 
@@ -64,7 +65,7 @@ package final class S3Store: FileStore {
 
     package func write(_ source: any ByteSource, size: Int64, to path: String) throws {
         let (input, key): (BufferedSource, String) = (BufferedSource(source), prefix + path)
-        let partBytes: Int = max(Self.partBytes, Int(size / Self.plannedParts))
+        let partBytes: Int = Self.partBytes(for: size)
         let encryption: [String: String] = requests.settings.encryptionHeaders
         guard try input.peek(partBytes + 1).count > partBytes else {
             _ = try requests.send(.PUT, key, headers: encryption, body: input.take(partBytes))
@@ -80,12 +81,14 @@ package final class S3Store: FileStore {
         }
     }
 
+    /// The size of the parts in which a file of about `size` bytes is uploaded.
+    package static func partBytes(for size: Int64) -> Int { max(partBytes, Int(size / plannedParts)) }
+
     private func send(_ input: BufferedSource, inPartsOf count: Int, to key: String, upload: String) throws {
         var parts: [String] = []
         while case let part = try input.take(count), !part.isEmpty {
             let number: Int = parts.count + 1
-            let answer = try requests.send(
-                .PUT, key, query: ["partNumber": "\(number)", "uploadId": upload], body: part)
+            let answer: HTTPAnswer = try requests.sendPart(part, number: number, of: upload, to: key)
             // The tag is only handed back: with keys of KMS it is not the MD5 of the part.
             guard let tag = answer.headers.first(name: "etag") else {
                 throw OperationError("\(name): a part has no ETag")

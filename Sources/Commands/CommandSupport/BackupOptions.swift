@@ -74,13 +74,15 @@ package struct BackupTargetOptions: ParsableArguments {
         }
     }
 
-    /// This process's command line with another target, and without passwords.
+    /// This process's command line with another target or bump, and without passwords.
     private static func command(with target: String) -> String {
+        var replaced: [String] = ["--user", "--password", "--auth-jwt-token"]
+        if target.contains("--revision") { replaced += ["--history", "--revision", "--time"] }
+        if target.contains("--bump-revision") { replaced.append("--bump-revision") }
         var (words, rest) = ([String](), CommandLine.arguments[...])
         while rest.first != "--", let word = rest.popFirst() {
             let flag = String(word.prefix { $0 != "=" })
-            guard ["--history", "--revision", "--time", "--user", "--password", "--auth-jwt-token"].contains(flag)
-            else {
+            guard replaced.contains(flag) else {
                 words.append(word)
                 continue
             }

@@ -33,7 +33,7 @@ package struct RestoreOptions: ParsableArguments {
     @Flag(help: "Accepts a file without a checksum, such as a copy of member/snap/db.")
     package var skipHashCheck: Bool = false
     @Option(help: "Adds so much to the revision, so that clients' caches are not ahead of it.")
-    var bumpRevision: UInt64 = 0
+    package var bumpRevision: UInt64?
     /// For the job of the Helm chart.
     @Option(help: .private) var bumpTarget: Int64 = 0
     @Flag(help: "Makes all earlier revisions count as compacted; goes with --bump-revision.")
@@ -46,8 +46,10 @@ package struct RestoreOptions: ParsableArguments {
 
     package init() {}
 
-    package func settings() throws -> Restore {
-        guard markCompacted == (bumpRevision > 0) else {
+    /// - Parameter impliesMark: whether a bump, also one that is yet to be chosen, needs no `--mark-compacted`.
+    package func settings(impliesMark: Bool = false) throws -> Restore {
+        let isBumped: Bool = bumpRevision.map { $0 > 0 } ?? impliesMark
+        guard markCompacted == isBumped || isBumped && impliesMark else {
             throw CommandFailure(.arguments, "--mark-compacted required if --bump-revision > 0, and only then")
         }
         var restore: Restore = Restore(dataDirectory: dataDir.isEmpty ? "\(name).etcd" : dataDir)
@@ -57,7 +59,7 @@ package struct RestoreOptions: ParsableArguments {
         restore.clusterToken = initialClusterToken
         restore.peerURLs = initialAdvertisePeerUrls
         restore.checksHash = !skipHashCheck
-        restore.revisionBump = bumpRevision
+        restore.revisionBump = bumpRevision ?? 0
         restore.bumpTarget = bumpTarget
         return restore
     }

@@ -30,8 +30,10 @@ struct Backup: ParsableCommand {
                 newest state of a cluster of one, and names the flags for a larger one. The other flags are those of \
                 `snapshot restore`. Give all members the same files, target, list, token and bump.
 
-                  martletutl backup restore backups --time 2026-03-01T14:29:59Z --data-dir restored \\
-                    --bump-revision 1000000000 --mark-compacted
+                The revision is bumped to a billion above the backup's last, and marked as compacted, so that clients \
+                read their keys anew. For several members it names the --bump-revision to give; 0 turns that off.
+
+                  martletutl backup restore backups --time 2026-03-01T14:29:59Z --data-dir restored
                 """)
 
         @OptionGroup var target: BackupTargetOptions
@@ -57,7 +59,8 @@ struct Backup: ParsableCommand {
             guard (1...StoredChanges.longestLease).contains(source.fallbackLeaseSeconds) else {
                 throw CommandFailure(.arguments, "--lease-ttl must be between a second and 285 years")
             }
-            let settings: MartletOperations.Restore = try options.settings()
+            source.choosesBump = options.bumpRevision == nil
+            let settings: MartletOperations.Restore = try options.settings(impliesMark: true)
             let (point, founded): (BackupRestore.Point, MartletOperations.Restore.Founded) =
                 try target.run("restoring") {
                     try source.run(settings, warn: { Terminal.note("warning: \($0)") }, progress: $0)

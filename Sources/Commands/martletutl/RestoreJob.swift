@@ -86,7 +86,7 @@ struct RestoreJob {
     /// The history in the source that a cluster from this restore, or from a later one, has written.
     private func sequel(of made: StoredIdentity, in staging: String) throws -> String? {
         let source: BackupLocation = try options.keys.location(options.file[0])
-        guard try options.settings().revisionBump >= Self.tellingBump else {
+        guard options.bumpRevision ?? 0 >= Self.tellingBump else {
             // Here the chart gives a fixed token, so the same state gets the same cluster ID.
             return try BackupListing(of: source, verifying: false).stretches.last { $0.clusterID == made.cluster }?
                 .history

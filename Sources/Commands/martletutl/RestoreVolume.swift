@@ -21,7 +21,7 @@ struct RestoreVolume {
     /// Nil unless the command is a restore with usable flags. The command itself reports wrong ones.
     init?(_ command: any ParsableCommand) {
         guard let options = (command as? Backup.Restore)?.options ?? (command as? Snapshot.Restore)?.options,
-            let settings = try? options.settings()
+            let settings = try? options.settings(impliesMark: command is Backup.Restore)
         else { return nil }
         (self.options, isFromBackup, directory) = (options, command is Backup.Restore, settings.dataDirectory)
     }

@@ -67,9 +67,8 @@ import Testing
 
                 // A forgotten flag does not harm what is there, and expiry works in the bucket.
                 backup = try RunningBackup(path, of: [server.endpoint], to: Self.url, environment: bucket.environment)
-                try await backup.claim(try await put("f", into: server))
-                try await eventually(backup.log) { backup.log.contains("--encrypt-to is not set") }
-                await backup.kill()
+                try await put("f", into: server)
+                #expect(await backup.child.waitForEnd()?.status == 1 && backup.log.contains("--encrypt-to is not set"))
                 #expect(try store.list().sorted() == stored.sorted())
                 backup = try RunningBackup(
                     path, of: [server.endpoint], flags + ["--keep=0s", "--snapshot-interval=1s"], to: Self.url,

@@ -52,6 +52,22 @@ import Testing
         }
     }
 
+    @Test func anUploadResumesAtAPartThatWasRefused() async throws {
+        try await MockCloud.with { cloud in
+            cloud.change { state in
+                state.script = { request, reply, state in
+                    guard request.query.contains("partNumber=2") else { return }
+                    (reply, state.script) = (.error(400, "IncompleteBody"), { _, _, _ in })
+                }
+            }
+            let bytes = patterned(17 << 20)
+            try store(in: cloud).write(Pieces(bytes, size: 1 << 20), size: Int64(bytes.count), to: "history-1/b")
+            let parts = cloud.state.requests.compactMap { $0.query.firstMatch(of: /partNumber=(\d+)/)?.1 }
+            let isWhole = cloud.state.objects["history-1/b"] == bytes
+            #expect(parts == ["1", "2", "2", "3"] && isWhole)
+        }
+    }
+
     @Test func aSilentUploadIsRepeated() async throws {
         try await MockCloud.with { cloud in
             cloud.change { state in

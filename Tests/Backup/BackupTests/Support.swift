@@ -203,7 +203,7 @@ final class RunningBackup: Sendable {
     }
 }
 
-/// Restores a backup, and runs a server on the result.
+/// Restores a backup, and runs a server on the result. Unless a flag bumps it, the revision is the backup's.
 func withRestored<Result>(
     _ backup: String, _ flags: [String] = [], on program: ServerProgram, environment: [String: String] = [:],
     _ body: (TestServer) async throws -> Result
@@ -215,7 +215,7 @@ func withRestored<Result>(
     try await utl(
         [
             "backup", "restore", backup, "--data-dir", options.dataDirectory, "--name=m1", "--initial-cluster",
-            "m1=" + options.peerURL, "--initial-advertise-peer-urls", options.peerURL,
+            "m1=" + options.peerURL, "--initial-advertise-peer-urls", options.peerURL, "--bump-revision=0",
         ] + flags, environment: environment
     ).succeeded()
     let server = try await TestServer.start(program, options)

@@ -150,8 +150,8 @@ spec:
             - --initial-cluster={{ $set }}-0={{ $peer }}
             - --initial-advertise-peer-urls={{ $peer }}
             - --initial-cluster-token={{ $token }}
-            {{- if $bump }}
             - --bump-revision={{ $bump }}
+            {{- if $bump }}
             - --mark-compacted
             {{- end }}
             {{- if hasKey $restore "revision" }}

@@ -82,6 +82,11 @@ spec:
           {{- end }}
           ports:
             - {name: metrics, containerPort: 2382}
+          # Ready once the bucket has taken an upload, so that `helm --wait` fails for a wrong key or bucket.
+          readinessProbe:
+            httpGet: {path: "/metrics?ready", port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 10
           {{- if semverCompare ">= 1.30.0-0" .Capabilities.KubeVersion.Version }}
           # When the release is removed, the members take writes during their own preStop, and while they shut down.
           lifecycle:

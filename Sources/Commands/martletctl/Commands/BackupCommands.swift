@@ -30,7 +30,8 @@ struct BackupCommands: ParsableCommand {
         @Argument(help: .private, completion: .directory) var operands: [String] = []
         @Option(help: "The time between snapshots; by default 1h, or ten times what one takes if that is more.")
         var snapshotInterval: Timeout?
-        @Option(help: "How far back every state can be restored.") var keep: Timeout = Timeout(seconds: 24 * 3600)
+        @Option(help: "How far back every state can be restored; it is remembered, and at first 24h.")
+        var keep: Timeout?
         @Option(help: "How long changes are collected for one file.")
         var flushInterval: Timeout = Timeout(milliseconds: 500)
         @Option(help: "The time between trial restores; by default 30m, or ten times what one takes if that is more.")
@@ -45,7 +46,7 @@ struct BackupCommands: ParsableCommand {
             let place: String = try operands.only("backup run takes one directory or URL")
             try PodRelease.requireOwnNamespace(toWrite: place)
             guard [snapshotInterval, verifyInterval].allSatisfy({ $0.map { $0.duration >= .seconds(1) } ?? true }),
-                flushInterval.duration >= .milliseconds(10), keep.duration >= .zero
+                flushInterval.duration >= .milliseconds(10), keep?.duration ?? .zero >= .zero
             else {
                 throw CommandFailure(
                     .arguments,
@@ -66,7 +67,7 @@ struct BackupCommands: ParsableCommand {
             if globals.maxRecvBytes <= 0 { limits.maxResponseBytes = ContinuousBackup.responseBytes }
             let client: EtcdClient = try session.start(limits)
             let settings: ContinuousBackup.Settings = ContinuousBackup.Settings(
-                snapshotInterval: snapshotInterval?.duration, retention: keep.duration,
+                snapshotInterval: snapshotInterval?.duration, retention: keep?.duration,
                 flushInterval: flushInterval.duration, verifyInterval: verifyInterval?.duration)
             let backup: ContinuousBackup = try ContinuousBackup(
                 in: directory, copyingTo: destination, settings, status: status)
@@ -76,7 +77,9 @@ struct BackupCommands: ParsableCommand {
                     throw CommandFailure(.failed, "cannot listen on \(metrics): \(error)")
                 }
             }
-            try await untilSignal { try await backup.run(client, unlimited: session.client) }
+            try await untilSignal {
+                try await backup.run(client, unlimited: session.client) { ServiceManager.notify(.ready) }
+            }
         }
 
         /// The directory that is written, and where its files go from there.

@@ -1,0 +1,110 @@
+import Foundation
+import MartletBackupStores
+import MartletClient
+import TestSupport
+import Testing
+
+/// What a backup and a restore do when no flag tells them.
+@Suite struct BackupDefaultsTests {
+    private func stop(_ backup: RunningBackup) async {
+        backup.child.signal(.terminate)
+        #expect(await backup.child.waitForEnd()?.status == 0, "\(backup.log)")
+    }
+
+    private func restore(_ path: String, _ flags: String...) async throws -> Subprocess.Result {
+        try await utl(["backup", "restore", path, "--data-dir", "\(path)-\(UUID())"] + flags)
+    }
+
+    @Test func aRefusalEndsOnlyABackupThatTheStoreHasNeverTaken() async throws {
+        try await ObjectStore.with { bucket in
+            try await withMember { server, path in
+                let wrongKey = bucket.environment.merging(["AWS_SECRET_ACCESS_KEY": "wrong"]) { $1 }
+                func start(_ url: String, _ environment: [String: String]) throws -> RunningBackup {
+                    try RunningBackup(path, of: [server.endpoint], to: url, environment: environment)
+                }
+                let refused = try start("s3://backups/new", wrongKey)
+                #expect(await refused.child.waitForEnd()?.status == 1 && refused.log.contains("SignatureDoesNotMatch"))
+
+                let working = try start("s3://backups/new", bucket.environment)
+                try await working.claim(try await put("a", into: server), remotely: true)
+                await stop(working)
+                let interrupted = try start("s3://backups/new", wrongKey)
+                try await eventually(interrupted.log) { interrupted.log.contains("SignatureDoesNotMatch") }
+                try await interrupted.claim(try await put("b", into: server))
+                await interrupted.kill()
+
+                let moved = try start("s3://missing/new", bucket.environment)
+                #expect(await moved.child.waitForEnd()?.status == 1, "\(moved.log)")
+            }
+        }
+    }
+
+    @Test func keepIsRememberedHereAndOnANewHost() async throws {
+        try await withMember { server, path in
+            for flags in [["--keep=720h"], []] {
+                let backup = try RunningBackup(path, of: [server.endpoint], flags, to: path + "-far")
+                try await backup.claim(try await put("a", into: server), remotely: true)
+                #expect(!flags.isEmpty || backup.log.contains("keeping every state for 720h"))
+                await stop(backup)
+            }
+            let elsewhere = try RunningBackup(path + "-new", of: [server.endpoint], to: path + "-far")
+            try await elsewhere.claim(try await put("b", into: server), remotely: true)
+            await stop(elsewhere)
+            #expect(try contents(path + "-new/keep") == contents(path + "/keep"))
+        }
+    }
+
+    @Test(arguments: [1, 8 << 30, 9 << 30, 100 << 30] as [Int64]) func anUploadHasAtMostAThousandParts(size: Int64) {
+        // Encryption adds 16 bytes to every 64 KiB.
+        #expect((size + size / 4096 + 1024) / Int64(S3Store.partBytes(for: size)) < 1000)
+    }
+
+    @Test func aRestoreEndsFarAboveAllThatClientsHaveSeen() async throws {
+        try await withMember { server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(try await put("abcde", into: server))
+            await stop(backup)
+            let data = path + "-restored"
+            try await utl(["backup", "restore", path, "--revision=3", "--data-dir", data]).succeeded()
+            let restored = try await TestServer.start(server.program, .init(dataDirectory: data))
+            let page = try await restored.everything()
+            #expect(page.revision == 1_000_000_006 && page.entries.count == 2)
+            await #expect(throws: ClientError.self, "the old revisions count as compacted") {
+                try await withClient([restored.endpoint]) { try await $0.get("a", at: 3) }
+            }
+            await restored.crash()
+
+            let low = try await restore(path, "--revision=3", "--bump-revision=3")
+            #expect(low.status == 1 && low.errorText.contains("--revision=3 --bump-revision 1000000003\n"))
+            let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381"
+            let several = try await restore(path, "--revision=6", members)
+            #expect(several.status == 1 && several.errorText.contains("--bump-revision 1000000000"))
+            try await restore(path, "--revision=6", members, "--bump-revision=1000000000").succeeded()
+        }
+    }
+
+    @Test func aTimeAfterTheBackupHasStoppedIsRefused() async throws {
+        try await withMember { server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(try await put("a", into: server))
+            await stop(backup)
+            try await put("b", into: server)
+            let refusal = try await restore(path, "--time", (Date.now + 1).ISO8601Format())
+            #expect(refusal.status == 1 && refusal.errorText.contains("--revision 2"), "\(refusal.errorText)")
+        }
+    }
+
+    @Test func puttingBackNamesEveryValueThatItOverwritesAndEveryLaterKey() async throws {
+        try await withMember { server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            let letters = "abcdefghijklmnopqrstuvwxyz"
+            try await backup.claim(try await put(letters, into: server))
+            await stop(backup)
+            for line in ["del a z", "put z changed", "put zz later"] { _ = try await server.ctl(line) }
+            let plan = try await server.ctl("backup get \(path) a zzz --put-back --yes")
+            #expect(plan.contains("restore  z (") && plan.contains("overwrites 1 present value"), "\(plan)")
+            #expect(plan.contains("leave    zz (it is not in the backup)"))
+            #expect(try await server.everything().entries.count == letters.count + 1)
+        }
+    }
+}

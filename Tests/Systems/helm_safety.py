@@ -1,6 +1,7 @@
 """The parts of Tests/Systems/chart in which a copy, a hook or a changed setting must leave a cluster serving."""
 
 import json
+import re
 import subprocess
 from functools import partial
 
@@ -127,3 +128,15 @@ def rollbacks(release: Release) -> None:
     release.run(f"{UPGRADE} --set replicas=3,image.tag=typo,shrinkHook=never; kubectl delete pod db-0")
     release.run("helm rollback db 2 --wait")
     release.expect_whole("rolled back to fewer pods during an outage", 1)
+
+
+def emptied(release: Release) -> None:
+    """All pods lose their volumes, with the default values. Only the command of the refusal starts an empty cluster."""
+    release.install("minReadySeconds=0,backup.enabled=true")
+    ids = release.expect_whole("founded")
+    wait_for("the record", lambda: release.get("configmap db-served"))
+    release.lose_volumes(0, 1, 2)
+    command = wait_for("the refusal", lambda: re.search("`(kubectl .*)`", release.log(0)))[1]
+    check(not release.ready(), "no pod serves an empty cluster")
+    release.run(command)
+    check(release.await_voters("begun without data", 3) != ids, "the members are new")

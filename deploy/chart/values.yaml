@@ -20,7 +20,10 @@ fullnameOverride: ""
 replicas: 3
 # When the hook that removes them runs: "always", "never", or "auto": unless Helm sees that there is none to remove.
 shrinkHook: auto
-# Set it once the cluster runs. Without it, pods that have all lost their volumes found an empty cluster.
+# The members record in a ConfigMap that they have served, so that pods which have all lost their volumes found no empty
+# cluster. It needs a Role, and their way to the API server. Without it, set joinOnly once the cluster runs.
+recordService: true
+# No pod founds a cluster, whatever has been recorded.
 joinOnly: false
 # An upgrade is refused while a member is not ready, because it would restart a ready one.
 allowUnready: false

@@ -1,6 +1,7 @@
 internal import FoundationEssentials
 internal import Glibc
 internal import MartletAdministration
+internal import MartletClient
 internal import MartletCommandSupport
 
 /// What a pod knows of its Helm release. The chart passes it in variables, which the tools of older images ignore.
@@ -38,13 +39,36 @@ struct PodRelease {
 
     /// Why an empty cluster would take the place of one that has had data. Nil if nothing shows that.
     var objectionToFounding: String? {
-        if let record = variables["MARTLET_RESTORED_RECORD"] {
-            return "this release has run a restored cluster. Return to that one, or restore. To begin without data, "
-                + "delete the ConfigMap \(record) and this pod"
+        let records: [String] = ["MARTLET_RESTORED_RECORD", "MARTLET_SERVED_RECORD"].compactMap { variables[$0] }
+        if !records.isEmpty {
+            let kubectl: String = "kubectl" + (variables["NAMESPACE"].map { " -n \(SafeText.shellWord($0))" } ?? "")
+            let past: String = variables["MARTLET_RESTORED_RECORD"] == nil ? "a cluster" : "a restored cluster"
+            return "this release has run \(past). Return to that one, or restore. To begin without data, run "
+                + "`\(kubectl) delete configmap \(records.map(SafeText.shellWord).joined(separator: " ")) && "
+                + "\(kubectl) delete pod \(SafeText.shellWord(pod.name))`"
         }
         return variables["MARTLET_UNRENAMED_RECORD"].map { _ in
             "this release has run a cluster under its own name. Return to that one, without nameOverride and "
                 + "fullnameOverride. To begin without data, delete the ConfigMap RELEASE-shrink and this pod"
+        }
+    }
+
+    /// Waits until the pod's member has a leader, and then records that the release has served. It never gives up.
+    /// - Parameter settings: for the member's metrics.
+    func recordService(_ settings: EtcdClient.Configuration) async throws {
+        guard let record = ServedRecord(variables) else { return }
+        while true {
+            let probe: PodProbe = await .one(at: ["http://127.0.0.1:2381"], settings)
+            if case .serving = QuorumEvidence([probe]) { break }
+            try await Task.sleep(for: Self.interval)
+        }
+        var pause: Duration = Self.interval
+        while true {
+            do { return try await record.write() } catch {
+                Terminal.note("warning: cannot record that this release has served; trying again: \(error)")
+            }
+            try await Task.sleep(for: pause)
+            pause = min(pause * 2, .seconds(300))
         }
     }
 

@@ -116,9 +116,14 @@ extension Examination {
             found.append(Finding(severity: severity, check: check, subject: subject.name, text: text, remedy: remedy))
         }
         let id: String = String(subject.id, radix: 16)
-        let replaced: String = (subject.id == 0 ? "ID" : id) + (subject.isLearner ? " --learner" : "")
+        let replaced: String = subject.id == 0 ? "ID" : id
         // A member in quarantine refuses log-ins, so it may give no status. Its metrics may have another port.
-        if subject.metrics?["martlet_server_quarantined"] == 1
+        if subject.metrics?["martlet_backend_damaged"] == 1 {
+            add(
+                .error, "corruption", "has a damaged page in its database",
+                "Replace it: `martletctl member replace \(replaced)`. If no other member is healthy, restore a backup, "
+                    + "or stop it and run `martletutl salvage`.")
+        } else if subject.metrics?["martlet_server_quarantined"] == 1
             || subject.status?.errors.contains(where: { $0.hasPrefix(EtcdError.quarantined.message) }) == true
         {
             add(
@@ -252,9 +257,9 @@ extension Examination {
         guard let metrics = subject.metrics else {
             return [
                 Finding(
-                    severity: .note, check: "metrics", subject: subject.name,
+                    severity: .warning, check: "metrics", subject: subject.name,
                     text: "serves no /metrics at its client URL, so its disk and history are not checked",
-                    remedy: "Use the alerts of deploy/prometheus.")
+                    remedy: "Name its --listen-client-http-urls or --listen-metrics-urls in --http-endpoints.")
             ]
         }
         if let sickness = sickness(of: subject.name, metrics) { return [sickness] }
@@ -340,7 +345,7 @@ extension Examination {
     private func v2API(of subject: Subject) -> Finding? {
         guard subject.servesV2 != false else { return nil }
         return Finding(
-            severity: subject.servesV2 == nil ? .note : .warning, check: "v2", subject: subject.name,
+            severity: .warning, check: "v2", subject: subject.name,
             text: (subject.servesV2 == nil ? "may serve the v2 API, which could not be checked" : "serves the v2 API")
                 + ": one write there, which needs no login of v3, stops all Martlet members",
             remedy: "Move its v2 data to v3, and run it with --enable-v2=false, before Martlet joins the cluster.")
@@ -349,9 +354,11 @@ extension Examination {
     private func expiry(of certificate: Certificate, at now: Int) -> Finding? {
         guard let expiry = certificate.expiry else {
             return Finding(
-                severity: .note, check: "certificate", subject: certificate.place,
+                severity: .warning, check: "certificate", subject: certificate.place,
                 text: "its certificate could not be read from here",
-                remedy: "Check it on its machine: `openssl x509 -noout -enddate -in FILE`.")
+                remedy:
+                    "Run this where that URL can be reached, or on its machine `openssl x509 -noout -enddate -in FILE`."
+            )
         }
         guard expiry - now < Self.certificateDays * Self.day else { return nil }
         return Finding(

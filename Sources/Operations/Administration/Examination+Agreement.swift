@@ -16,11 +16,17 @@ extension Examination {
         package var readFailure: String?
         /// At a revision that all have.
         package var hash: Etcdserverpb_HashKVResponse?
+        /// Nil if they could not be read, or kept changing.
+        package var access: AccessRules?
 
         var serves: Bool { !revisions.isEmpty }
+        var member: UInt64? { list?.header.memberID }
 
         package init(endpoint: String) { self.endpoint = endpoint }
     }
+
+    /// How often a comparison is tried that a compaction or a change of users has disturbed.
+    private static let attempts: Int = 3
 
     static func views(of contacts: [Contact]) async -> [View] {
         var asked: [(client: EtcdClient, view: View)] = contacts.compactMap { contact in
@@ -43,20 +49,48 @@ extension Examination {
                 return (client, view)
             }
         }
-        let revision: Int64 = asked.compactMap(\.view.revisions.first).min() ?? 0
-        let members: Set<UInt64?> = Set(asked.filter { !$0.view.revisions.isEmpty }.map(\.view.list?.header.memberID))
-        return await each(asked) { client, view in
-            var view: View = view
-            // It reads all rows.
-            if members.count > 1, !view.revisions.isEmpty {
-                view.hash = try? await client.call(
-                    "Maintenance/HashKV", Etcdserverpb_HashKVRequest.with { $0.revision = revision }, as: .local)
-            }
-            return view
+        let members: Set<UInt64?> = Set(asked.filter(\.view.serves).map(\.view.list?.header.memberID))
+        guard members.count > 1 else { return asked.map(\.view) }
+        let serving: [Int] = asked.indices.filter { asked[$0].view.serves }
+        async let hashes: [Etcdserverpb_HashKVResponse?] = Self.hashes(at: serving.map { [asked] in asked[$0].client })
+        let access: [AccessRules?] = await accessRules(at: serving.map { asked[$0].client })
+        var views: [View] = asked.map(\.view)
+        for (place, (hash, rules)) in zip(serving, zip(await hashes, access)) {
+            (views[place].hash, views[place].access) = (hash, rules)
         }
+        return views
     }
 
-    var agreement: [Finding] { separation.map { [$0] } ?? divergence }
+    /// Each member reads all its rows for this.
+    private static func hashes(at clients: [EtcdClient]) async -> [Etcdserverpb_HashKVResponse?] {
+        var hashes: [Etcdserverpb_HashKVResponse?] = []
+        for _ in 0..<attempts {
+            let revisions: [Int64?] = await each(clients) { try? await $0.range((Data([0]), Data())).header.revision }
+            let request: Etcdserverpb_HashKVRequest = .with { $0.revision = revisions.compactMap(\.self).min() ?? 0 }
+            let answers: [(hash: Etcdserverpb_HashKVResponse?, isCompacted: Bool)] = await each(clients) { client in
+                do { return (try await client.call("Maintenance/HashKV", request, as: .local), false) } catch {
+                    return (nil, (error as? ClientError)?.code == .compacted)
+                }
+            }
+            hashes = answers.map(\.hash)
+            let compactions: Set<Int64> = Set(hashes.compactMap { $0?.compactRevision })
+            if compactions.count <= 1, !answers.contains(where: \.isCompacted) { break }
+        }
+        return hashes
+    }
+
+    /// Users have no revision to read them at. So a difference counts only if no member's rules change meanwhile.
+    private static func accessRules(at clients: [EtcdClient]) async -> [AccessRules?] {
+        var former: [AccessRules?] = []
+        for _ in 0..<attempts {
+            let rules: [AccessRules?] = await each(clients) { try? await AccessRules(at: $0) }
+            if rules == former || rules.allSatisfy({ $0 != nil && $0 == rules[0] }) { return rules }
+            former = rules
+        }
+        return clients.map { _ in nil }
+    }
+
+    var agreement: [Finding] { separation.map { [$0] } ?? divergence + accessDivergence }
 
     private var separation: Finding? {
         // A proxy lists itself, without IDs.
@@ -90,23 +124,65 @@ extension Examination {
                         + "\(b.revisions[1])")
             }
         }
-        var isCompared: Bool = false
+        var compared: Set<UInt64?> = []
         for (place, a) in views.enumerated() {
             // Releases differ in the rows that a compaction keeps.
             for b in views[..<place] where a.version == b.version {
                 guard let x = a.hash, let y = b.hash, x.compactRevision == y.compactRevision else { continue }
                 if x.hash != y.hash { return finding("the data differ between \(b.endpoint) and \(a.endpoint)") }
-                isCompared = true
+                if a.member != b.member { compared.formUnion([a.member, b.member]) }
             }
         }
-        // Also those that refuse this user their keys.
-        let members: Set<UInt64> = Set(views.filter { $0.readFailure == nil }.compactMap(\.list?.header.memberID))
-        guard !isCompared, members.count > 1 else { return [] }
+        let left: [View] = comparable.filter { !compared.contains($0.member) }
+        guard !left.isEmpty else { return [] }
+        // This user may read no key there, or another member has the same release.
+        let wasPossible: Bool = left.contains { one in
+            !one.serves || comparable.contains { $0.member != one.member && $0.version == one.version }
+        }
         return [
             Finding(
-                severity: .note, check: "hashes", subject: "", text: "the members' data could not be compared",
-                remedy: "That needs the user root, equal releases, no compaction meanwhile, and for a large database "
-                    + "a longer --command-timeout.")
+                severity: wasPossible ? .warning : .note, check: "hashes", subject: "",
+                text: "the members' data could not be compared at \(left.map(\.endpoint).joined(separator: ", "))",
+                remedy: wasPossible
+                    ? "That needs the user root, and for a large database a longer --command-timeout."
+                    : "Different releases hash different rows. Run this again when all have one release.")
+        ]
+    }
+
+    /// One view of each member that ought to be compared, also if it refuses this user its keys. Empty for a lone one.
+    private var comparable: [View] {
+        var seen: Set<UInt64?> = [nil, 0]
+        // A learner answers no such call, and the others have their own findings.
+        let learners: Set<UInt64?> = Set(subjects.filter(\.isLearner).map(\.id))
+        let members: [View] = views.filter {
+            $0.readFailure == nil && !learners.contains($0.member) && seen.insert($0.member).inserted
+        }
+        return members.count > 1 ? members : []
+    }
+
+    private var accessDivergence: [Finding] {
+        let members: [View] = comparable
+        for (place, a) in members.enumerated() {
+            for b in members[..<place] {
+                guard let x = a.access, let y = b.access,
+                    let difference = x.difference(from: y, isSameRelease: a.version == b.version)
+                else { continue }
+                return [
+                    Finding(
+                        severity: .error, check: "users", subject: "",
+                        text: "users and roles differ between \(b.endpoint) and \(a.endpoint): \(difference)",
+                        remedy: "Compare `user list`, `user get` and `role get` at each endpoint, and replace the "
+                            + "member that is wrong with `member replace`. Until then a revoked login may work there.")
+                ]
+            }
+        }
+        let left: [View] = members.filter { $0.access == nil }
+        guard !left.isEmpty else { return [] }
+        return [
+            Finding(
+                severity: .warning, check: "users", subject: "",
+                text: "users and roles could not be compared at \(left.map(\.endpoint).joined(separator: ", "))",
+                remedy: "That needs the user root, and a moment in which they do not change.")
         ]
     }
 }

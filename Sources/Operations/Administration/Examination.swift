@@ -51,9 +51,10 @@ package struct Examination: Sendable {
 
     /// - Parameters:
     ///   - settings: as for ``MemberHTTP``.
+    ///   - httpEndpoints: where members serve `/metrics` that do not at their client URLs.
     ///   - connect: makes a running client of one endpoint.
     package init(
-        _ client: EtcdClient, _ settings: EtcdClient.Configuration,
+        _ client: EtcdClient, _ settings: EtcdClient.Configuration, httpEndpoints: [String] = [],
         connect: @escaping @Sendable (_ endpoint: String) throws -> EtcdClient
     ) async throws {
         var members: [Etcdserverpb_Member] = []
@@ -79,6 +80,11 @@ package struct Examination: Sendable {
         if !knowsMembers { wanted = first.map { (Subject(name: $0.endpoint), $0) } }
         async let shared: [View] = Self.views(of: first)
         subjects = await Self.each(wanted) { await Self.complete($0, by: $1, settings) }
+        for case let page? in await Self.each(httpEndpoints, { await Self.metrics(at: $0, settings) }) {
+            let id: String? = page.label("server_id", of: "etcd_server_id")
+            guard let place = subjects.firstIndex(where: { String($0.id, radix: 16) == id }) else { continue }
+            subjects[place].metrics = page
+        }
         views = await shared
         for (place, (_, contact)) in wanted.enumerated() {
             subjects[place].readFailure = views.first { $0.endpoint == contact?.endpoint }?.readFailure
@@ -91,6 +97,16 @@ package struct Examination: Sendable {
             guard let http = try? MemberHTTP(url, settings), http.isSecure else { return nil }
             return Certificate(place: url, expiry: try? await http.certificateExpiry())
         }.compactMap(\.self)
+        // A member's own report stands for its ports that cannot be reached from here, and has its other files, too.
+        for (member, subject) in zip(members, subjects) {
+            let loaded: [Double] = subject.metrics?.all("martlet_tls_certificate_expiry_timestamp_seconds") ?? []
+            guard let first = loaded.first.map(Int.init) else { continue }
+            let urls: [String] = member.clientUrls + member.peerUrls
+            certificates.removeAll { $0.expiry == nil && urls.contains($0.place) }
+            if !certificates.contains(where: { $0.expiry == first }) {
+                certificates.append(Certificate(place: subject.name, expiry: first))
+            }
+        }
         for case let path? in [settings.tls?.certificateFile, settings.tls?.trustedAuthoritiesFile] {
             certificates.append(Certificate(place: path, expiry: try? MemberHTTP.expiry(ofFile: path)))
         }
@@ -105,9 +121,7 @@ package struct Examination: Sendable {
         (subject.status, subject.failure) = (contact.status, contact.failure)
         if !subject.isLearner { subject.isLearner = contact.status?.isLearner ?? false }
         // Also without a status: that needs a log-in, and a log-in needs a quorum.
-        if let page = try? await MemberHTTP(contact.endpoint, settings).get("/metrics"), page.status == 200 {
-            subject.metrics = MetricSamples(String(decoding: page.body, as: UTF8.self))
-        }
+        subject.metrics = await metrics(at: contact.endpoint, settings)
         // Martlet names the release of the cluster, but has no v2 API under any.
         let isMartlet: Bool = subject.metrics?["martlet_server_quarantined"] != nil
         let version: String = contact.status?.version ?? ""
@@ -117,6 +131,13 @@ package struct Examination: Sendable {
             subject.servesV2 = await servesV2(contact.endpoint, settings)
         }
         return subject
+    }
+
+    private static func metrics(at endpoint: String, _ settings: EtcdClient.Configuration) async -> MetricSamples? {
+        guard let page = try? await MemberHTTP(endpoint, settings).get("/metrics"), page.status == 200 else {
+            return nil
+        }
+        return MetricSamples(String(decoding: page.body, as: UTF8.self))
     }
 
     /// The statistics of the v2 store need no login. With `--experimental-enable-v2v3` they are empty, and writes of

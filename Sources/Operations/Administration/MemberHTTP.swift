@@ -29,16 +29,26 @@ package struct MemberHTTP: Sendable {
     }
 
     package func get(_ target: String, token: String? = nil, within timeout: Duration? = nil) async throws -> Response {
-        guard token?.utf8.allSatisfy({ (0x21..<0x7F).contains($0) }) ?? true else {
+        try await send("GET", target, token: token, within: timeout)
+    }
+
+    /// - Parameter body: text, with its media type.
+    func send(
+        _ method: String, _ target: String, token: String?, body: (type: String, text: String)? = nil,
+        within timeout: Duration? = nil
+    ) async throws -> Response {
+        guard token?.utf8.allSatisfy({ (0x20..<0x7F).contains($0) }) ?? true else {
             throw AdministrationError("the token has characters that no token has")
         }
         // The response of HTTP/1.0 has no chunks, and ends with the connection.
         let head: String =
-            "GET \(target) HTTP/1.0\r\nHost: \(url.isUnixSocket ? "localhost" : url.address)\r\n"
+            "\(method) \(target) HTTP/1.0\r\nHost: \(url.isUnixSocket ? "localhost" : url.address)\r\n"
             // No script of a page can set this header, so the member serves the request under any name.
             + "Sec-Martlet-Tool: 1\r\n"
-            + (token.map { "Authorization: \($0)\r\n" } ?? "") + "\r\n"
-        let received: Received = try await exchange(head, settings.tls ?? .init(), within: timeout ?? settings.timeout)
+            + (token.map { "Authorization: \($0)\r\n" } ?? "")
+            + (body.map { "Content-Type: \($0.type)\r\nContent-Length: \($0.text.utf8.count)\r\n" } ?? "") + "\r\n"
+        let received: Received = try await exchange(
+            head + (body?.text ?? ""), settings.tls ?? .init(), within: timeout ?? settings.timeout)
         if let response = Self.response(received.bytes), !received.isCut { return response }
         throw received.error ?? AdministrationError("no response in HTTP")
     }

@@ -22,6 +22,7 @@ struct PastChanges {
     var keys: (key: Data, end: Data)
     /// The last one must exist.
     var revisions: ClosedRange<Int64>
+    var onlyDeletions: Bool = false
 
     /// Folds the events, in their order, into a result.
     func reduce<Result: Sendable>(
@@ -29,6 +30,7 @@ struct PastChanges {
     ) async throws -> Result {
         var create: Etcdserverpb_WatchCreateRequest = .with { ($0.key, $0.rangeEnd) = keys }
         create.startRevision = revisions.lowerBound
+        if onlyDeletions { create.filters = [.noput] }
         let last: Int64 = revisions.upperBound
         let state: Mutex<(result: Result, quiet: Int)> = Mutex((initial, 0))
         let times: Mutex<(events: ContinuousClock.Instant, rest: Duration)> = Mutex((.now, .zero))

@@ -15,13 +15,18 @@ package struct Undo: Sendable {
         /// It is as it was before the revision.
         case unchanged
         case changedSince = "changed_since"
+        /// It was made anew and deleted again, which may have been on purpose.
+        case deletedAgain = "deleted_again"
+        /// It would have ended with its lease by now.
         case leaseGone = "lease_gone"
+        /// The backup's state lacks it. It stays.
+        case notInBackup = "not_in_backup"
         /// The value fits into a put, but not into a transaction.
         case tooLarge = "too_large"
 
         package var isChange: Bool { self == .restore || self == .delete }
-        /// Whether the key is not put back.
-        package var isLeft: Bool { !isChange && self != .unchanged }
+        /// Whether the key ought to be put back, and is not.
+        package var isFailure: Bool { [.changedSince, .deletedAgain, .tooLarge].contains(self) }
     }
 
     package struct Step: Sendable {
@@ -33,22 +38,34 @@ package struct Undo: Sendable {
         fileprivate var expected: Int64
         fileprivate var value: Data = Data()
         fileprivate var lease: Int64 = 0
+
+        package var overwrites: Bool { action == .restore && exists }
     }
 
     /// Bytes of the keys and values in one transaction, unless it has only one.
     private static let transactionBytes: Int = 1 << 20
+    /// Keys in one page of a list.
+    private static let listedKeys: Int64 = 10_000
 
     /// In the order of the keys.
     package private(set) var steps: [Step] = []
     /// Of the transactions that ``apply()`` has committed.
     package private(set) var revisions: [Int64] = []
     private let client: EtcdClient
+    /// For an undo: its keys, and the revision up to which their later deletions have been looked for.
+    private var searched: (keys: KeyRange, revision: Int64)?
     /// Keys in one transaction: the default of `--max-txn-ops`, or less once the cluster has refused as many.
     private var batch: Int = 128
 
     /// Makes the plan, and changes nothing.
-    /// - Parameter dropsLeases: whether a key whose lease is gone is restored without one.
-    package init(of revision: Int64, in keys: KeyRange, dropsLeases: Bool, at client: EtcdClient) async throws {
+    /// - Parameters:
+    ///   - dropsLeases: whether a key whose lease is gone is restored without one.
+    ///   - restoresDeletedAgain: whether a key is restored that was made anew and deleted again. The history does not
+    ///     show whether an undo has deleted it, or somebody on purpose.
+    package init(
+        of revision: Int64, in keys: KeyRange, dropsLeases: Bool, restoresDeletedAgain: Bool = false,
+        at client: EtcdClient
+    ) async throws {
         self.client = client
         let current: Int64 = try await client.range(keys.bounds()) { $0.countOnly = true }.header.revision
         guard revision >= 2, revision <= current else {
@@ -65,6 +82,8 @@ package struct Undo: Sendable {
             _ = try await client.range(keys.bounds(), at: revision - 1) { $0.countOnly = true }
             keepLastOfEachKey()
             try await plan(revision, current, dropsLeases: dropsLeases)
+            if !restoresDeletedAgain { searched = (keys, revision) }
+            try await leaveKeysDeletedAgain()
         } catch is PastChanges.Compacted {
             throw gone
         } catch let error as ClientError where error.code == .compacted {
@@ -73,8 +92,10 @@ package struct Undo: Sendable {
     }
 
     /// Makes the plan to give keys the values and leases that a backup has, whatever they hold now.
-    /// - Parameter entries: in the order of their keys.
-    package init(restoring entries: [Mvccpb_KeyValue], dropsLeases: Bool, at client: EtcdClient) async throws {
+    /// - Parameter entries: all that the backup has of `keys`, in their order.
+    package init(
+        restoring entries: [Mvccpb_KeyValue], of keys: (key: Data, end: Data), dropsLeases: Bool, at client: EtcdClient
+    ) async throws {
         self.client = client
         steps = entries.map { Step(key: $0.key, expected: 0) }
         var (start, isAlive): (Int, [Int64: Bool]) = (0, [0: true])
@@ -87,6 +108,38 @@ package struct Undo: Sendable {
             }
             start = indices.upperBound
         }
+        try await addKeysBesideBackup(in: keys)
+    }
+
+    private mutating func addKeysBesideBackup(in keys: (key: Data, end: Data)) async throws {
+        let known: Set<Data> = Set(steps.map(\.key))
+        var rest: (key: Data, end: Data) = keys
+        while true {
+            let page: Etcdserverpb_RangeResponse = try await client.range(rest) {
+                ($0.keysOnly, $0.limit) = (true, Self.listedKeys)
+            }
+            steps += page.kvs.filter { !known.contains($0.key) }.map {
+                Step(key: $0.key, action: .notInBackup, exists: true, expected: $0.modRevision)
+            }
+            guard page.more, let last = page.kvs.last else { break }
+            rest.key = last.key + [0]
+        }
+        steps.sort { $0.key.lexicographicallyPrecedes($1.key) }
+    }
+
+    /// A key that was made anew and deleted again looks as the revision has left it. Only the history tells.
+    private mutating func leaveKeysDeletedAgain() async throws {
+        let absent: Set<Data> = Set(steps.filter { $0.action == .restore && !$0.exists }.map(\.key))
+        guard let (keys, revision) = searched, let first = absent.first else { return }
+        let current: Int64 = try await client.range((first, Data())) { $0.countOnly = true }.header.revision
+        guard current > revision else { return }
+        let deleted: Set<Data> = try await PastChanges(
+            keys: keys.bounds(), revisions: revision + 1...current, onlyDeletions: true
+        ).reduce(into: [], at: client) { deleted, event in
+            if absent.contains(event.kv.key) { deleted.insert(event.kv.key) }
+        }
+        for index in steps.indices where deleted.contains(steps[index].key) { steps[index].action = .deletedAgain }
+        searched = (keys, current)
     }
 
     /// Nested transactions can change a key twice.
@@ -165,6 +218,8 @@ extension Undo {
     /// Carries out the plan, in one transaction if it fits. A step that turns out to be impossible gets that as its
     /// action.
     package mutating func apply() async throws {
+        // The operator may have read the plan for long. After a compaction meanwhile, the plan is all that is known.
+        do { try await leaveKeysDeletedAgain() } catch is PastChanges.Compacted {}
         var rest: ArraySlice<Int> = steps.indices.filter { steps[$0].action.isChange }[...]
         while !rest.isEmpty {
             var bytes: Int = 0

@@ -212,7 +212,7 @@ import Testing
         }
     }
 
-    @Test(arguments: ["MARTLET_RESTORED_RECORD", "MARTLET_UNRENAMED_RECORD"])
+    @Test(arguments: ["MARTLET_SERVED_RECORD", "MARTLET_RESTORED_RECORD", "MARTLET_UNRENAMED_RECORD"])
     func aReleaseThatHadDataFoundsNothing(variable: String) async throws {
         try await withDirectory { directory in
             let pod = try await podThatWaits(

@@ -28,6 +28,7 @@ import Testing
                     (replace + "--yes --peer-urls " + options[2].peerURL, "has that peer URL"),
                     (replace + "--yes --peer-urls nonsense", "URL"),
                     ("member replace 1 --yes --name x --peer-urls " + options[3].peerURL, "has no member 1"),
+                    (replace + "--yes --learner --promote", "not both"),
                     ("member replace 1 --yes --name m0 --peer-urls " + options[0].peerURL, "votes already"),
                 ] { #expect(try await leaving.ctl(line).errorText.contains(reason)) }
                 #expect(try await client.members().contains(old))
@@ -44,6 +45,26 @@ import Testing
                 await added.crash()
             }
             for server in servers { await server.crash() }
+        }
+    }
+
+    @Test func aStandbyIsReplacedByAStandby() async throws {
+        try await RunningMember.with { member in
+            let urls = (0..<3).map { _ in "http://127.0.0.1:\(LoopbackPorts.next())" }
+            func standby() async throws -> Member {
+                try #require(try await member.client.members().first(where: \.isLearner))
+            }
+            try await member.ctl("member add standby --learner --peer-urls \(urls[0])").succeeded()
+            let old = String(try await standby().id, radix: 16)
+            // A promotion would wait for the new member, which nobody starts.
+            try await member.ctl("member replace \(old) --name next --peer-urls \(urls[1]) --yes").succeeded()
+            #expect(try await standby().peerURLs == [urls[1]])
+
+            let next = String(try await standby().id, radix: 16)
+            try await member.ctl("member remove \(next)").succeeded()
+            let unknown = try await member.ctl("member replace \(next) --name last --peer-urls \(urls[2]) --yes")
+            #expect(unknown.status == 1 && !unknown.text.contains("Promote"), "\(unknown.errorText)")
+            #expect(try await member.client.members().count == 1)
         }
     }
 

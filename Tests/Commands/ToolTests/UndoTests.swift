@@ -74,19 +74,17 @@ import Testing
             #expect(try await member.state() == ["changed": "new 0"])
             let done = try await member.ctl("undo 6", input: "yes\n")
             #expect(done.status == 1 && done.errorText.contains("2 keys not put back"))
-            #expect(done.text.contains("leased (its lease is gone") && done.text.contains("changed (it has changed"))
+            #expect(done.text.contains("deleted-again (it was deleted again") && !done.text.contains("--without-lease"))
+            #expect(done.text.contains("leased (its lease has ended") && done.text.contains("changed (it has changed"))
             let again = try await member.json("undo 6 --yes --without-lease")["keys"]?.array ?? []
-            #expect(again.map { $0["action"]?.string } == ["changed_since", "unchanged", "restore", "unchanged"])
-            #expect(
-                try await member.state() == [
-                    "changed": "new 0", "plain\n": "old 0", "leased": "old 0", "deleted-again": "old 0",
-                ])
+            #expect(again.map { $0["action"]?.string } == ["changed_since", "deleted_again", "restore", "unchanged"])
+            #expect(try await member.state() == ["changed": "new 0", "plain\n": "old 0", "leased": "old 0"])
 
             try await client.compact(before: 6)
             #expect(try await member.ctl("undo 6 --yes").errorText.contains("compacted"))
             #expect(try await member.ctl("undo 99 --yes").errorText.contains("the cluster is at revision 11"))
             let history = try await member.json("history deleted-again")
-            #expect(history["events"]?.array?.map { $0["kv"]?["mod_revision"]?.unsigned } == [10, 9, 8])
+            #expect(history["events"]?.array?.map { $0["kv"]?["mod_revision"]?.unsigned } == [9, 8])
             #expect(history["end"]?.string == "compacted")
         }
     }
@@ -100,7 +98,9 @@ import Testing
             // A controller makes a deleted key again.
             try await member.client.delete("k")
             let created = try await member.client.put("k", "default")
-            for revision in [created, created - 1] { try await member.ctl("undo \(revision) --yes").succeeded() }
+            try await member.ctl("undo \(created) --yes").succeeded()
+            #expect(try await member.ctl("undo \(created - 1) --yes").text.contains("add --deleted-again"))
+            try await member.ctl("undo \(created - 1) --yes --deleted-again").succeeded()
             #expect(try await member.state() == ["k": "good 0"])
         }
     }
@@ -138,7 +138,30 @@ import Testing
             try await undo.apply()
             (expected["k3-7"], expected["leased"], expected[long]) = ("raced 0", nil, nil)
             #expect(try await member.state() == expected && undo.revisions.count > 6)
-            #expect(undo.steps.map(\.action).filter(\.isLeft) == [.changedSince, .leaseGone, .tooLarge])
+            #expect(undo.steps.map(\.action).filter { !$0.isChange } == [.changedSince, .leaseGone, .tooLarge])
+        }
+    }
+
+    @Test func leavesAKeyThatIsDeletedAgainWhileThePlanIsRead() async throws {
+        try await RunningMember.with { member in
+            for key: ByteString in ["a", "b"] { try await member.client.put(key, "old") }
+            try await member.client.delete(.all)
+            var undo = try await plan(4, member)
+            try await member.client.put("b", "new")
+            try await member.client.delete("b")
+            try await undo.apply()
+            #expect(undo.steps.map(\.action) == [.restore, .deletedAgain])
+            #expect(try await member.state() == ["a": "old 0"])
+        }
+    }
+
+    @Test func aKeyWhoseLeaseHasEndedIsNoFailure() async throws {
+        try await RunningMember.with { member in
+            let lease = try await member.client.grantLease(timeToLive: .seconds(600)).id
+            try await member.client.put("lock", "holder", lease: lease)
+            try await member.client.revoke(lease)
+            #expect(try await member.ctl("undo 3 --yes").succeeded().contains("leave    lock (its lease has ended)"))
+            #expect(try await member.state().isEmpty)
         }
     }
 }

@@ -42,12 +42,12 @@ import Testing
         #expect(checks(["martlet_auth_missing": 0]).isEmpty)
     }
 
-    @Test func aV2APIThatCouldNotBeCheckedIsNoted() {
+    @Test func aV2APIThatCouldNotBeCheckedIsAWarning() {
         var examination = Examination()
         examination.subjects = ["off", "unknown", "on"].map { .init(name: $0) }
         (examination.subjects[1].servesV2, examination.subjects[2].servesV2) = (nil, true)
         let found = examination.findings(at: now).filter { $0.check == "v2" }
-        #expect(found.map { "\($0.severity) \($0.subject)" } == ["warning on", "note unknown"])
+        #expect(found.map { "\($0.severity) \($0.subject)" } == ["warning unknown", "warning on"])
     }
 
     @Test func peersTellTheClockOfAMemberThatDoesNotAnswer() {
@@ -96,6 +96,7 @@ import Testing
         #expect(checks(martlet) { $0.dbSize = 900 } == [] && checks(martlet) { $0.dbSizeInUse = 900 } != [])
         #expect(checks { $0.errors = ["memberID:1 alarm:NOSPACE "] } == ["error quota"])
         #expect(checks(["martlet_server_quarantined": 1]) == ["error corruption"])
+        #expect(checks(["martlet_backend_damaged": 1]) == ["error corruption"])
         #expect(checks { $0.leader = 0 } == ["error leader"])
         #expect(checks { $0.version = "3.6.14" } == ["warning release"] && checks { $0.version = "3.7.2" } == [])
         #expect(checks(["martlet_disk_stall_seconds": 0.9]) == [] && checks(["martlet_disk_full": 1]) == ["error disk"])
@@ -138,21 +139,47 @@ import Testing
         #expect(clocks(-60, -61) == ["warning clock"] && clocks(60, 0.1) == [] && clocks(0.9, 0.9) == [])
     }
 
-    @Test func endpointsMustBeOneClusterWithOneState() {
-        func checks(_ change: (inout Examination.View) -> Void) -> [String] {
-            var examination = Examination()
-            examination.views = [1, 2].map { (id: UInt64) in
-                var view = Examination.View(endpoint: "e\(id)")
-                view.list = .with {
-                    ($0.header.clusterID, $0.header.memberID) = (7, id)
-                    $0.members = [1, 2].map { (id: UInt64) in .with { ($0.id, $0.clientUrls) = (id, ["e\(id)"]) } }
-                }
-                (view.revisions, view.hash) = ([10, 12], .with { $0.hash = 5 })
-                if id == 2 { change(&view) }
-                return view
+    /// The findings for two members that agree, after a change of the second.
+    private func agreement(_ change: (inout Examination.View) -> Void) -> [Finding] {
+        var examination = Examination()
+        examination.views = [1, 2].map { (id: UInt64) in
+            var view = Examination.View(endpoint: "e\(id)")
+            view.list = .with {
+                ($0.header.clusterID, $0.header.memberID) = (7, id)
+                $0.members = [1, 2].map { (id: UInt64) in .with { ($0.id, $0.clientUrls) = (id, ["e\(id)"]) } }
             }
-            return examination.findings(at: now).map(\.check)
+            (view.revisions, view.hash, view.access) = ([10, 12], .with { $0.hash = 5 }, AccessRules())
+            if id == 2 { change(&view) }
+            return view
         }
+        return examination.findings(at: now)
+    }
+
+    @Test func aComparisonThatCouldNotRunIsAWarningUnlessTheReleasesDiffer() {
+        #expect(agreement { ($0.revisions, $0.hash) = ([], nil) }.map(\.severity) == [.warning])
+        #expect(agreement { $0.hash = nil }.map(\.severity) == [.warning])
+        #expect(agreement { $0.access = nil }.map(\.severity) == [.warning])
+        #expect(agreement { $0.version = "3.5.1" }.map(\.severity) == [.note])
+    }
+
+    @Test func usersAndRolesMustMeanTheSame() {
+        func checks(_ change: (inout Examination.View) -> Void) -> [String] {
+            agreement(change).filter { $0.severity == .error }.map(\.check)
+        }
+        #expect(checks { $0.access?.users[[1]] = [] } == ["users"])
+        #expect(checks { $0.access?.roles[[1]] = [[2]] } == ["users"])
+        #expect(checks { $0.access?.revision = 9 } == ["users"], "another password")
+        #expect(checks { ($0.access, $0.version) = (revised, "3.5.1") } == [], "releases count differently")
+    }
+
+    private var revised: AccessRules {
+        var rules = AccessRules()
+        rules.revision = 9
+        return rules
+    }
+
+    @Test func endpointsMustBeOneClusterWithOneState() {
+        func checks(_ change: (inout Examination.View) -> Void) -> [String] { agreement(change).map(\.check) }
         #expect(checks { _ in } == [] && checks { $0.revisions = [12, 13] } == [])
         #expect(checks { $0.revisions = [13, 13] } == ["corruption"] && checks { $0.hash?.hash = 6 } == ["corruption"])
         #expect(checks { $0.hash = .with { ($0.hash, $0.compactRevision) = (6, 3) } } == ["hashes"])

@@ -5,6 +5,7 @@
 {{- fail "minReadySeconds must be a whole number" }}
 {{- end }}
 {{- $set := include "martlet.set" . }}
+{{- $recordsService := include "martlet.recordsService" . }}
 {{- $generation := include "martlet.generation" . }}
 {{- /* The storage is recorded for earlier charts. This one compares it with the StatefulSet's. */}}
 {{- $fixed := dict "tls" .Values.tls.enabled "clusterDomain" .Values.clusterDomain "storage" .Values.storage }}
@@ -164,6 +165,11 @@ spec:
                 | nindent 12 }}
             {{- include "martlet.optional" (list "MARTLET_RESTORED_RECORD" (print $name "-restored") "name")
                 | nindent 12 }}
+            {{- include "martlet.optional" (list "MARTLET_SERVED_RECORD" (print $name "-served") "name") | nindent 12 }}
+            {{- if $recordsService }}
+            - {name: MARTLET_SERVED_RECORD_NAME, value: {{ print $name "-served" | quote }}}
+            - {name: MARTLET_ACCOUNT_DIR, value: /etc/martlet/account}
+            {{- end }}
             {{- if ne $name .Release.Name }}
             # Chart 0.2.0 ignored the overrides of the name.
             {{- include "martlet.optional" (list "MARTLET_UNRENAMED_RECORD" (print .Release.Name "-shrink") "replicas")
@@ -205,6 +211,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
             - {name: release, mountPath: /etc/martlet/release, readOnly: true}
+            {{- if $recordsService }}
+            - {name: martlet-account, mountPath: /etc/martlet/account, readOnly: true}
+            {{- end }}
             {{- include "martlet.toolsMount" . | indent 12 }}
             {{- if .Values.tls.enabled }}
             - {name: server, mountPath: /etc/martlet/server, readOnly: true}
@@ -219,6 +228,13 @@ spec:
       volumes:
         - name: release
           configMap: {name: {{ quote $name }}}
+        {{- if $recordsService }}
+        - name: martlet-account
+          projected:
+            sources:
+              - serviceAccountToken: {path: token}
+              - configMap: {name: kube-root-ca.crt, optional: true}
+        {{- end }}
         {{- include "martlet.toolsVolume" . | indent 8 }}
         {{- if .Values.tls.enabled }}
         {{- range list "server" "peer" }}

@@ -15,7 +15,7 @@ struct BackupGet: ClientCommand {
         "backup get LOCATION KEY [END]", "Prints keys as a backup has them, or puts them back into the cluster.",
         """
         Without --revision and --time it reads the newest state. It needs room for the database in TMPDIR. With \
-        --put-back it shows its plan, and asks; keys that the backup lacks are not deleted.
+        --put-back it shows its plan, and asks; keys that the backup lacks are named, and stay.
 
           martletctl backup get backups /app/ --prefix --time 2026-03-01T14:29:59Z --put-back
         """)
@@ -60,7 +60,8 @@ struct BackupGet: ClientCommand {
             return try session.printer.show(range, withKeys: !printValueOnly)
         }
         guard !entries.isEmpty else { throw CommandFailure(.failed, "the backup's \(state) has no such key") }
-        let plan: Undo = try await Undo(restoring: entries, dropsLeases: options.withoutLease, at: session.client)
+        let plan: Undo = try await Undo(
+            restoring: entries, of: (key, end), dropsLeases: options.withoutLease, at: session.client)
         try await options.carryOut(
             plan, of: point.revision, title: "The backup's \(state) has \(counted(entries.count, "such key")).",
             question: "Put them back?", whenFull: "free space", session)

@@ -10,16 +10,19 @@ struct Doctor: ClientCommand {
         "doctor", "Examines all members, and prints what is wrong and what to do. Changes nothing.",
         """
         It checks quorum, alarms, lag, quota, compaction, disks, clocks, certificates and releases, and that the \
-        members have the same data. The exit code is 1 after an error or a warning.
+        members have the same data and users, which needs the user root. The exit code is 1 after an error or a \
+        warning, and a check that could not run is a warning.
         """)
 
     @OptionGroup(visibility: .hidden) var globals: Globals
+    @Option(help: "The members' --listen-client-http-urls, where they have those.")
+    var httpEndpoints: CommaList = CommaList(argument: "")
 
     func run(_ session: Session) async throws {
         try session.requireFormat(.simple, .json)
-        let examination: Examination = try await Examination(try session.client, try session.settings) {
-            try session.client(at: $0)
-        }
+        let examination: Examination = try await Examination(
+            try session.client, try session.settings, httpEndpoints: httpEndpoints.values
+        ) { try session.client(at: $0) }
         let findings: [Finding] = examination.findings(at: Int(LinuxClock().unixMilliseconds() / 1000))
         let problems: Int = findings.count { $0.severity != .note }
         let list: [JSON] = findings.map {

@@ -56,13 +56,15 @@ struct UndoRevision: ClientCommand {
     static let configuration: CommandConfiguration = .init(
         "undo REVISION", "Puts back what a revision has changed. Shows its plan, and asks.",
         """
-        Keys that have changed since, or whose lease is gone, are named and left; the exit code is 1 then. Beyond the \
-        size of one transaction it works in steps. After an interruption, run it again.
+        Keys that have changed since are named and left; the exit code is 1 then. Keys whose lease has ended are named \
+        and left, too. Beyond the size of one transaction it works in steps. After an interruption, run it again.
         """)
 
     @OptionGroup(visibility: .hidden) var globals: Globals
     @Argument(help: .private) var operands: [String] = []
     @Option(help: "Only the keys under this prefix.") var prefix: Bytes = Bytes([])
+    @Flag(help: "Also restores keys that were made anew and deleted again, as by the undo of a later revision.")
+    var deletedAgain: Bool = false
     @OptionGroup var options: PutBackOptions
 
     func run(_ session: Session) async throws {
@@ -82,7 +84,7 @@ struct UndoRevision: ClientCommand {
         do {
             undo = try await Undo(
                 of: revision, in: .prefix(ByteString(bytes: prefix.bytes)), dropsLeases: options.withoutLease,
-                at: try session.client)
+                restoresDeletedAgain: deletedAgain, at: try session.client)
         } catch let error as ClientError where error.code == .permissionDenied {
             throw CommandFailure(.failed, "\(error)\nName keys that you may read and write with --prefix.")
         }

@@ -108,6 +108,8 @@ extension KubernetesCommands {
                     Terminal.note("This member cannot be promoted: \(error)")
                 }
             }
+            let settings: EtcdClient.Configuration = try session.settings
+            async let _: Void = release.recordService(settings)
             if release.canReplaceCluster { return try await release.stopWhenReplaced(parent: parent) }
             await promotion.value
         }

@@ -8,10 +8,11 @@ internal import MartletUsage
 
 /// How `undo` and `backup get --put-back` show their plan, ask, and carry it out.
 struct PutBackOptions: ParsableArguments {
-    /// Keys that the plan lists for each kind of change. All that are left are listed.
+    /// Keys that the plan lists for each harmless kind of step. It lists all of the other kinds.
     private static let shownChanges: Int = 20
 
-    @Flag(help: "Restores keys whose lease is gone, without a lease.") var withoutLease: Bool = false
+    @Flag(help: "Restores keys whose lease has ended. They never expire then: use it for no lock.") var withoutLease:
+        Bool = false
     @Flag(help: "Shows the plan, and changes nothing.") var dryRun: Bool = false
     @Flag(help: "Does not ask.") var yes: Bool = false
 
@@ -40,17 +41,26 @@ struct PutBackOptions: ParsableArguments {
             let late: [Undo.Step] = zip(plan.steps, undo.steps).filter { $0.action != $1.action }.map(\.1)
             for line in late.map(line) + [summary(undo)] { Terminal.print(line) }
         }
-        let left: Int = undo.steps.count { $0.action.isLeft }
+        let left: Int = undo.steps.count { $0.action.isFailure }
         if left > 0, !dryRun { throw CommandFailure(.failed, "\(counted(left, "key")) not put back") }
     }
 
     private func describe(_ steps: [Undo.Step], _ title: String) -> String {
         var lines: [String] = [title]
+        let (overwritten, others): ([Undo.Step], [Undo.Step]) = (
+            steps.filter(\.overwrites), steps.filter { !$0.overwrites }
+        )
         for action in Undo.Action.allCases {
-            let own: [Undo.Step] = steps.filter { $0.action == action }
-            let shown: ArraySlice<Undo.Step> = own.prefix(action.isLeft ? .max : Self.shownChanges)
+            let own: [Undo.Step] = others.filter { $0.action == action }
+            let isHarmless: Bool = action.isChange || action == .unchanged
+            let shown: ArraySlice<Undo.Step> = own.prefix(isHarmless ? Self.shownChanges : .max)
             lines += shown.map(line)
             if shown.count < own.count { lines.append("           and \(own.count - shown.count) more") }
+            if action == .restore { lines += overwritten.map(line) }
+        }
+        if !overwritten.isEmpty { lines.append("This overwrites \(counted(overwritten.count, "present value")).") }
+        if case let later = steps.count(where: { $0.action == .notInBackup }), later > 0 {
+            lines.append("This leaves \(counted(later, "key")) that the backup's state does not have.")
         }
         return lines.joined(separator: "\n")
     }
@@ -62,7 +72,9 @@ struct PutBackOptions: ParsableArguments {
         case .delete: "  delete   \(key)"
         case .unchanged: "  keep     \(key) (it is as before)"
         case .changedSince: "  leave    \(key) (it has changed since)"
-        case .leaseGone: "  leave    \(key) (its lease is gone; see --without-lease)"
+        case .deletedAgain: "  leave    \(key) (it was deleted again; if an undo did that, add --deleted-again)"
+        case .leaseGone: "  leave    \(key) (its lease has ended)"
+        case .notInBackup: "  leave    \(key) (it is not in the backup)"
         case .tooLarge: "  leave    \(key) (too large for a transaction; use get --rev and put)"
         }
     }
@@ -79,7 +91,12 @@ struct PutBackOptions: ParsableArguments {
         .fields([
             "revision": .integer(revision), "dry_run": .bool(dryRun),
             "keys": .array(
-                undo.steps.map { .fields(["key": .base64($0.key), "action": .string($0.action.rawValue)]) }),
+                undo.steps.map { step in
+                    .fields([
+                        "key": .base64(step.key), "action": .string(step.action.rawValue),
+                        "overwrites": .bool(step.overwrites),
+                    ])
+                }),
             "new_revisions": .array(undo.revisions.map { .integer($0) }),
         ])
     }

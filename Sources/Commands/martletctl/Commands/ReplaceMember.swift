@@ -12,7 +12,8 @@ extension MemberCommands {
             """
               martletctl member replace 8e9e05c52164694d --peer-urls http://10.0.0.4:2380
 
-            It shows its plan and asks. Then it prints the flags of the new member, and waits for you to start it. \
+            It shows its plan and asks. Then it prints the flags of the new member, and waits for you to start it. A \
+            standby stays a learner. \
             With -w json it prints a line after the addition, and one after the promotion.
             """)
         /// For the removal and the addition.
@@ -25,7 +26,8 @@ extension MemberCommands {
         @Option(help: "The time for the new member to start and catch up.") var wait: Timeout = Timeout(seconds: 3600)
         @Option(help: "The lowest of all members, if a learner stands by and some do not tell it.") var maxLearners:
             Int?
-        @Flag(help: "Leaves the new member a learner, as for a standby.") var learner: Bool = false
+        @Flag(help: "Leaves the new member a learner, even if the old one votes.") var learner: Bool = false
+        @Flag(help: "Makes the new member a voter, even if the old one is a learner.") var promote: Bool = false
         @Flag(help: "Does not ask.") var yes: Bool = false
 
         func run(_ session: Session) async throws {
@@ -35,13 +37,14 @@ extension MemberCommands {
             let plan: MemberReplacement = try MemberReplacement(
                 of: id, name: name, peerURLs: peerUrls.map { CommaList(argument: $0).values },
                 among: try await session.client.members())
+            let learner: Bool = try staysLearner(in: plan)
             var settings: EtcdClient.Configuration = try session.settings
             try await plan.checkRoom {
                 await MemberFlags(at: plan.others.flatMap(\.clientURLs), settings).learnerLimit(
                     of: plan.others.map(\.id), given: maxLearners)
             }
             let isJSON: Bool = session.printer.format == .json
-            if !isJSON || !yes { (isJSON ? Terminal.note : Terminal.print)(describe(plan)) }
+            if !isJSON || !yes { (isJSON ? Terminal.note : Terminal.print)(describe(plan, learner: learner)) }
             if !yes { try await StandardInput.requireConsent("Replace the member?") }
             // The given endpoints may be those of the member that leaves, or of a learner.
             let unfit: [String] = (plan.old?.clientURLs ?? []) + plan.others.filter(\.isLearner).flatMap(\.clientURLs)
@@ -52,7 +55,7 @@ extension MemberCommands {
             let client: EtcdClient = try session.start(settings)
             do {
                 let added: Member = try await plan.exchange(at: client, until: .now + Self.patience)
-                if added.isLearner { announce(added, plan, asJSON: isJSON) }
+                if added.isLearner { announce(added, plan, learner: learner, asJSON: isJSON) }
                 if learner { return }
                 try await plan.promote(added.id, at: client, until: .now + min(wait.duration, .seconds(1 << 30)))
                 let newID: String = String(added.id, radix: 16)
@@ -65,14 +68,31 @@ extension MemberCommands {
                     "martletctl", "member", "replace", String(id, radix: 16), "--name", plan.name, "--peer-urls",
                     plan.peerURLs.joined(separator: ","),
                 ]
-                if learner { again.append("--learner") }
+                again.append(learner ? "--learner" : "--promote")
                 if let maxLearners { again.append("--max-learners=\(maxLearners)") }
                 throw CommandFailure(
                     .failed, "\(error)\nTo continue: \(again.map(SafeText.shellWord).joined(separator: " "))")
             }
         }
 
-        private func describe(_ plan: MemberReplacement) -> String {
+        /// The new member gets the old one's role, unless a flag says otherwise.
+        private func staysLearner(in plan: MemberReplacement) throws -> Bool {
+            guard !(learner && promote) else {
+                throw CommandFailure(.arguments, "give --learner or --promote, not both")
+            }
+            if learner || promote { return learner }
+            if let old = plan.old { return old.isLearner }
+            // Nothing records the role of a removed member. One of three or five voters leaves an even number.
+            guard plan.voters.count.isMultiple(of: 2) else {
+                throw CommandFailure(
+                    .failed,
+                    "member \(String(plan.oldID, radix: 16)) is gone, and may have been a standby: add --learner to "
+                        + "leave its successor one, or --promote to make it a voter")
+            }
+            return false
+        }
+
+        private func describe(_ plan: MemberReplacement, learner: Bool) -> String {
             func text(_ name: String, _ urls: [String]) -> String {
                 "\(SafeText.word(name.utf8)) at \(SafeText.word(urls.joined(separator: ",").utf8))"
             }
@@ -83,14 +103,13 @@ extension MemberCommands {
             let promotion: String =
                 "\n3. Promote it when it has caught up. Until then the cluster has "
                 + "\(counted(plan.voters.count, "voter"))."
-                + (old.isLearner ? " The old one does not vote; for a standby, give --learner." : "")
             return """
                 1. Remove member \(id), \(text(old.name, old.peerURLs)), for good.
                 2. Add \(new) as a learner.\(learner ? "" : promotion)
                 """
         }
 
-        private func announce(_ added: Member, _ plan: MemberReplacement, asJSON: Bool) {
+        private func announce(_ added: Member, _ plan: MemberReplacement, learner: Bool, asJSON: Bool) {
             let flags: [String] = [
                 "--name", plan.name, "--initial-cluster-state", "existing", "--initial-cluster", plan.initialCluster,
                 "--initial-advertise-peer-urls", plan.peerURLs.joined(separator: ","),

@@ -1,0 +1,47 @@
+internal import Base
+internal import FoundationEssentials
+internal import MartletClient
+
+/// A ConfigMap which says that a cluster has served under a release's name. It outlives the pods' volumes, so that pods
+/// which have all lost theirs found no empty cluster in its place. It belongs to no release, so no rollback removes it.
+package struct ServedRecord: Sendable {
+    private let name: String
+    private let namespace: String
+    private let server: String
+    /// Has the files `token` and `ca.crt` of the pod's service account.
+    private let accountDirectory: String
+
+    /// Nil unless the variables of a pod ask for the record.
+    package init?(_ variables: [String: String]) {
+        guard let name = variables["MARTLET_SERVED_RECORD_NAME"], let namespace = variables["NAMESPACE"],
+            let directory = variables["MARTLET_ACCOUNT_DIR"], let host = variables["KUBERNETES_SERVICE_HOST"],
+            let port = variables["KUBERNETES_SERVICE_PORT"]
+        else { return nil }
+        (self.name, self.namespace, accountDirectory) = (name, namespace, directory)
+        server = "https://\(host.contains(":") ? "[\(host)]" : host):\(port)"
+    }
+
+    /// Creates the record unless it exists. It uses a server-side apply: unlike a plain creation, a Role can permit
+    /// that for one name alone.
+    package func write() async throws {
+        var settings: EtcdClient.Configuration = EtcdClient.Configuration(endpoints: [server])
+        var tls: EtcdClient.TLS = EtcdClient.TLS()
+        tls.trustedAuthoritiesFile = accountDirectory + "/ca.crt"
+        settings.tls = tls
+        // The kubelet replaces the token before it expires.
+        let token: String = try String(contentsOfFile: accountDirectory + "/token", encoding: .utf8).trimmingWhitespace
+        // With the label of the instance, Argo CD would take it for a leftover of its application.
+        let labels: JSON = .object([.init("app.kubernetes.io/name", .string("martlet"))])
+        let object: JSON = .object([
+            .init("apiVersion", .string("v1")), .init("kind", .string("ConfigMap")),
+            .init("metadata", .object([.init("name", .string(name)), .init("labels", labels)])),
+            .init("data", .object([.init("name", .string(name))])),
+        ])
+        let response: MemberHTTP.Response = try await MemberHTTP(server, settings).send(
+            "PATCH", "/api/v1/namespaces/\(namespace)/configmaps/\(name)?fieldManager=martlet&force=true",
+            token: "Bearer \(token)", body: ("application/apply-patch+yaml", object.text))
+        guard !(200..<300).contains(response.status) else { return }
+        let message: String = (try? JSON.parse(response.body))?["message"]?.string ?? ""
+        throw AdministrationError("the API server answers \(response.status) \(message)")
+    }
+}

@@ -105,7 +105,7 @@ extension Drill {
         case .steppingClock: "clock drift"
         case .replacedCertificates: "reloaded TLS files"
         case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .pausing, .pausingLinks, .unevenDisk, .unevenLinks,
-            .nearlyFullDisk, .restored, .slowClients, .nameServers:
+            .nearlyFullDisk, .restored, .slowClients, .nameServers, .flippedBytes:
             nil
         }
     }
@@ -124,7 +124,7 @@ extension Drill {
         case .hangingDisk: try #require(faulty.stall).begin(sick.options)
         case .nearlyFullDisk: for member in row.sick { try await leaveLittleSpace(at: member) }
         case .nameServers: if row.nameService.fails { try peers.silenceNameServers() }
-        case .pausing, .pausingLinks, .unevenDisk, .unevenLinks, .slowClients: break
+        case .pausing, .pausingLinks, .unevenDisk, .unevenLinks, .slowClients, .flippedBytes: break
         case .pausingDisk, .fullDisk, .fullDataDisk, .starved, .steppingClock, .replacedCertificates, .restored: break
         }
     }
@@ -163,7 +163,7 @@ extension Drill {
         case .slowClients: try await sendSlowly()
         case .replacedCertificates: try await replaceCertificates(round)
         case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .pausing, .pausingLinks,
-            .nearlyFullDisk, .restored, .nameServers:
+            .nearlyFullDisk, .restored, .nameServers, .flippedBytes:
             break
         }
         try await Task.sleep(for: .milliseconds(500))
@@ -182,7 +182,9 @@ extension Drill {
         case .nearlyFullDisk: for member in row.sick { try await resizeDisk(of: member, toLeave: 256 << 20) }
         case .steppingClock: try clock.set(sick.options, ahead: 0)
         case .nameServers: try peers.publishNames()
-        case .starved, .pausing, .pausingLinks, .unevenLinks, .replacedCertificates, .restored, .slowClients: break
+        case .starved, .pausing, .pausingLinks, .unevenLinks, .replacedCertificates, .restored, .slowClients,
+            .flippedBytes:
+            break
         }
     }
 

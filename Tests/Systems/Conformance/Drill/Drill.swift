@@ -39,6 +39,7 @@ struct Drill {
         if row.isCompared { return try await compare(row) }
         if let trouble = row.clientTrouble { return try await with(row) { try await $0.compareClients(trouble) } }
         if row.fault == .nameServers { return try await runWithSickNameServers(row) }
+        if row.fault == .flippedBytes { return try await with(row) { try await $0.withstandFlippedBytes(seed: seed) } }
         return try await with(row) { drill in
             try await DrillHolders.with(drill.cluster, in: drill.faulty.network) {
                 try await drill.run(seed: seed, beside: $0)
@@ -78,6 +79,7 @@ struct Drill {
                 if row.isCompared || [.fullDisk, .fullDataDisk].contains(row.fault) {
                     for i in disks.indices { members[i].dataDirectory = disks[i].directory + "/data" }
                 }
+                for i in members.indices where row.fault == .flippedBytes { members[i].arguments += healingArguments }
                 if row.fault == .steppingClock { clock.install(in: &members[victim]) }
             } _: { faulty in
                 let drill = Drill(

@@ -19,6 +19,8 @@ struct DrillRow {
         case starved, steppingClock = "stepping clock", replacedCertificates = "replaced certificates", restored
         /// ``DrillRow/nameService`` is sick.
         case nameServers
+        /// Bytes of the database file change, again and again.
+        case flippedBytes = "flipped bytes"
     }
 
     /// What the clients of the sick member get. Those of the others are always served.
@@ -71,6 +73,8 @@ struct DrillRow {
         if part == .leader, [.starved, .hangingDisk, .fullDataDisk].contains(fault) {
             row.surroundings.hasEtcd = false
         }
+        // Only Martlet gives its database to a damaged member.
+        if fault == .flippedBytes { row.surroundings.hasEtcd = false }
         // The figures of a sick etcd differ by more than an election from run to run, and would count as Martlet's.
         if isCompared, sweepsPauses || part == .cluster && fault != .nearlyFullDisk { row.surroundings.hasEtcd = false }
         // Other peer URLs would give the restored cluster another ID, and its backups would have to start anew.
@@ -179,9 +183,10 @@ struct DrillRow {
             hasFewPuts: hasFewPuts)
     }
 
-    /// Each part and fault once. The clock of a program in Go cannot be stepped from outside.
+    /// Each part and fault once. The clock of a program in Go cannot be stepped from outside, and etcd does not
+    /// notice flipped bytes.
     static let ofEtcd: [DrillRow] = all.reduce(into: []) { rows, row in
-        guard row.fault != .steppingClock, row.fault != .slowClients,
+        guard ![.steppingClock, .slowClients, .flippedBytes].contains(row.fault),
             !rows.contains(where: { ($0.part, $0.fault) == (row.part, row.fault) })
         else { return }
         rows.append(DrillRow(part: row.part, fault: row.fault, outcome: .nothing, seconds: 30, isEtcd: true))
@@ -215,5 +220,7 @@ struct DrillRow {
         DrillRow(part: .leader, fault: .steppingClock, outcome: .served),
         DrillRow(part: .cluster, fault: .replacedCertificates, outcome: .served),
         DrillRow(part: .cluster, fault: .restored, outcome: .served, seconds: 25),
+        DrillRow(part: .leader, fault: .flippedBytes, outcome: .truthful, seconds: 20),
+        DrillRow(part: .follower, fault: .flippedBytes, outcome: .truthful, seconds: 20),
     ]
 }

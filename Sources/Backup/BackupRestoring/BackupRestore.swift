@@ -33,8 +33,7 @@ package struct BackupRestore {
     package func run(
         _ restore: Restore, warn: (String) -> Void, progress: Progress = { _, _ in }
     ) throws -> (point: Point, founded: Restore.Founded) {
-        let (choice, all): (RestoreChoice, [BackupLine]) = try choose(warn)
-        let restore: Restore = try settled(restore, for: choice, among: all)
+        let (choice, restore): (RestoreChoice, Restore) = try plan(restore, warn)
         var reached: Point?
         let founded: Restore.Founded = try restore.build(from: choice.head.line.path) { database in
             let point: Point = try fill(database, choice, warn, progress)
@@ -55,28 +54,27 @@ package struct BackupRestore {
         return (reached, founded)
     }
 
-    /// The settings with the bump to use.
+    /// The state to restore, and the settings with the bump to use.
     /// - Throws: `RestoreRefusal` if the members could come to different states, or clients miss the new writes.
-    private func settled(_ restore: Restore, for choice: RestoreChoice, among all: [BackupLine]) throws -> Restore {
-        // Clients have seen every revision of every history, also those of an earlier restore.
-        let known: Int64 = all.flatMap { [$0.lastRevision] + $0.heartbeats.map(\.position.revision) }.max() ?? 0
-        let revision: Int64 = choice.head.revision
-        let bump: UInt64 = UInt64(max(0, known - revision)) + Restore.usualBump
-        let bumpFlag: String = "--bump-revision \(bump)"
+    private func plan(_ restore: Restore, _ warn: (String) -> Void) throws -> (RestoreChoice, Restore) {
         let hasPeers: Bool = try restore.newCluster().members.count > 1
-        if hasPeers, target == .newest {
-            let reason = "all members must restore the same state: give each the same --revision or --time"
-            var refusal = RestoreRefusal(reason, offering: [choice.sources[0]])
-            // `--history` would leave out another history's later changes.
-            if history == nil, choice.sources[0].revision < revision {
-                refusal.candidates = [(summary: "the newest state", flags: "--revision \(revision)")]
+        let (choice, all): (RestoreChoice, [BackupLine])
+        do {
+            (choice, all) = try choose(warn)
+            if hasPeers, target == .newest { throw refusalOfTheNewest(choice) }
+        } catch var refusal as RestoreRefusal where hasPeers && choosesBump {
+            let known: Int64 = Self.lastRevision(in: try location.lines())
+            for (index, candidate) in refusal.candidates.enumerated() {
+                refusal.candidates[index].flags += " --bump-revision \(Self.bump(of: candidate.revision, above: known))"
             }
-            if choosesBump { refusal.candidates = refusal.candidates.map { ($0.summary, "\($0.flags) \(bumpFlag)") } }
             throw refusal
         }
+        let (revision, known): (Int64, Int64) = (choice.head.revision, Self.lastRevision(in: all))
+        let bump: UInt64 = Self.bump(of: revision, above: known)
         func refusal(_ reason: String) -> RestoreRefusal {
             var refusal: RestoreRefusal = RestoreRefusal(reason, offering: [])
-            refusal.candidates = [(summary: "far above revision \(known), the last of the backup", flags: bumpFlag)]
+            let summary: String = "far above revision \(known), the last of the backup"
+            refusal.candidates = [.init(summary: summary, flags: "--bump-revision \(bump)", revision: revision)]
             return refusal
         }
         var restore: Restore = restore
@@ -91,7 +89,27 @@ package struct BackupRestore {
                 "the new cluster would start at revision \(start), but clients may have seen \(known), and would miss "
                     + "the new writes")
         }
-        return restore
+        return (choice, restore)
+    }
+
+    private func refusalOfTheNewest(_ choice: RestoreChoice) -> RestoreRefusal {
+        let reason = "all members must restore the same state: give each the same --revision or --time"
+        var refusal = RestoreRefusal(reason, offering: [choice.sources[0]])
+        // `--history` would leave out another history's later changes.
+        if case let revision = choice.head.revision, history == nil, choice.sources[0].revision < revision {
+            let flags: String = "--revision \(revision)"
+            refusal.candidates = [.init(summary: "the newest state", flags: flags, revision: revision)]
+        }
+        return refusal
+    }
+
+    /// Clients have seen every revision of every history, also those of an earlier restore.
+    private static func lastRevision(in lines: [BackupLine]) -> Int64 {
+        lines.flatMap { [$0.lastRevision] + $0.heartbeats.map(\.position.revision) }.max() ?? 0
+    }
+
+    private static func bump(of revision: Int64, above known: Int64) -> UInt64 {
+        UInt64(max(0, known - revision)) + Restore.usualBump
     }
 
     /// The target's keys in a range, as `DatabaseFile.entries` gives them. It restores into a temporary directory.

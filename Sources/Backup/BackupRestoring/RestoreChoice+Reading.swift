@@ -56,7 +56,8 @@ extension RestoreChoice {
                     // With its own name, a replica that ends early would give only its own keys.
                     if source.revision < head.revision, sources[0].line.isSame(as: source.line) {
                         let flags = "--revision \(head.revision) --accept-older-users"
-                        refusal.candidates.insert(("all keys, from several histories", flags), at: 0)
+                        let summary = "all keys, from several histories"
+                        refusal.candidates.insert(.init(summary: summary, flags: flags, revision: head.revision), at: 0)
                     }
                     failures.append(refusal)
                     break

@@ -43,7 +43,11 @@ extension RestoreChoice {
             // The cluster may have taken any number of writes since. Old formats do not show when they stopped.
             guard beats.isEmpty || beats.contains(where: { $0.time >= time }) else {
                 var refusal: RestoreRefusal = RestoreRefusal(ending + ", and was not running then", offering: [head])
-                refusal.awaitsHeartbeat = beats.contains { beat in now.map(beat.isFresh) ?? false }
+                if let now {
+                    // After a step of the clock, a change can be newer than the heartbeats.
+                    let hasJustWritten: Bool = abs(now - head.time) < Heartbeat.timeout
+                    refusal.awaitsHeartbeat = beats.contains { $0.isFresh(at: now) || hasJustWritten && !$0.isFinal }
+                }
                 throw refusal
             }
             let isRecent = isNamed || head.line.heartbeats.isEmpty || time - head.time < Heartbeat.timeout

@@ -3,9 +3,16 @@ internal import MartletBackupFormat
 
 /// A restore that could give wrong keys or users, and the restores that the operator can run instead.
 package struct RestoreRefusal: Error, CustomStringConvertible {
+    package struct Candidate: Sendable {
+        package var summary: String
+        /// With `--revision` they replace `--history`, `--revision` and `--time`; with `--bump-revision`, that one.
+        package var flags: String
+        /// The revision that it restores.
+        var revision: Int64
+    }
+
     package internal(set) var reason: String
-    /// Flags with `--revision` replace `--history`, `--revision` and `--time`; those with `--bump-revision`, that one.
-    package internal(set) var candidates: [(summary: String, flags: String)] = []
+    package internal(set) var candidates: [Candidate] = []
     /// Whether the next heartbeat of a backup that seems to run may end the doubt.
     var awaitsHeartbeat: Bool = false
 
@@ -16,8 +23,9 @@ package struct RestoreRefusal: Error, CustomStringConvertible {
             let cluster = end.position.map { String($0.clusterID, radix: 16) } ?? "unknown"
             let times = [first.time, end.line.endTime].map { RFC3339.text(milliseconds: $0) }.joined(separator: " to ")
             let summary = "cluster \(cluster), revisions \(first.revision) to \(end.line.lastRevision), \(times)"
-            let flags = "--history \(end.line.name) --revision \(max(first.revision, end.revision))"
-            candidates.append((summary, flags + flag))
+            let revision = max(first.revision, end.revision)
+            let flags = "--history \(end.line.name) --revision \(revision)"
+            candidates.append(Candidate(summary: summary, flags: flags + flag, revision: revision))
         }
     }
 

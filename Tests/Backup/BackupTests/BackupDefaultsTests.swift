@@ -62,6 +62,7 @@ import Testing
     @Test func aRestoreEndsFarAboveAllThatClientsHaveSeen() async throws {
         try await withMember { server, path in
             let backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(1)
             try await backup.claim(try await put("abcde", into: server))
             await stop(backup)
             let data = path + "-restored"
@@ -89,7 +90,8 @@ import Testing
             try await backup.claim(try await put("a", into: server))
             await stop(backup)
             try await put("b", into: server)
-            let refusal = try await restore(path, "--time", (Date.now + 1).ISO8601Format())
+            let now = try await shell("date -u +%FT%T.%3NZ").text.dropLast()
+            let refusal = try await restore(path, "--time", String(now))
             #expect(refusal.status == 1 && refusal.errorText.contains("--revision 2"), "\(refusal.errorText)")
         }
     }

@@ -34,7 +34,8 @@ import Testing
                 backup = try RunningBackup(backup.directory, of: [server.endpoint])
                 try await note(6)
             }
-            await backup.kill()
+            backup.child.signal(.terminate)
+            _ = await backup.child.waitForEnd()
             try await body(backup.directory, server, times)
             await server.crash()
         }

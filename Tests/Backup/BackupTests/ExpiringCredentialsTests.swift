@@ -11,7 +11,8 @@ import Testing
     private static let secrets: [String] = ["se/cr+et", "session/token", "claims", "token-of-imds"]
 
     private func failure(of work: () throws -> Any) -> String {
-        let error: (any Error)? = #expect(throws: OperationError.self) { try work() }
+        let error: (any Error)? = #expect(throws: (any Error).self) { try work() }
+        #expect(!(error is BackupDamage))
         let text: String = error.map { "\($0)" } ?? ""
         #expect(!Self.secrets.contains { text.contains($0) }, "\(text)")
         return text

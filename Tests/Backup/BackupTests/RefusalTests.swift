@@ -104,10 +104,11 @@ import Testing
             try await backup.claim(1)
             _ = try await server.ctl("put /app/mode quiet")
             try await backup.claim(2)
+            let time = try await shell("date -u +%FT%T.%3NZ").text.dropLast()
             await stop(backup)
             _ = try await server.ctl("snapshot save \(path)/backup.db")
             for command in commands {
-                let line = command.replacing("2026-03-01T14:29:59Z", with: "$(date -u +%FT%T.%3NZ)")
+                let line = command.replacing("2026-03-01T14:29:59Z", with: time)
                 try await shell("cd \(path) && rm -rf restored && \(line)").succeeded()
             }
         }

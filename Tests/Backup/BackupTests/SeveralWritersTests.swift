@@ -52,16 +52,25 @@ import Testing
         }
         let refusal = #expect(throws: RestoreRefusal.self) { try world.restore(.time(time)) }
         #expect(refusal?.description.contains("has expired") == true)
-        #expect(try world.restore(.time(time), named: name).puts == old)
+        let stopped = #expect(throws: RestoreRefusal.self) { try world.restore(.time(time), named: name) }
+        #expect(stopped?.reason.hasSuffix("was not running then") == true)
+        #expect(try world.restore(.newest, named: name).puts == old)
     }
 
     @Test func aTimeLongPastTheEndIsRefused() throws {
         let world: BackupWorld = try BackupWorld()
-        try world.write(3, with: world.boot())
-        #expect(try world.restore(.time(world.now)).puts == world.cluster.puts && world.warnings.isEmpty)
-        #expect(try world.restore(.time(world.now + Heartbeat.timeout - 1)).puts == world.cluster.puts)
+        let host: BackupWorld.Host = try world.boot()
+        try world.write(3, with: host)
+        let end: Int64 = world.now
+        #expect(try world.restore(.time(end)).puts == world.cluster.puts && world.warnings.isEmpty)
+        #expect(throws: RestoreRefusal.self, "nothing shows that it ran") { try world.restore(.time(end + 1)) }
+        // The backup runs on without its cluster.
+        host.isDisconnected = true
+        world.wait(2 * Heartbeat.timeout)
+        try world.beat(host)
+        #expect(try world.restore(.time(end + Heartbeat.timeout - 1)).puts == world.cluster.puts)
         #expect(world.warnings.count == 1 && world.warnings.allSatisfy { $0.contains("the backup ends at") })
-        let refusal = #expect(throws: RestoreRefusal.self) { try world.restore(.time(world.now + Heartbeat.timeout)) }
+        let refusal = #expect(throws: RestoreRefusal.self) { try world.restore(.time(end + Heartbeat.timeout)) }
         #expect(refusal?.reason.hasPrefix("the backup ends at") == true && refusal?.candidates.count == 1)
     }
 

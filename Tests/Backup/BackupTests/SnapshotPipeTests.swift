@@ -58,7 +58,7 @@ import Testing
             #expect(refused.status == 1 && refused.text.contains("restore  /a/2 (over its present value)"))
             #expect(try await server.everything().revision == 10)
             let done = try await get("/a/ --prefix --revision 6 --put-back <<<yes")
-            #expect(done.status == 1 && done.text.contains("/a/4 (its lease is gone"))
+            #expect(done.status == 0 && done.text.contains("/a/4 (its lease has ended"))
             #expect(try await server.ctl("get /a/ --prefix --print-value-only") == "one\ntwo\nthree\nnew\n")
         }
     }

@@ -146,7 +146,8 @@ import Testing
             guard text.contains("= EtcdError(") else { continue }
             declared += text.matches(of: /static let \w+(: EtcdError)? = EtcdError\(/).count
         }
-        let listed = EtcdError.refusals + EtcdError.uncertainties
+        // One variant has a name of its own.
+        let listed = EtcdError.refusals + EtcdError.uncertainties + [.damagedPageHere]
         #expect(Set(listed).count == listed.count && listed.count == declared)
     }
 }

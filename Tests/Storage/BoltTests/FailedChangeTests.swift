@@ -46,7 +46,8 @@ import Testing
                 try disk.install(file, at: "db")
                 let database = try Database.open("db", on: disk, options: smallOptions())
                 let tx = try database.beginWrite()
-                _ = try tx.bucket([1])
+                // Otherwise the search for the new bucket's name would fail, before any change.
+                _ = try tx.bucket([1])?.bucket([70])
                 try tx.put([1], [1], in: [3])
                 // In a branch the id of the first child, in a leaf the length of the first key.
                 let offset = Int64(page * pageSize + 24)

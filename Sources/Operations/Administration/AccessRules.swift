@@ -50,7 +50,10 @@ package struct AccessRules: Equatable, Sendable {
             var found: [[UInt8]: Set<[UInt8]>] = [:]
             for (index, name) in names.enumerated() {
                 if index >= window, let done = try await group.next() { found[Array(done.name.utf8)] = Set(done.items) }
-                group.addTask { (name, try await get(name)) }
+                group.addTask {
+                    let items: [[UInt8]] = try await get(name)
+                    return (name, items)
+                }
             }
             for try await done in group { found[Array(done.name.utf8)] = Set(done.items) }
             return found

@@ -92,18 +92,24 @@ package struct Examination: Sendable {
         if let reader = first.first(where: { one in views.contains { $0.endpoint == one.endpoint && $0.serves } }) {
             holdsKubernetes = (try? await reader.client?.range((Data("compact_rev_key".utf8), Data())))?.count == 1
         }
-        let urls: [String] = members.isEmpty ? endpoints : members.flatMap { $0.clientUrls + $0.peerUrls }
-        certificates = await Self.each(urls) { url -> Certificate? in
+        await readCertificates(
+            at: members.isEmpty ? endpoints.map { [$0] } : members.map { $0.clientUrls + $0.peerUrls }, settings)
+    }
+
+    /// - Parameter urls: those of each subject, in their order.
+    private mutating func readCertificates(at urls: [[String]], _ settings: EtcdClient.Configuration) async {
+        certificates = await Self.each(Array(urls.joined())) { url -> Certificate? in
             guard let http = try? MemberHTTP(url, settings), http.isSecure else { return nil }
             return Certificate(place: url, expiry: try? await http.certificateExpiry())
         }.compactMap(\.self)
-        // A member's own report stands for its ports that cannot be reached from here, and has its other files, too.
-        for (member, subject) in zip(members, subjects) {
+        for (subject, own) in zip(subjects, urls) {
             let loaded: [Double] = subject.metrics?.all("martlet_tls_certificate_expiry_timestamp_seconds") ?? []
-            guard let first = loaded.first.map(Int.init) else { continue }
-            let urls: [String] = member.clientUrls + member.peerUrls
-            certificates.removeAll { $0.expiry == nil && urls.contains($0.place) }
-            if !certificates.contains(where: { $0.expiry == first }) {
+            // A member's own report stands for its ports that cannot be reached from here, and has its other files,
+            // too. A member that does not answer at all has its finding already.
+            if !loaded.isEmpty || subject.knowsLeader == nil {
+                certificates.removeAll { $0.expiry == nil && own.contains($0.place) }
+            }
+            if let first = loaded.first.map(Int.init), !certificates.contains(where: { $0.expiry == first }) {
                 certificates.append(Certificate(place: subject.name, expiry: first))
             }
         }

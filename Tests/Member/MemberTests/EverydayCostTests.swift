@@ -44,9 +44,12 @@ import Testing
             }
         }
         let cost = zip(figures(), before).map(-)
-        #expect(cost[1] == 150 && cost[2] == 0 && (150 * 500..<150 * 620).contains(cost[3]), "\(cost)")
+        #expect(cost[1] == 150 && (150 * 500..<150 * 620).contains(cost[3]), "\(cost)")
+        // Each member commits its backend about once a second, not once a put.
+        #expect((15...27).contains(cost[2]), "\(cost)")
         // A heartbeat that meets a put causes another append, a response, or a write of the commit index.
-        #expect((150...185).contains(cost[0]), "\(cost)")
+        // A commit may write that index, too.
+        #expect((150...185 + cost[2]).contains(cost[0]), "\(cost)")
         #expect((200...235).contains(sent[.append, default: 0]), "\(sent)")
         #expect((100...135).contains(sent[.appendResponse, default: 0]), "\(sent)")
     }

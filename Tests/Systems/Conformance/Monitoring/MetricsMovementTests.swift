@@ -33,7 +33,7 @@ import Testing
         "etcd_server_is_leader", "etcd_server_is_learner", "etcd_server_quota_backend_bytes",
         "etcd_network_known_peers", "os_fd_limit", "process_max_fds", "process_start_time_seconds",
         "process_virtual_memory_max_bytes", "promhttp_metric_handler_requests_in_flight",
-        "martlet_server_leader_priority", "martlet_server_max_learners",
+        "martlet_server_leader_priority", "martlet_server_max_learners", "martlet_build_info",
         // Faults.
         "etcd_server_heartbeat_send_failures_total", "etcd_server_proposals_failed_total",
         "etcd_server_read_indexes_failed_total", "etcd_server_slow_apply_total", "etcd_server_slow_read_indexes_total",
@@ -41,6 +41,7 @@ import Testing
         "martlet_disk_refusing_clients", "martlet_disk_stall_seconds", "martlet_server_commit_stalled",
         "martlet_server_slow_leader_transfers_total", "martlet_tls_reloads_failing",
         "martlet_requests_refused_total", "martlet_change_wait_seconds", "martlet_auth_missing",
+        "martlet_backend_damaged",
         // Those of --quota-policy=reserve.
         "martlet_quota_reserve_bytes", "martlet_quota_refused_total", "martlet_quota_compactions_total",
         "martlet_quota_filling_prefix_bytes",

@@ -60,6 +60,10 @@ struct SalvageCommand: ParsableCommand {
             lines.append(
                 "a key whose last change is lost is missing, or has an older value again; a deleted key may be back")
         }
+        if !report.doubtfulKeys.isEmpty {
+            lines.append("transactions in the log may have had another outcome, because they follow the lost changes")
+            lines += report.doubtfulKeys.map { "  they change \(SafeText.word($0))" }
+        }
         if let problem = report.logProblem {
             let commit: String = report.lacksLastCommit ? "last but one" : "last"
             lines.append("changes behind the database's \(commit) commit may be missing: \(SafeText.line(problem))")

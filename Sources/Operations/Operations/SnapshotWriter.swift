@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletBackend
 internal import MartletBolt
 internal import MartletEtcdProto
@@ -49,15 +50,35 @@ package final class SnapshotWriter: Sendable {
         let rows: RowCheck = RowCheck()
         let problem: String
         do throws(BoltError) {
-            let buckets: [[UInt8]] = try Database.verify(file, reader: rows)
-            let isWhole: Bool = [BackendBucket.key, .meta].allSatisfy { buckets.contains($0.nameBytes) }
-            if isWhole, rows.areSound { return }
-            problem = isWhole ? "a row cannot be decoded" : "it is no database of etcd or Martlet"
+            let version: ReadTransaction = try Database.verify(file, reader: rows)
+            defer { version.close() }
+            guard let fault = try rows.areSound ? Self.fault(of: version) : "a row is damaged" else { return }
+            problem = fault
         } catch {
             if case .disk = error { throw error }
             problem = "\(error)"
         }
         throw OperationError("the member has sent a damaged snapshot, and \(path) is unchanged: \(problem)")
+    }
+
+    /// What is wrong apart from the rows that `RowCheck` has seen; nil if nothing.
+    private static func fault(of version: ReadTransaction) throws(BoltError) -> String? {
+        for name in BackendBucket.shared {
+            guard let bucket = try version.bucket(name.nameBytes) else {
+                if name == .key || name == .meta { return "it is no database of etcd or Martlet" }
+                continue
+            }
+            if name == .key, !bucket.isInline { continue }
+            var cursor: Cursor = bucket.cursor()
+            var hasRecord: Bool = try cursor.first()
+            while hasRecord {
+                guard StoredRecord.isSound(key: cursor.key, value: cursor.value, in: name) else {
+                    return "a record of the bucket \(name.name) is damaged"
+                }
+                hasRecord = try cursor.next()
+            }
+        }
+        return nil
     }
 
     /// Does nothing once `finish` has found the file whole.
@@ -70,8 +91,11 @@ package final class SnapshotWriter: Sendable {
 private final class RowCheck: OpeningReader {
     let bucket: [UInt8] = BackendBucket.key.nameBytes
     private(set) var areSound: Bool = true
+    private var last: Revision?
 
     func read(key: Span<UInt8>, value: Span<UInt8>) {
-        if RowKey(key.bytes) == nil || (try? StoredKeyValue(decoding: value)) == nil { areSound = false }
+        guard let revision = StoredRecord.row(key: key, value: value)?.place.revision else { return areSound = false }
+        if let last, revision <= last { areSound = false }
+        last = revision
     }
 }

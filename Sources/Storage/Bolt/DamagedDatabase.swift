@@ -64,11 +64,10 @@ package final class DamagedDatabase {
     /// The names of the top-level buckets, ascending; nil if they cannot be read.
     package var bucketNames: [[UInt8]]? { buckets?.keys.sorted { $0.lexicographicallyPrecedes($1) } }
 
-    /// Reads the intact leaves of a top-level bucket.
+    /// Reads the intact leaves of a top-level bucket that the file must have. Damage may have changed its name.
     /// - Returns: what is missing between them.
     package func read(_ bucket: [UInt8], into receive: LeafReceiver) throws -> [Gap] {
-        guard let buckets else { return [Gap(page: 0, mayHideLeaves: true, remnants: SortedRun())] }
-        guard let value = buckets[bucket] else { return [] }
+        guard let value = buckets?[bucket] else { return [Gap(page: 0, mayHideLeaves: true, remnants: SortedRun())] }
         let (root, inline): (UInt64, SortedRun?) = try withBytes(value) { (value) throws(BoltError) in
             let (header, page) = try BucketHeader.decode(value, page: 0, source: loader.version.source)
             return (header.root, try page.map(Self.items))

@@ -24,12 +24,11 @@ extension Database {
     }
 
     /// Checks a file that is open already as `open` does, and leaves it open.
-    /// - Returns: the names of its top-level buckets.
-    package static func verify(_ file: any DiskFile, reader: (any OpeningReader)? = nil) throws(BoltError) -> [[UInt8]]
-    {
+    /// - Returns: its newest version.
+    package static func verify(_ file: any DiskFile, reader: any OpeningReader) throws(BoltError) -> ReadTransaction {
         var options: Options = Options()
         (options.readOnly, options.mapCapacity) = (true, 0)
-        return try open(file, options: options, reader).beginRead().bucketNames()
+        return try open(file, options: options, reader).beginRead()
     }
 
     private static func open(_ file: any DiskFile, options: Options, _ reader: (any OpeningReader)?) throws(BoltError)

@@ -1,5 +1,5 @@
 public import Base
-internal import MartletEtcdProto
+package import MartletEtcdProto
 
 /// A lease as stored in bucket `lease`.
 public struct LeaseRecord: Sendable, Equatable {
@@ -15,7 +15,7 @@ public struct LeaseRecord: Sendable, Equatable {
         self.remaining = remaining
     }
 
-    init(decoding bytes: [UInt8]) throws(WireError) {
+    package init(decoding bytes: [UInt8]) throws(WireError) {
         let message = try WireMessage(bytes)
         self.init(
             id: LeaseID(try message.signed(1)), timeToLive: try message.signed(2), remaining: try message.signed(3))

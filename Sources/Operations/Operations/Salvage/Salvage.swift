@@ -1,12 +1,10 @@
 internal import Base
 internal import Crypto
-internal import MartletApply
 internal import MartletAuth
 internal import MartletBackend
 internal import MartletBolt
 internal import MartletEtcdProto
 internal import MartletMVCC
-internal import MartletMembership
 internal import MartletPlatformLinux
 internal import MartletWAL
 internal import Platform
@@ -27,6 +25,10 @@ package final class Salvage {
     private var report: SalvageReport = SalvageReport()
     /// The leases that any row names.
     private var leases: Set<Int64> = []
+    /// Rows as their damaged page shows them. They stand in for the lost ones while the log is replayed, so that its
+    /// entries get their revisions and its transactions their branches. The snapshot does not get them.
+    private var standIns: [[UInt8]] = []
+    private var basis: LogReplay.Basis = .whole
     /// The database that becomes the snapshot.
     private var workPath: String { output + ".rows" }
 
@@ -56,6 +58,10 @@ package final class Salvage {
         report.lacksLastCommit = damaged.lacksLastCommit && report.logProblem != nil
         try withDatabase { try keepAuthentication(in: $0) }
         try replay(entries)
+        try withDatabase { database in
+            try database.change { for row in standIns { try $0.delete(row, in: BackendBucket.key.nameBytes) } }
+        }
+        try withStore { store, _ in report.keys = store.liveKeyCount }
         try withDatabase { database in
             let revision: Int64 = try database.revision() + Int64(Restore.usualBump)
             try database.change { try $0.bumpRevision(to: revision) }
@@ -91,10 +97,12 @@ package final class Salvage {
         for bucket in BackendBucket.shared {
             try transaction.createBucket(bucket.nameBytes)
             let gaps: [DamagedDatabase.Gap] = try damaged.read(bucket.nameBytes) { items in
-                try put(bucket == .key ? rows(among: items) : items, in: bucket)
+                try put(bucket == .key ? rows(among: items) : records(among: items, of: bucket), in: bucket)
             }
             report.losses += gaps.map { Self.loss($0, in: bucket) }
-            if bucket == .key { hidden = gaps.filter(\.mayHideLeaves) }
+            guard bucket == .key else { continue }
+            hidden = gaps.filter(\.mayHideLeaves)
+            for gap in gaps { try put(takeStandIns(of: gap), in: .key) }
         }
         if !hidden.isEmpty {
             try damaged.readUnreachedLeaves { items in try put(rows(among: items, within: hidden), in: .key) }
@@ -112,16 +120,40 @@ package final class Salvage {
         for index in 0..<items.count {
             let (key, value): ([UInt8], [UInt8]) = (Array(items.key(at: index)), Array(items.value(at: index)))
             if let gaps, !gaps.contains(where: { $0.contains(key) }) { continue }
-            let row: RowKey? = RowKey(key.span.bytes)
-            if let row, let stored = try? StoredKeyValue(decoding: value.span), stored.isPossible(in: row, value) {
+            if let stored = StoredRecord.row(key: key.span, value: value.span)?.fields {
                 if stored.lease != 0 { leases.insert(stored.lease) }
                 rows.append(key: key, value: value)
             } else if gaps == nil {
-                let revision: Int64? = row?.revision.main
+                let revision: Int64? = RowKey(key.span.bytes)?.revision.main
                 report.losses.append(.init(bucket: BackendBucket.key.name, page: 0, revisions: (revision, revision)))
+                basis = .incomplete
             }
         }
         return rows
+    }
+
+    /// The items of another bucket that can be decoded. The others are lost.
+    private func records(among items: SortedRun, of bucket: BackendBucket) -> SortedRun {
+        var records: SortedRun = SortedRun()
+        for index in 0..<items.count {
+            let key: [UInt8] = Array(items.key(at: index))
+            let value: [UInt8] = Array(items.value(at: index))
+            if StoredRecord.isSound(key: key, value: value, in: bucket) {
+                records.append(key: key, value: value)
+            } else {
+                let isNamed: Bool = bucket == .authUsers || bucket == .authRoles
+                report.losses.append(.init(bucket: bucket.name, page: 0, names: isNamed ? [key] : []))
+            }
+        }
+        return records
+    }
+
+    private func takeStandIns(of gap: DamagedDatabase.Gap) -> SortedRun {
+        let found: SortedRun = rows(among: gap.remnants, within: [gap])
+        standIns += (0..<found.count).map { Array(found.key(at: $0)) }
+        let isComplete: Bool = found.count > 0 && found.count == gap.remnants.count
+        basis = isComplete && basis != .incomplete ? .approximate : .incomplete
+        return found
     }
 
     private static func loss(_ gap: DamagedDatabase.Gap, in bucket: BackendBucket) -> SalvageReport.Loss {
@@ -148,7 +180,8 @@ package final class Salvage {
 
     /// Keeps the snapshot closed unless the rows prove that the cluster was open, and lets root in again.
     private func keepAuthentication(in database: Database) throws {
-        let (switchKey, root): ([UInt8], [UInt8]) = (Array("authEnabled".utf8), Array("root".utf8))
+        let switchKey: [UInt8] = StoredRecord.authenticationSwitch
+        let root: [UInt8] = AuthStore.rootUser
         let isUnknown: Bool = report.lacksLastCommit || report.losses.contains { $0.bucket == BackendBucket.auth.name }
         try database.change { transaction in
             if try transaction.get(switchKey, in: BackendBucket.auth.nameBytes) != [1] {
@@ -199,8 +232,15 @@ package final class Salvage {
         }
     }
 
-    /// Applies the entries as a server would, and gives the keys of lost leases an end.
     private func replay(_ entries: [Entry]) throws {
+        var replay: LogReplay = LogReplay(on: basis)
+        try withStore { store, commit in try replay.apply(entries, to: store, commit: commit) }
+        report.replayedEntries = replay.appliedEntries
+        report.doubtfulKeys = replay.doubtfulKeys.sorted(by: precedes)
+    }
+
+    /// Opens the rows as a server would, gives the keys of lost leases an end, and commits what `body` has changed.
+    private func withStore(_ body: (KeyValueStore, _ commit: () throws -> Void) throws -> Void) throws {
         var options: BackendFile.Options = BackendFile.Options()
         (options.syncs, options.mapCapacity) = (false, 1 << 40)
         let file: BackendFile = try BackendFile.open(workPath, on: disk, options: options)
@@ -213,19 +253,8 @@ package final class Salvage {
             store.grantLease(LeaseRecord(id: id, timeToLive: Self.leaseSeconds))
             report.renewedLeases += 1
         }
-        let applier: Applier = try Applier(
-            store, cluster: try RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: backend),
-            limits: ApplyLimits(quotaBytes: 0)
-        ) { LinuxPasswords().bcrypt($0, salt: $1, cost: 10) }
-        let header: ResponseHeader = ResponseHeader(clusterID: ClusterID(0), memberID: .none, term: .zero)
-        for entry in entries where entry.type == .normal {
-            var (budget, response): (ReadBudget, [UInt8]) = (ReadBudget(units: .max), [])
-            _ = try applier.apply(entry, header: header, &budget, isAwaited: { _ in false }, into: &response)
-            report.replayedEntries += 1
-            if backend.needsCommit { try commit() }
-        }
+        try body(store, commit)
         try commit()
-        report.keys = store.liveKeyCount
     }
 
     // MARK: The snapshot
@@ -246,17 +275,6 @@ package final class Salvage {
 extension DamagedDatabase.Gap {
     fileprivate func contains(_ key: [UInt8]) -> Bool {
         (from.map { !precedes(key, $0) } ?? true) && (upTo.map { precedes(key, $0) } ?? true)
-    }
-}
-
-extension StoredKeyValue {
-    /// Whether a server could have written these fields, decoded from `value`, into that row.
-    fileprivate func isPossible(in row: RowKey, _ value: [UInt8]) -> Bool {
-        if row.isTombstone { return !key.isEmpty }
-        // The row of a bump is empty.
-        return value.isEmpty
-            || !key.isEmpty && modRevision == row.revision.main && createRevision <= modRevision
-                && (0..<RowKey.mainLimit).contains(version)
     }
 }
 

@@ -17,6 +17,8 @@ package struct SalvageReport: Sendable {
     package var lacksLastCommit: Bool = false
     /// Entries of the log that were applied to the rows.
     package var replayedEntries: Int = 0
+    /// The keys of replayed transactions that may have taken another branch than they did, for lack of the lost rows.
+    package var doubtfulKeys: [[UInt8]] = []
     /// Why changes behind the file's last commit may be missing; nil if the log had them all.
     package var logProblem: String?
     /// Leases that keys are attached to and whose records were lost. They have got ``Salvage/leaseSeconds``.

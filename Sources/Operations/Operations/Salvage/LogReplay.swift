@@ -1,0 +1,75 @@
+internal import Base
+internal import MartletApply
+internal import MartletBackend
+internal import MartletEtcdProto
+internal import MartletMVCC
+internal import MartletMembership
+internal import MartletPlatformLinux
+internal import RaftCore
+internal import SwiftProtobuf
+
+/// Applies the entries of a log to salvaged rows, as a server would.
+///
+/// A transaction that compares a lost change can take another branch than it did, and then shifts the revisions of all
+/// later ones. The replay names the keys for which that may have happened.
+struct LogReplay {
+    /// How well the rows stand for the state to which the server had applied the entries.
+    enum Basis {
+        case whole
+        /// The lost rows are there as their damaged page shows them, and a few of their bytes are wrong.
+        case approximate
+        case incomplete
+    }
+
+    let basis: Basis
+    private(set) var appliedEntries: Int = 0
+    /// The keys that transactions with a doubtful outcome change in either branch.
+    private(set) var doubtfulKeys: Set<[UInt8]> = []
+
+    init(on basis: Basis) { self.basis = basis }
+
+    /// - Parameter commit: writes the store's changes to its file.
+    mutating func apply(_ entries: [Entry], to store: KeyValueStore, commit: () throws -> Void) throws {
+        let cluster: RaftCluster = try RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: store.backend)
+        let applier: Applier = try Applier(store, cluster: cluster, limits: ApplyLimits(quotaBytes: 0)) {
+            LinuxPasswords().bcrypt($0, salt: $1, cost: 10)
+        }
+        let header: ResponseHeader = ResponseHeader(clusterID: ClusterID(0), memberID: .none, term: .zero)
+        for entry in entries where entry.type == .normal {
+            let txn: Etcdserverpb_TxnRequest? = basis == .whole ? nil : Self.transaction(in: entry)
+            var budget: ReadBudget = ReadBudget(units: .max)
+            var response: [UInt8] = []
+            _ = try applier.apply(entry, header: header, &budget, isAwaited: { _ in txn != nil }, into: &response)
+            if let txn { note(txn, result: try? Etcdserverpb_TxnResponse(serializedBytes: response)) }
+            appliedEntries += 1
+            if store.backend.needsCommit { try commit() }
+        }
+    }
+
+    private static func transaction(in entry: Entry) -> Etcdserverpb_TxnRequest? {
+        let request = try? Etcdserverpb_InternalRaftRequest(serializedBytes: Array(entry.data))
+        return request?.hasTxn == true ? request?.txn : nil
+    }
+
+    /// Wrong bytes make a comparison fail that had held. Missing rows can turn it either way.
+    private mutating func note(_ txn: Etcdserverpb_TxnRequest, result: Etcdserverpb_TxnResponse?) {
+        guard txn.compare.isEmpty || basis == .approximate && result?.succeeded == true else {
+            return doubt(txn.success + txn.failure)
+        }
+        for (index, operation) in txn.success.enumerated() {
+            guard case .requestTxn(let nested)? = operation.request else { continue }
+            note(nested, result: result?.responses.dropFirst(index).first?.responseTxn)
+        }
+    }
+
+    private mutating func doubt(_ operations: [Etcdserverpb_RequestOp]) {
+        for operation in operations {
+            switch operation.request {
+            case .requestPut(let put)?: doubtfulKeys.insert(Array(put.key))
+            case .requestDeleteRange(let deletion)?: doubtfulKeys.insert(Array(deletion.key))
+            case .requestTxn(let nested)?: doubt(nested.success + nested.failure)
+            case .requestRange?, nil: break
+            }
+        }
+    }
+}

@@ -222,6 +222,7 @@ package final class Member {
         }
         integrity.expireHashes(context)
         integrity.checkForDamage(context)
+        if commits.isAbandoned { compaction.refuseAll(context.damagedPageError, context) }
         if scrub.tick(context) { output.scrubs = true }
         ranges.expire(context)
         ranges.releaseReplacedStore(

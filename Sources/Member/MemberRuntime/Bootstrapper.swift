@@ -272,6 +272,10 @@ package struct Bootstrapper {
         Snapshotter(disk: disk, clock: clock, directory: configuration.snapshotDirectory)
     }
 
+    private static let remedyForDamage: String =
+        "replace this member, or start it with --resync-corrupt-member; if no other member is healthy, restore a "
+        + "backup, or run `martletutl salvage`"
+
     /// Opens the backend file without writing to it, if it is there; creates it otherwise.
     mutating func openBackendFile() throws(MemberError) -> BackendFile {
         let start = clock.now()
@@ -289,10 +293,7 @@ package struct Bootstrapper {
         } catch .disk(let reason) {
             throw MemberError(.disk, "failed to open database: \(reason)")
         } catch {
-            throw MemberError(
-                .corruption,
-                "failed to open database: \(error); replace this member, or start it with --resync-corrupt-member; if "
-                    + "no other member is healthy, restore a backup, or run `martletutl salvage`")
+            throw MemberError(.corruption, "failed to open database: \(error); \(Self.remedyForDamage)")
         }
         if let notice = file.notice {
             lines.append(
@@ -329,7 +330,8 @@ package struct Bootstrapper {
             lines.append(LogLine(.info, "kvstore restored", ["current-rev": "\(applier.store.currentRevision)"]))
             return applier
         } catch {
-            throw MemberError(.corruption, "cannot read \(configuration.backendPath): \(error)")
+            throw MemberError(
+                .corruption, "cannot read \(configuration.backendPath): \(error); \(Self.remedyForDamage)")
         }
     }
 

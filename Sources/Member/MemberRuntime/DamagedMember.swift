@@ -1,6 +1,8 @@
 package import Base
+internal import MartletAuth
 internal import MartletBackend
 internal import MartletBolt
+internal import MartletMVCC
 package import MartletMemberCore
 internal import MartletMembership
 internal import MartletWAL
@@ -18,35 +20,53 @@ package struct DamagedMember {
     private let configuration: MemberConfiguration
     private let disk: any Disk
     /// Holds the lock.
-    private let database: DamagedDatabase
+    private let database: any DiskFile
 
     /// Nil if the backend file is not what is wrong, or the log cannot be read either.
     /// - Complexity: O(size of the file).
     package init?(_ configuration: MemberConfiguration, on disk: any Disk) {
+        guard Self.hasDamagedFile(configuration, on: disk),
+            let owner = try? Self.owner(ofLog: configuration.effectiveWALDirectory, on: disk)
+        else { return nil }
+        var urls: [String] = Self.peerURLs(in: configuration.backendPath, on: disk)
+        guard let database = try? disk.open(configuration.backendPath, .read), (try? database.lock(.flock)) != nil
+        else { return nil }
+        urls += configuration.initialCluster.map(\.peerURL).filter { !urls.contains($0) }
+        peerURLs = urls.filter { !configuration.peerURLs.contains($0) }
+        (memberID, clusterID) = (owner.memberID, owner.clusterID)
+        (self.configuration, self.disk, self.database) = (configuration, disk, database)
+    }
+
+    /// Pages that etcd wrote have no checksum, so their damage shows only when the records are read.
+    private static func hasDamagedFile(_ configuration: MemberConfiguration, on disk: any Disk) -> Bool {
         var options: BackendFile.Options = configuration.backendFileOptions
         options.isReadOnly = true
         do {
-            try BackendFile.openUntouched(configuration.backendPath, on: disk, options: options).close()
-            return nil
+            let file: BackendFile = try BackendFile.openUntouched(configuration.backendPath, on: disk, options: options)
+            defer { try? file.close() }
+            let backend: BufferedBackend = try BufferedBackend(try file.read())
+            _ = try KeyValueStore(backend)
+            _ = try AuthStore(backend)
+            _ = try RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: backend)
+            return false
+        } catch BackendError.locked, BackendError.disk, BackendError.noSpace {
+            return false
         } catch {
-            switch error {
-            case .damaged, .file: break
-            default: return nil
-            }
+            return true
         }
-        guard let database = try? DamagedDatabase(configuration.backendPath, on: disk),
-            let owner = try? Self.owner(ofLog: configuration.effectiveWALDirectory, on: disk)
-        else { return nil }
+    }
+
+    /// Those of the members' records that can be read.
+    private static func peerURLs(in path: String, on disk: any Disk) -> [String] {
+        guard let database = try? DamagedDatabase(path, on: disk) else { return [] }
+        defer { database.close() }
         var urls: [String] = []
         _ = try? database.read(BackendBucket.members.nameBytes) { rows in
             for index in 0..<rows.count {
                 urls += (try? ClusterMember(try JSON.parse(Array(rows.value(at: index)))))?.peerURLs ?? []
             }
         }
-        urls += configuration.initialCluster.map(\.peerURL).filter { !urls.contains($0) }
-        peerURLs = urls.filter { !configuration.peerURLs.contains($0) }
-        (memberID, clusterID) = (owner.memberID, owner.clusterID)
-        (self.configuration, self.disk, self.database) = (configuration, disk, database)
+        return urls
     }
 
     private static func owner(ofLog directory: String, on disk: any Disk) throws -> WALMetadata? {
@@ -80,7 +100,7 @@ package struct DamagedMember {
             throw error
         }
         try ReplaceableFile(configuration.backendPath, on: disk).replace(by: path)
-        database.close()
+        try? database.close()
         try? disk.remove(configuration.damageMarkerPath)
     }
 }

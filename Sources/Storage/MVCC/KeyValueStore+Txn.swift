@@ -28,14 +28,7 @@ extension KeyValueStore {
         isAwaited: Bool = true, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> ReadRun? {
         precondition(changes == 0 && !isWriting, "a transaction inside another")
-        var evaluation = evaluation
-        if evaluation == nil {
-            evaluation = beginCompares(command, in: bytes)
-            var unlimited = ReadBudget(units: .max)
-            while try evaluation?.step(in: self, &unlimited) == false {}
-        }
-        let path = try choosePath(command, in: bytes, at: .end(of: currentRevision), evaluation)
-        if !command.isReadOnly { try checkPuts(command, path, in: bytes) }
+        let path = try checkedPath(of: command, in: bytes, after: evaluation)
         try checkRanges(command, path)
 
         if command.txns[0].success.count + command.txns[0].failure.count > 1 { counters.txns += 1 }
@@ -92,6 +85,35 @@ extension KeyValueStore {
 
     // MARK: Before execution
 
+    /// Reads all that decides the outcome of a `TxnRequest`, and changes nothing.
+    package func rehearseTxn(_ request: [UInt8]) throws(StoreError) {
+        guard !isWriting else { return }
+        let command = try decoding { () throws(WireError) in try TxnCommand(request) }
+        _ = try checkedPath(of: command, in: request, after: nil)
+    }
+
+    /// The same for a `PutRequest`.
+    package func rehearsePut(_ request: [UInt8]) throws(StoreError) {
+        guard !isWriting else { return }
+        try check(try decoding { () throws(WireError) in try PutCommand(request) }, in: request)
+    }
+
+    /// The branches that a transaction takes, if their puts can be executed.
+    /// - Parameter evaluation: finished, if there is one.
+    private func checkedPath(
+        of command: TxnCommand, in bytes: [UInt8], after evaluation: CompareEvaluation?
+    ) throws(StoreError) -> TxnPath {
+        var evaluation = evaluation
+        if evaluation == nil {
+            evaluation = beginCompares(command, in: bytes)
+            var unlimited = ReadBudget(units: .max)
+            while try evaluation?.step(in: self, &unlimited) == false {}
+        }
+        let path = try choosePath(command, in: bytes, at: .end(of: currentRevision), evaluation)
+        if !command.isReadOnly { try checkPuts(command, path, in: bytes) }
+        return path
+    }
+
     /// Evaluates the compares of a transaction and of the nested ones in its chosen branch.
     private func choosePath(
         _ command: TxnCommand, in bytes: [UInt8], at revision: Revision, _ evaluation: CompareEvaluation?
@@ -121,16 +143,19 @@ extension KeyValueStore {
     private func checkPuts(_ command: TxnCommand, _ path: TxnPath, in bytes: [UInt8]) throws(StoreError) {
         var walk = TxnWalk(command, path)
         while let step = walk.next(in: command, path) {
-            guard case .operation(.put(let put)) = step else { continue }
-            if put.ignoresValue || put.ignoresLease {
-                guard let record = index.record(of: bytes.span.bytes.extracting(put.key)), !record.isTombstone else {
-                    throw .rejected(.keyNotFound)
-                }
-                // A damaged row must fail the transaction before its first change.
-                _ = try size(ofRow: record.modified)
-            }
-            if put.lease != 0, leases[LeaseID(put.lease)] == nil { throw .rejected(.leaseNotFound) }
+            if case .operation(.put(let put)) = step { try check(put, in: bytes) }
         }
+    }
+
+    private func check(_ put: PutCommand, in bytes: [UInt8]) throws(StoreError) {
+        if put.ignoresValue || put.ignoresLease {
+            guard let record = index.record(of: bytes.span.bytes.extracting(put.key)), !record.isTombstone else {
+                throw .rejected(.keyNotFound)
+            }
+            // A damaged row must fail the transaction before its first change.
+            _ = try size(ofRow: record.modified)
+        }
+        if put.lease != 0, leases[LeaseID(put.lease)] == nil { throw .rejected(.leaseNotFound) }
     }
 
     private func checkRanges(_ command: TxnCommand, _ path: TxnPath) throws(StoreError) {

@@ -17,20 +17,21 @@ import Testing
     private func database(of server: TestServer) -> String { server.options.dataDirectory + "/member/snap/db" }
 
     /// Changes the byte behind a text wherever the file has it, as soon as it has.
-    private func damage(behind text: String, at server: TestServer) async throws {
+    private func damage(behind text: String, at server: TestServer, bits: UInt8 = 1) async throws {
         let path = database(of: server)
         try await eventually { try contents(path).range(of: Data(text.utf8)) != nil }
         let (bytes, file) = (Array(try contents(path)), try FileHandle(forUpdating: URL(fileURLWithPath: path)))
         for place in bytes.ranges(of: Array(text.utf8)) {
             try file.seek(toOffset: UInt64(place.upperBound))
-            try file.write(contentsOf: [bytes[place.upperBound] ^ 1])
+            try file.write(contentsOf: [bytes[place.upperBound] ^ bits])
         }
         try file.close()
     }
 
     /// Salvages a stopped member, restores the snapshot as the report says, and runs a server on it.
     private func withSalvaged(
-        _ server: TestServer, _ body: (_ report: String, _ snapshot: String, RunningMember) async throws -> Void
+        _ server: TestServer, runBy program: ServerProgram? = nil,
+        _ body: (_ report: String, _ snapshot: String, RunningMember) async throws -> Void
     ) async throws {
         try await withDirectory { directory in
             let (snapshot, before) = (directory + "/salvaged.db", try contents(database(of: server)))
@@ -41,7 +42,8 @@ import Testing
             try await Subprocess.run(
                 tool("martletutl"), ["snapshot", "restore", snapshot, "--data-dir", directory + "/new"]
             ).succeeded()
-            let restored = try await TestServer.start(server.program, .init(dataDirectory: directory + "/new"))
+            let restored = try await TestServer.start(
+                program ?? server.program, .init(dataDirectory: directory + "/new"))
             try await RunningMember.connected(to: [restored.endpoint]) {
                 try await body(report, snapshot, RunningMember(server: restored, client: $0))
             }
@@ -88,15 +90,46 @@ import Testing
         }
     }
 
-    /// etcd has no checksums, and sends what its file holds.
-    @Test func aDamagedSnapshotOfEtcdReplacesNoFile() async throws {
+    /// With the last leaf the file loses its revision, and takes no more commits. Kubernetes updates objects this way.
+    @Test(arguments: [false, true]) func aSalvageReplaysComparisonsOrNamesTheirKeys(isZeroed: Bool) async throws {
+        try await RunningMember.with { member in
+            try await fill(member)
+            let text = "value \(Self.keys - 1) "
+            try await damage(behind: text, at: member.server)
+            var revision = try await member.client.put("pod", "0")
+            for round in 1...3 {
+                try await member.ctl("txn", input: "mod(\"pod\") = \"\(revision)\"\n\nput pod \(round)\n\n\n")
+                    .succeeded()
+                revision += 1
+            }
+            await member.server.crash()
+            if isZeroed {
+                var bytes = Array(try contents(database(of: member.server)))
+                for page in bytes.ranges(of: Array(text.utf8)).map({ $0.lowerBound / 4096 * 4096 }) {
+                    bytes.replaceSubrange(page..<page + 4096, with: repeatElement(0, count: 4096))
+                }
+                try Data(bytes).write(to: URL(fileURLWithPath: database(of: member.server)))
+            }
+            try await withSalvaged(member.server) { report, _, restored in
+                let state = try await restored.state()
+                #expect(report.contains("they change pod") == isZeroed, "\(report)")
+                #expect(isZeroed || state["pod"] == "3 0")
+                #expect(state["k\(Self.keys - 1)"] == nil, "a damaged value is not salvaged")
+            }
+        }
+    }
+
+    /// Each text stands before a byte without which no member could start, or one would start wrongly: the tag behind a
+    /// row's key, the number of its revision, the tag behind a user's name, and the last letter of a record's name.
+    @Test(arguments: ["\n\u{3}k50", "k50\u{10}4\u{18}", "\n\u{3}ann", "authRevisio"])
+    func aDamagedSnapshotOfEtcdReplacesNoFile(text: String) async throws {
         try await RunningMember.with("etcd 3.7") { member in
             try await withDirectory { directory in
                 try await fill(member)
+                try await member.ctl("user add ann:annword").succeeded()
                 try await member.ctl("snapshot save \(directory)/night.db").succeeded()
                 let good = try contents(directory + "/night.db")
-                // The byte behind a row's key is the tag of its next field.
-                try await damage(behind: "\n\u{3}k50", at: member.server)
+                try await damage(behind: text, at: member.server)
                 let result = try await member.ctl("snapshot save \(directory)/night.db")
                 #expect(result.status != 0 && result.errorText.contains("damaged snapshot"), "\(result.errorText)")
                 #expect(try contents(directory + "/night.db") == good)
@@ -122,7 +155,25 @@ import Testing
         }
     }
 
-    @Test func aMemberThatCannotOpenItsFileTakesAnothers() async throws {
+    /// The pages of etcd have no checksum. The texts lead to the switch's value, its name, and a member's record.
+    @Test(arguments: ["authEnabled", "authEnable", "peerURLs"]) func aSalvageJudgesEtcdsRecords(text: String)
+        async throws
+    {
+        guard let martlet = Programs.martlet(for: "salvage") else { return }
+        try await RunningMember.with("etcd 3.7") { member in
+            try await member.client.put("secret", "1")
+            try await member.enableAuthentication()
+            await member.server.stop()
+            try await damage(behind: text, at: member.server, bits: 2)
+            try await withSalvaged(member.server, runBy: martlet) { report, _, restored in
+                #expect(report.contains("lost: records of the bucket") && !report.contains("nothing is lost"))
+                #expect(try await restored.ctl("get secret").errorText.contains("user name is empty"))
+                try await restored.ctl("get secret --user=root:rootword").succeeded()
+            }
+        }
+    }
+
+    @Test(arguments: [false, true]) func aMemberThatCannotOpenItsFileTakesAnothers(isCutShort: Bool) async throws {
         guard let martlet = Programs.martlet(for: "--resync-corrupt-member") else { return }
         try await withDirectory { directory in
             var options = (0..<3).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
@@ -136,6 +187,8 @@ import Testing
                 try await fill(RunningMember(server: servers[1], client: client))
                 try await damage(behind: "value 50 ", at: servers[0])
                 await servers[0].crash()
+                let file = URL(fileURLWithPath: database(of: servers[0]))
+                if isCutShort { try FileHandle(forUpdating: file).truncate(atOffset: 8192) }
                 try await eventually { (try? await client.put("meanwhile", "1")) != nil }
             }
             let refusal = await #expect(throws: TestServer.NotReady.self) {

@@ -3,7 +3,9 @@ import ClusterSimulation
 import Foundation
 import MartletBackend
 import MartletEtcdProto
+import MartletMVCC
 import MartletMemberCore
+import MartletWatch
 import Platform
 import PlatformSim
 import SwiftProtobuf
@@ -140,17 +142,45 @@ import Testing
         #expect(try get(40, at: 1, cluster) == .success(value(40)))
     }
 
-    @Test func aTransactionThatComparesALostValueChangesNothing() throws {
-        let cluster = try filled(members: 1)
-        try damage(40, at: 0, cluster)
-        try awaitDamage(at: 0, cluster)
+    /// A lone member meets the page when it applies the entry. One with peers must know before, and not propose it.
+    @Test(arguments: [1, 3]) func aTransactionThatComparesALostValueChangesNothing(members: Int) throws {
+        let cluster = try filled(members: members) { if members == 1 { $0.scrubInterval = nil } }
+        for member in 0..<members { try damage(40, at: member, cluster) }
+        try cluster.pass(.seconds(20))
         let request = Etcdserverpb_TxnRequest.with {
             $0.compare = [.with { ($0.key, $0.target, $0.value) = (.init("k40".utf8), .value, .init("x".utf8)) }]
             $0.failure = [.with { $0.requestPut.key = .init("written".utf8) }]
         }
         let revision = cluster[0].core.revision
-        #expect(try ask(.txn(request.serializedBytes(), .write), at: 0, cluster) == .failure(.damagedPage))
+        let refusal: EtcdError = members == 1 ? .damagedPage : .damagedPageHere
+        #expect(try ask(.txn(request.serializedBytes(), .write), at: 0, cluster) == .failure(refusal))
         try put("next", "1", at: 0, cluster)
         #expect(cluster[0].core.revision == revision + 1)
+    }
+
+    @Test func noEventLacksItsPreviousValueWhileAPeerHasIt() throws {
+        let cluster = try filled(members: 3) { $0.scrubInterval = nil }
+        let leader = try #require(cluster.leader)
+        let sick = (leader + 1) % 3
+        let subscription = FeedRequest.revision(.init(number: 1, stream: 1), range: nil, hasPrevious: true)
+        cluster[sick].post([ClientRequest(callID: 2, body: .watch(subscription))])
+        try damage(40, at: sick, cluster)
+        try cluster.pass(.seconds(11))
+        try put("k40", "new", at: leader, cluster)
+        try awaitDamage(at: sick, cluster)
+        #expect(cluster[sick].watchMessages.contains { if case .ended(.quarantined) = $0 { true } else { false } })
+        #expect(!cluster[sick].watchMessages.contains { if case .published = $0 { true } else { false } })
+    }
+
+    @Test func aPhysicalCompactionFailsIfTheFileTakesNoCommits() throws {
+        let cluster = try filled(members: 1)
+        try damage(Self.keys - 1, at: 0, cluster)
+        try put("other", "1", at: 0, cluster)
+        try awaitDamage(at: 0, cluster)
+        let request = Etcdserverpb_CompactionRequest.with {
+            $0.revision = cluster[0].core.revision
+            $0.physical = true
+        }
+        #expect(try ask(.compaction(request.serializedBytes()), at: 0, cluster) == .failure(.damagedPage))
     }
 }

@@ -274,6 +274,7 @@ extension Member {
         guard !isApplyQueueFull else { throw context.refusal(.diskBacklog) }
         try space.check(kind, message, context)
         try reserve?.check(kind, message, from: address.client, context)
+        try refuseIfOutcomeIsDamaged(kind, message)
         let isNested = kind == .txn ? try context.mustNest(message) : false
         let message = isNested ? NestedTxn.request(message) : message
         let id = context.ids.next()
@@ -285,6 +286,16 @@ extension Member {
         admission.window.begin(id, bytes: entry.count, at: context.now)
         context.proposals.awaitingApply.insert(
             id, isNested ? .nestedTxn(address) : .client(address), since: context.now, deadline: deadline)
+    }
+
+    /// Keeps a change out of the log if its outcome depends on a damaged page. The other members would apply it, and
+    /// this one, which serves only for lack of a healthy one, would have to stop serving.
+    private func refuseIfOutcomeIsDamaged(_ kind: ProposalKind, _ message: [UInt8]) throws(EtcdError) {
+        guard context.hasDamagedPage, kind == .txn || kind == .put else { return }
+        let store: KeyValueStore = context.applier.store
+        do throws(StoreError) { try kind == .txn ? store.rehearseTxn(message) : store.rehearsePut(message) } catch {
+            if error.isDamage { throw context.damagedPageError }
+        }
     }
 }
 

@@ -65,6 +65,7 @@ extension Member {
         do throws(StoreError) {
             if let (sinks, batch) = try watches.publish(store) {
                 assert(batch.last <= store.currentRevision, "changes are published before they are made")
+                if watchesMoveOnForDamage() { return }
                 let message = FeedMessage.published(batch, context.header)
                 for sink in quietSinks.route(message, to: sinks) {
                     releasePublications(to: sink)
@@ -72,17 +73,21 @@ extension Member {
                 }
             }
             if let (sink, report) = try watches.read(store) {
-                if case .compacted = report {
-                    // If the cause is a damaged page, a healthy member has this history, and the watches move there.
-                    integrity.checkForDamage(context)
-                    if context.quarantine != nil { return }
-                }
+                if watchesMoveOnForDamage() { return }
                 releasePublications(to: sink)
                 context.responses.report(report, to: sink)
             }
         } catch {
             _ = context.clientError(error)
         }
+    }
+
+    /// Events that were read from a damaged file may lack previous values or history. If a healthy member has them,
+    /// this one goes into quarantine instead of sending them, and the watches move there.
+    private func watchesMoveOnForDamage() -> Bool {
+        guard context.hasDamagedPage else { return false }
+        integrity.checkForDamage(context)
+        return context.quarantine != nil
     }
 
     private func releasePublications(to sink: SinkID) {

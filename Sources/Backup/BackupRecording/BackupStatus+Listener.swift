@@ -6,7 +6,7 @@ extension BackupStatus {
     private static let connectionLifetime: TimeAmount = .seconds(10)
 
     /// Serves `/metrics` until the process ends, one request on each connection. `/metrics?ready` is a readiness probe:
-    /// it fails until the remote store has taken an upload.
+    /// it fails until the remote store has taken a snapshot.
     package func listen(host: String, port: Int) async throws {
         let bootstrap: ServerBootstrap = ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -37,7 +37,7 @@ private final class MetricsHandler: ChannelInboundHandler {
         let isFound: Bool = request.uri.prefix { $0 != "?" } == "/metrics"
         let (code, text): (HTTPResponseStatus, String) =
             if request.uri == "/metrics?ready", !status.figures.isReady {
-                (.serviceUnavailable, "the store has not taken an upload yet\n")
+                (.serviceUnavailable, "the store has not taken a snapshot yet\n")
             } else {
                 isFound ? (.ok, status.metrics) : (.notFound, "see /metrics\n")
             }

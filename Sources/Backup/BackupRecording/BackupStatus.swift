@@ -21,7 +21,7 @@ package final class BackupStatus: Sendable {
         var isIntact: Bool = false
         var revision: Int64 = 0
         var failures: Int = 0
-        /// Whether the remote store has ever taken an upload, or there is none.
+        /// Whether the remote store has ever taken a snapshot, or there is none.
         var isReady: Bool = false
         var isTakingSnapshot: Bool = false
         /// Nil if the backup has no remote store.

@@ -101,14 +101,14 @@ package struct ContinuousBackup: Sendable {
             await awaitCopy { copy?.hasHeartbeats }
         }.value
         if let failure { throw failure }
-        if copy?.firstUpload.hasSucceeded == false { throw OperationError("the store has not taken a single upload") }
+        if copy?.firstUpload.hasSucceeded == false { throw OperationError("the store has not taken a snapshot yet") }
     }
 
     /// Returns when the task is cancelled, too.
     private func awaitFirstUpload(_ onReady: () -> Void) async throws {
         while let upload = copy?.firstUpload, !upload.hasSucceeded {
             if let refusal = upload.refusal {
-                throw OperationError("the store has never taken an upload of this backup, and refuses: \(refusal)")
+                throw OperationError("the store has never taken a snapshot of this backup, and refuses: \(refusal)")
             }
             guard (try? await Task.sleep(for: .milliseconds(50))) != nil else { return }
         }

@@ -61,9 +61,11 @@ package final class Copier: Sendable {
         let known: CopyState =
             try state ?? CopyState(of: destination.store, isEncrypted: isEncrypted, receipts: file.read())
         guarded = Mutex(known)
-        firstUpload = FirstUpload(
-            from: directory, to: destination.store.name, hasReceipts: known.receipts.values.contains { $0.sent != nil })
+        let hasSentSnapshot: Bool = known.receipts.contains { $1.sent != nil && Self.isSnapshot($0) }
+        firstUpload = FirstUpload(from: directory, to: destination.store.name, hasSentSnapshot: hasSentSnapshot)
     }
+
+    private static func isSnapshot(_ object: String) -> Bool { BackupName.file(of: object)?.kind == .snapshot }
 
     package func localLines() throws -> [BackupLine] { try BackupLocation(directory: directory).lines() }
 
@@ -85,6 +87,8 @@ package final class Copier: Sendable {
     package func survey(_ local: [BackupLine]) {
         guarded.withLock { state in
             state.survey(newest: local.last?.start)
+            // The same store under a new name has its snapshot already.
+            if state.reach != nil { firstUpload.succeeded() }
             onReach(state.reach)
         }
     }
@@ -131,7 +135,6 @@ package final class Copier: Sendable {
             beat.stored = earlier.values.map(\.stored).reduce(stored, max)
             change(beat.path) { $0.willSend(beat.path) }
             try destination.store.write(BufferedSource(holding: content), size: Int64(content.count), to: beat.path)
-            firstUpload.succeeded()
             defer { change(beat.path) { $0.didSend(beat.path, size: Int64(content.count), checksum: 0) } }
             // Readers take the newest heartbeat, so it does no harm if the store forbids removals.
             try? remove(Array(earlier.keys.sorted().prefix(Self.stride)))
@@ -241,7 +244,7 @@ package final class Copier: Sendable {
         if !destination.recipients.isEmpty { bytes = try AgeEncryption(file, for: destination.recipients) }
         let source: SummedSource = SummedSource(bytes)
         try destination.store.write(source, size: file.size, to: object)
-        firstUpload.succeeded()
+        if Self.isSnapshot(object) { firstUpload.succeeded() }
         change(object) { $0.didSend(object, size: source.size, checksum: source.checksum.value) }
     }
 

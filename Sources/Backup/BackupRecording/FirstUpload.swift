@@ -3,8 +3,9 @@ internal import MartletBackupStores
 internal import MartletStreams
 internal import Synchronization
 
-/// Whether the store has ever taken an upload from this local directory. Until then a refusal is a mistake in the
-/// settings, which must end the backup; afterwards it is an outage, which must not.
+/// Whether the store has ever taken a snapshot from this local directory. Until then a refusal is a mistake in the
+/// settings, which must end the backup; afterwards it is an outage, which must not. Smaller files do not count: they
+/// restore nothing, and a store may take them while it refuses uploads in parts.
 ///
 /// The file `accepted-by` in the local directory has the name of the last store that has taken one.
 final class FirstUpload: Sendable {
@@ -14,12 +15,12 @@ final class FirstUpload: Sendable {
     private let store: [UInt8]
     private let state: Mutex<(hasSucceeded: Bool, isRecorded: Bool, refusal: String?)>
 
-    /// - Parameter hasReceipts: whether the directory has uploaded to some store. It decides if the file is missing.
-    init(from path: String, to store: String, hasReceipts: Bool) {
+    /// - Parameter hasSentSnapshot: whether some store has taken one. It decides if the file is missing.
+    init(from path: String, to store: String, hasSentSnapshot: Bool) {
         (directory, self.store) = (DirectoryStore(path), Array(store.utf8))
         let recorded: [UInt8]? = try? BufferedSource(directory.open(Self.fileName)).take(self.store.count + 1)
         let isRecorded: Bool = recorded == self.store
-        state = Mutex((isRecorded || recorded == nil && hasReceipts, isRecorded, nil))
+        state = Mutex((isRecorded || recorded == nil && hasSentSnapshot, isRecorded, nil))
     }
 
     var hasSucceeded: Bool { state.withLock { $0.hasSucceeded } }

@@ -38,15 +38,17 @@ final class RememberedKeep: Sendable {
     var text: [UInt8] { Array((chosen.withLock { $0 == nil } ? "\n" : "\(milliseconds)\n").utf8) }
 
     /// Takes the longest value of other backups in the store, unless this one has its own.
+    /// - Returns: whether ``span`` has changed.
     /// - Throws: if a heartbeat cannot be read.
-    func inherit(from lines: [BackupLine], in store: any FileStore) throws {
-        guard chosen.withLock({ $0 == nil }) else { return }
+    func inherit(from lines: [BackupLine], in store: any FileStore) throws -> Bool {
+        guard chosen.withLock({ $0 == nil }) else { return false }
         let spans: [Duration] = try lines.compactMap(\.heartbeats.last).compactMap {
             Self.span(in: try BufferedSource(store.open($0.path)).take(32))
         }
-        guard let longest = spans.max(), longest > Self.usual else { return }
+        guard let longest = spans.max(), longest > Self.usual else { return false }
         chosen.withLock { $0 = longest }
         try self.store()
+        return true
     }
 
     private func store() throws { try directory.write(BufferedSource(holding: text), size: 0, to: Self.fileName) }

@@ -1,3 +1,4 @@
+internal import Base
 internal import Dispatch
 internal import MartletBackupFormat
 internal import MartletBackupRestoring
@@ -205,7 +206,10 @@ final class RemoteCopy: Sendable {
         let foreign: [BackupLine] = known.foreign
         if !state.withLock({ $0.knowsKeep }) {
             do {
-                try keep.inherit(from: foreign, in: files)
+                if try keep.inherit(from: foreign, in: files) {
+                    status.log(
+                        "keeping every state for \(GoDuration.format(keep.span)), as the last backup in \(store)")
+                }
                 state.withLock { $0.knowsKeep = true }
             } catch {
                 status.failed("cannot read how long the other backups in \(store) are kept: \(error)")

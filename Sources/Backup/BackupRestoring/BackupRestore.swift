@@ -87,7 +87,10 @@ package struct BackupRestore {
         guard restore.revisionBump == 0 || start > known else {
             throw refusal(
                 "the new cluster would start at revision \(start), but clients may have seen \(known), and would miss "
-                    + "the new writes")
+                    + "the new writes"
+                    + (hasPeers
+                        ? ". Give all members the new number; if the others run already, add this one with "
+                            + "`martletctl member replace` instead" : ""))
         }
         return (choice, restore)
     }

@@ -53,6 +53,24 @@ import Testing
         }
     }
 
+    /// A store may take small objects, and refuse an upload in parts.
+    @Test func onlyASnapshotShowsThatTheStoreTakesTheBackup() async throws {
+        try await withMember { server, local in
+            let backup = try RunningBackup(local, of: [server.endpoint])
+            try await backup.reach(try await put("k", into: server))
+            try await eventually { try BackupLocation(directory: local).lines().contains { !$0.heartbeats.isEmpty } }
+            await backup.kill()
+            let store = try DirectoryStore(creating: local + "-store")
+            let copier = try Copier(of: local, to: BackupDestination(store, recipients: []))
+            _ = try copier.list()
+            try copier.sendHeartbeats(copier.localLines().flatMap(\.heartbeats))
+            #expect(try !store.list().isEmpty && !FileManager.default.fileExists(atPath: local + "/accepted-by"))
+            try copier.sendContinuation(copier.localLines())
+            try copier.sendSnapshot(copier.localLines())
+            #expect(FileManager.default.fileExists(atPath: local + "/accepted-by"))
+        }
+    }
+
     @Test(arguments: [false, true]) func theSoundSideStays(isObjectDamaged: Bool) async throws {
         try await withMember { server, _ in
             try await withDirectory { directory in

@@ -82,7 +82,7 @@ spec:
           {{- end }}
           ports:
             - {name: metrics, containerPort: 2382}
-          # Ready once the bucket has taken an upload, so that `helm --wait` fails for a wrong key or bucket.
+          # Ready once the bucket has taken a snapshot, so that `helm --wait` fails for a wrong key or bucket.
           readinessProbe:
             httpGet: {path: "/metrics?ready", port: metrics}
             periodSeconds: 2

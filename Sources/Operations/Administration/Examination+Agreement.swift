@@ -64,13 +64,23 @@ extension Examination {
     /// Each member reads all its rows for this.
     private static func hashes(at clients: [EtcdClient]) async -> [Etcdserverpb_HashKVResponse?] {
         var hashes: [Etcdserverpb_HashKVResponse?] = []
+        var formerRevision: Int64?
         for _ in 0..<attempts {
             let revisions: [Int64?] = await each(clients) { try? await $0.range((Data([0]), Data())).header.revision }
-            let request: Etcdserverpb_HashKVRequest = .with { $0.revision = revisions.compactMap(\.self).min() ?? 0 }
+            let common: Int64 = revisions.compactMap(\.self).min() ?? 0
+            // At the compacted revision itself, members answer from their record of that compaction if they have one,
+            // and older releases of etcd refuse. If that revision stays the newest, they are asked for the newest.
+            let asksForNewest: Bool = common == formerRevision
+            formerRevision = common
+            let request: Etcdserverpb_HashKVRequest = .with { $0.revision = asksForNewest ? 0 : common }
             let answers: [(hash: Etcdserverpb_HashKVResponse?, isCompacted: Bool)] = await each(clients) { client in
                 do { return (try await client.call("Maintenance/HashKV", request, as: .local), false) } catch {
                     return (nil, (error as? ClientError)?.code == .compacted)
                 }
+            }
+            // A write may have come between.
+            if asksForNewest, answers.contains(where: { $0.hash.map { $0.header.revision != common } ?? false }) {
+                continue
             }
             hashes = answers.map(\.hash)
             let compactions: Set<Int64> = Set(hashes.compactMap { $0?.compactRevision })

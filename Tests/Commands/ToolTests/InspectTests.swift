@@ -59,6 +59,33 @@ import Testing
         }
     }
 
+    /// As automatic compaction leaves an idle cluster. A restarted member has no record of that compaction's hash.
+    @Test func doctorComparesMembersThatAreCompactedToTheirRevision() async throws {
+        guard let martlet = Programs.martlet(for: "doctor") else { return }
+        try await withDirectory { directory in
+            var options = (0..<2).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
+            let founders = (0..<2).map { "m\($0)=\(options[$0].peerURL)" }.joined(separator: ",")
+            for index in 0..<2 {
+                options[index].name = "m\(index)"
+                options[index].initialCluster = founders
+            }
+            var servers = try options.map { try TestServer(martlet, $0) }
+            try await RunningMember.connected(to: [servers[0].endpoint]) { client in
+                let member = RunningMember(server: servers[0], client: client)
+                try await eventually { (try? await client.put("k", "1")) != nil }
+                try await client.compact(before: try await client.put("k", "2"))
+                try await eventually { servers.allSatisfy { $0.log.contains("finished scheduled compaction") } }
+                await servers[1].stop()
+                servers[1] = try await TestServer.start(martlet, options[1])
+                let checks = try #require(try await member.json("doctor")["findings"]?.array).map {
+                    $0["check"]?.string
+                }
+                #expect(!checks.contains("hashes") && !checks.contains("unreachable"), "\(checks)")
+            }
+            for server in servers { await server.crash() }
+        }
+    }
+
     @Test func withoutTheGatewayThereAreNoEndpoints() async throws {
         try await RunningMember.with(arguments: ["--enable-grpc-gateway=false"]) { member in
             try await member.client.put("a", "1")

@@ -1,3 +1,4 @@
+internal import Base
 package import FoundationEssentials
 package import MartletClient
 package import MartletEtcdProto
@@ -42,6 +43,20 @@ package struct Undo: Sendable {
         package var overwrites: Bool { action == .restore && exists }
     }
 
+    /// The deletion of a key by an undo. It leads back to the state before the undone revision.
+    package struct Deletion: Sendable {
+        package var revision: Int64
+        /// Of the cluster's ID and the key.
+        package var keyChecksum: UInt32
+        package var undone: Int64
+
+        package init(revision: Int64, keyChecksum: UInt32, undone: Int64) {
+            self.revision = revision
+            self.keyChecksum = keyChecksum
+            self.undone = undone
+        }
+    }
+
     /// Bytes of the keys and values in one transaction, unless it has only one.
     private static let transactionBytes: Int = 1 << 20
     /// Keys in one page of a list.
@@ -51,7 +66,13 @@ package struct Undo: Sendable {
     package private(set) var steps: [Step] = []
     /// Of the transactions that ``apply()`` has committed.
     package private(set) var revisions: [Int64] = []
+    /// Those that ``apply()`` has made.
+    package private(set) var deletions: [Deletion] = []
     private let client: EtcdClient
+    /// The revision that is undone; 0 for the keys of a backup.
+    private var undone: Int64 = 0
+    /// The deletions of earlier undos, by the checksums of their keys.
+    private var earlierDeletions: [UInt32: [Deletion]] = [:]
     /// For an undo: its keys, and the revision up to which their later deletions have been looked for.
     private var searched: (keys: KeyRange, revision: Int64)?
     /// Keys in one transaction: the default of `--max-txn-ops`, or less once the cluster has refused as many.
@@ -60,13 +81,15 @@ package struct Undo: Sendable {
     /// Makes the plan, and changes nothing.
     /// - Parameters:
     ///   - dropsLeases: whether a key whose lease is gone is restored without one.
-    ///   - restoresDeletedAgain: whether a key is restored that was made anew and deleted again. The history does not
-    ///     show whether an undo has deleted it, or somebody on purpose.
+    ///   - restoresDeletedAgain: whether a key is restored that was made anew and deleted again.
+    ///   - earlierDeletions: those of earlier undos, which the history does not tell from deletions on purpose.
     package init(
         of revision: Int64, in keys: KeyRange, dropsLeases: Bool, restoresDeletedAgain: Bool = false,
-        at client: EtcdClient
+        earlierDeletions: [Deletion] = [], at client: EtcdClient
     ) async throws {
         self.client = client
+        self.earlierDeletions = Dictionary(grouping: earlierDeletions, by: \.keyChecksum)
+        undone = revision
         let current: Int64 = try await client.range(keys.bounds()) { $0.countOnly = true }.header.revision
         guard revision >= 2, revision <= current else {
             throw AdministrationError("revision \(revision) has no changes: the cluster is at revision \(current)")
@@ -131,15 +154,34 @@ package struct Undo: Sendable {
     private mutating func leaveKeysDeletedAgain() async throws {
         let absent: Set<Data> = Set(steps.filter { $0.action == .restore && !$0.exists }.map(\.key))
         guard let (keys, revision) = searched, let first = absent.first else { return }
-        let current: Int64 = try await client.range((first, Data())) { $0.countOnly = true }.header.revision
-        guard current > revision else { return }
-        let deleted: Set<Data> = try await PastChanges(
-            keys: keys.bounds(), revisions: revision + 1...current, onlyDeletions: true
-        ).reduce(into: [], at: client) { deleted, event in
-            if absent.contains(event.kv.key) { deleted.insert(event.kv.key) }
+        let header: Etcdserverpb_ResponseHeader = try await client.range((first, Data())) { $0.countOnly = true }.header
+        guard header.revision > revision else { return }
+        let deleted: [Data: [Int64]] = try await PastChanges(
+            keys: keys.bounds(), revisions: revision + 1...header.revision, onlyDeletions: true
+        ).reduce(into: [:], at: client) { deleted, event in
+            if absent.contains(event.kv.key) { deleted[event.kv.key, default: []].append(event.kv.modRevision) }
         }
-        for index in steps.indices where deleted.contains(steps[index].key) { steps[index].action = .deletedAgain }
-        searched = (keys, current)
+        for (index, step) in steps.enumerated() {
+            guard let revisions = deleted[step.key] else { continue }
+            let own: [Deletion] = earlierDeletions[Self.checksum(of: step.key, in: header.clusterID)] ?? []
+            if !Self.areUndone(revisions, by: own) { steps[index].action = .deletedAgain }
+        }
+        searched = (keys, header.revision)
+    }
+
+    /// Whether undos have led a key back to before all of its deletions.
+    /// - Parameter revisions: of the deletions, ascending.
+    private static func areUndone(_ revisions: [Int64], by undos: [Deletion]) -> Bool {
+        var ledBackTo: Int64 = .max
+        for revision in revisions.reversed() where revision < ledBackTo {
+            guard let undo = undos.last(where: { $0.revision == revision }) else { return false }
+            ledBackTo = undo.undone
+        }
+        return true
+    }
+
+    private static func checksum(of key: Data, in cluster: UInt64) -> UInt32 {
+        CRC32C.checksum(Array("\(cluster) ".utf8) + Array(key))
     }
 
     /// Nested transactions can change a key twice.
@@ -247,7 +289,14 @@ extension Undo {
         var obstacle: Action = .changedSince
         do {
             let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request, as: .change)
-            if response.succeeded { return revisions.append(response.header.revision) }
+            if response.succeeded {
+                revisions.append(response.header.revision)
+                for step in indices.map({ steps[$0] }) where step.action == .delete {
+                    let key: UInt32 = Self.checksum(of: step.key, in: response.header.clusterID)
+                    deletions.append(Deletion(revision: response.header.revision, keyChecksum: key, undone: undone))
+                }
+                return
+            }
         } catch let error as ClientError where error.code == .leaseNotFound {
             obstacle = .leaseGone
         } catch let error as ClientError where error.isAboutSize && !error.isOutcomeUnknown {

@@ -39,7 +39,9 @@ struct RunningMember {
     /// - Parameter line: words between spaces.
     @discardableResult func ctl(_ line: String, input: String = "") async throws -> Subprocess.Result {
         try await EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
-            .run(line.split(separator: " ").map(String.init), input: input)
+            .run(
+                line.split(separator: " ").map(String.init), input: input,
+                environment: ["XDG_STATE_HOME": server.options.dataDirectory + "-state"])
     }
 
     func json(_ line: String) async throws -> JSON { try JSON.parse(try await ctl(line + " -w json").output) }

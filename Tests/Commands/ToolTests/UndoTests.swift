@@ -98,10 +98,23 @@ import Testing
             // A controller makes a deleted key again.
             try await member.client.delete("k")
             let created = try await member.client.put("k", "default")
-            try await member.ctl("undo \(created) --yes").succeeded()
-            #expect(try await member.ctl("undo \(created - 1) --yes").text.contains("add --deleted-again"))
-            try await member.ctl("undo \(created - 1) --yes --deleted-again").succeeded()
+            for revision in [created, created - 1] { try await member.ctl("undo \(revision) --yes").succeeded() }
             #expect(try await member.state() == ["k": "good 0"])
+        }
+    }
+
+    @Test func anUndoThatLeadsBackToADeletionOnPurposeKeepsItInForce() async throws {
+        try await RunningMember.with { member in
+            for value: ByteString in ["old", "new"] {
+                try await member.client.put("k", value)
+                try await member.client.delete("k")
+            }
+            // Revision 6 puts the key back, and revision 7 deletes it once more.
+            for revision in [5, 6] { try await member.ctl("undo \(revision) --yes").succeeded() }
+            #expect(try await member.ctl("undo 3 --yes").text.contains("add --deleted-again"))
+            #expect(try await member.state().isEmpty)
+            try await member.ctl("undo 3 --yes --deleted-again").succeeded()
+            #expect(try await member.state() == ["k": "old 0"])
         }
     }
 

@@ -205,12 +205,15 @@ package struct EtcdCtl: Sendable {
     }
 
     /// The tool waits for ``patience``, unless the arguments have a `--command-timeout`.
-    package func run(_ arguments: [String], input: String = "") async throws -> Subprocess.Result {
+    package func run(_ arguments: [String], input: String = "", environment: [String: String] = [:]) async throws
+        -> Subprocess.Result
+    {
         var flags = ["--endpoints", endpoint] + (security?.clientArguments ?? [])
         if !arguments.contains(where: { $0.hasPrefix("--command-timeout") }) {
             flags += ["dial", "command"].map { "--\($0)-timeout=\(patience.components.seconds)s" }
         }
         return try await Subprocess.run(
-            path, flags + arguments, input: Array(input.utf8), environment: ["ETCDCTL_API": "3"])
+            path, flags + arguments, input: Array(input.utf8),
+            environment: environment.merging(["ETCDCTL_API": "3"]) { $1 })
     }
 }

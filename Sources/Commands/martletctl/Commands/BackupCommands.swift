@@ -112,10 +112,8 @@ struct BackupCommands: ParsableCommand {
         }
 
         private static func usualDirectory(for target: String) throws -> String {
-            let variables: [String: String] = ProcessInfo.processInfo.environment.filter { $0.value.hasPrefix("/") }
-            // systemd's, which may list several.
-            if let own = variables["STATE_DIRECTORY"] { return String(own.prefix { $0 != ":" }) }
-            guard let state = variables["XDG_STATE_HOME"] ?? variables["HOME"].map({ $0 + "/.local/state" }) else {
+            if let own = StateDirectory.ofService { return own }
+            guard let state = StateDirectory.ofUser else {
                 throw CommandFailure(.arguments, "name a directory for the files that wait, with --local-dir")
             }
             return "\(state)/martlet-backup/\(Hexadecimal.padded(CRC32C.checksum(Array(target.utf8))))"

@@ -63,7 +63,7 @@ struct UndoRevision: ClientCommand {
     @OptionGroup(visibility: .hidden) var globals: Globals
     @Argument(help: .private) var operands: [String] = []
     @Option(help: "Only the keys under this prefix.") var prefix: Bytes = Bytes([])
-    @Flag(help: "Also restores keys that were made anew and deleted again, as by the undo of a later revision.")
+    @Flag(help: "Also restores keys that were made anew and deleted again, as by an undo on another host.")
     var deletedAgain: Bool = false
     @OptionGroup var options: PutBackOptions
 
@@ -84,7 +84,7 @@ struct UndoRevision: ClientCommand {
         do {
             undo = try await Undo(
                 of: revision, in: .prefix(ByteString(bytes: prefix.bytes)), dropsLeases: options.withoutLease,
-                restoresDeletedAgain: deletedAgain, at: try session.client)
+                restoresDeletedAgain: deletedAgain, earlierDeletions: UndoJournal().deletions, at: try session.client)
         } catch let error as ClientError where error.code == .permissionDenied {
             throw CommandFailure(.failed, "\(error)\nName keys that you may read and write with --prefix.")
         }

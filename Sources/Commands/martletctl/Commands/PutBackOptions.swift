@@ -25,6 +25,7 @@ struct PutBackOptions: ParsableArguments {
         let asks: Bool = !dryRun && !yes && plan.steps.contains { $0.action.isChange }
         if !isJSON || asks { (isJSON ? Terminal.note : Terminal.print)(describe(plan.steps, title)) }
         if asks { try await StandardInput.requireConsent(question) }
+        defer { UndoJournal().add(undo.deletions) }
         do { if !dryRun { try await undo.apply() } } catch let error as ClientError {
             let problem: String =
                 error.code == .noSpace
@@ -72,7 +73,7 @@ struct PutBackOptions: ParsableArguments {
         case .delete: "  delete   \(key)"
         case .unchanged: "  keep     \(key) (it is as before)"
         case .changedSince: "  leave    \(key) (it has changed since)"
-        case .deletedAgain: "  leave    \(key) (it was deleted again; if an undo did that, add --deleted-again)"
+        case .deletedAgain: "  leave    \(key) (it was deleted again; to restore it anyway, add --deleted-again)"
         case .leaseGone: "  leave    \(key) (its lease has ended)"
         case .notInBackup: "  leave    \(key) (it is not in the backup)"
         case .tooLarge: "  leave    \(key) (too large for a transaction; use get --rev and put)"

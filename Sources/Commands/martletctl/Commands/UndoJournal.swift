@@ -1,0 +1,37 @@
+internal import FoundationEssentials
+internal import MartletAdministration
+internal import MartletBackupStores
+internal import MartletStreams
+
+/// Remembers which keys this user's undos have deleted. The cluster's history does not tell them from deletions on
+/// purpose, which the undo of an earlier revision must respect.
+///
+/// The file is `martlet/undo-journal` in the user's state directory, with one deletion in each line: its revision, the
+/// key's checksum, and the revision that was undone. If it cannot be read or written, `undo` leaves such a key and
+/// names the flag that restores it, so its errors are no failure.
+struct UndoJournal {
+    private static let fileName: String = "undo-journal"
+    /// The oldest lines beyond this number are dropped.
+    private static let lineLimit: Int = 100_000
+
+    private let directory: String? = StateDirectory.ofUser.map { $0 + "/martlet" }
+
+    var deletions: [Undo.Deletion] {
+        guard let directory, let text = try? String(contentsOfFile: "\(directory)/\(Self.fileName)", encoding: .utf8)
+        else { return [] }
+        return text.split(whereSeparator: \.isNewline).compactMap { line in
+            let numbers: [Int64] = line.split(separator: " ").compactMap { Int64($0) }
+            guard numbers.count == 3, let key = UInt32(exactly: numbers[1]) else { return nil }
+            return Undo.Deletion(revision: numbers[0], keyChecksum: key, undone: numbers[2])
+        }
+    }
+
+    func add(_ new: [Undo.Deletion]) {
+        guard let directory, !new.isEmpty else { return }
+        let lines: [String] = (deletions + new).suffix(Self.lineLimit).map {
+            "\($0.revision) \($0.keyChecksum) \($0.undone)\n"
+        }
+        let text: [UInt8] = Array(lines.joined().utf8)
+        try? DirectoryStore(creating: directory).write(BufferedSource(holding: text), size: 0, to: Self.fileName)
+    }
+}

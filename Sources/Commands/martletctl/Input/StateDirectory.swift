@@ -1,0 +1,14 @@
+internal import FoundationEssentials
+
+/// Where the program keeps files between its runs. Variables with a relative path do not count.
+enum StateDirectory {
+    /// The directory that systemd has made for the service; the first if there are several.
+    static var ofService: String? { path(in: "STATE_DIRECTORY").map { String($0.prefix { $0 != ":" }) } }
+
+    /// The directory that all programs of the user share, by the XDG specification.
+    static var ofUser: String? { path(in: "XDG_STATE_HOME") ?? path(in: "HOME").map { $0 + "/.local/state" } }
+
+    private static func path(in variable: String) -> String? {
+        ProcessInfo.processInfo.environment[variable].flatMap { $0.hasPrefix("/") ? $0 : nil }
+    }
+}

@@ -89,7 +89,7 @@ extension AuthStore {
         try checkWrite(identity, key: key)
         if command.lease != 0 {
             let rights = rights(of: identity.user)
-            guard rights.isRoot || leased(LeaseID(command.lease), rights.writes) else { throw .permissionDenied }
+            guard rights.isRoot || leased(LeaseID(command.lease), rights.writes.ranges) else { throw .permissionDenied }
         }
         if command.returnsPrevious { try checkRead(identity, key: key) }
     }
@@ -101,7 +101,7 @@ extension AuthStore {
     ) throws(EtcdError) {
         guard isEnabled, case let rights = rights(of: identity.user), !rights.isRoot, !leased(lease, []) else { return }
         try checkIdentity(identity)
-        guard leased(lease, onlyReads ? rights.reads : rights.writes) else { throw .permissionDenied }
+        guard leased(lease, onlyReads ? rights.reads.ranges : rights.writes.ranges) else { throw .permissionDenied }
     }
 
     /// Checks that the user may see that these keys are attached to a lease. An administrator may, as above.

@@ -20,7 +20,7 @@ public enum FeedRequest: Sendable, Equatable {
     case revision(ID, range: KeyRange?, hasPrevious: Bool)
     /// Requests the changes from a revision on, for the given ranges; nil for all keys. The answer ends with the
     /// revision that brings it to `bytes`.
-    case changes(from: Int64, hasPrevious: Bool, ranges: [KeyRange]?, bytes: Int)
+    case changes(from: Int64, withPrevious: KeyRangeSet, ranges: [KeyRange]?, bytes: Int)
     /// Unsubscribes from new changes.
     case leave
 }
@@ -51,8 +51,8 @@ public enum FeedMessage: Sendable {
     case ended(EtcdError)
     /// The newest changes, and the header for the following responses.
     case published(EventBatch, ResponseHeader)
-    /// The answer to ``FeedRequest/changes(from:hasPrevious:ranges:)``: a part that is large enough for a response,
-    /// or all.
+    /// The answer to ``FeedRequest/changes(from:withPrevious:ranges:bytes:)``: a part that is large enough for a
+    /// response, or all.
     case changes(EventBatch)
     /// The other answer to that request: the changes up to this revision have been compacted.
     case compacted(Int64)
@@ -65,11 +65,8 @@ public enum FeedMessage: Sendable {
 public struct EventFeed: Sendable {
     /// Maximum number of slices before a read is answered, even if few changes were found.
     private static let answerSlices = 32
-
-    private struct Subscriber {
-        var sink: Int
-        var hasPrevious: Bool
-    }
+    /// With more separate ranges of watches that want previous values, those of all keys are published.
+    private static let previousRangeLimit: Int = 256
 
     private struct Read {
         var sink: Int
@@ -78,7 +75,10 @@ public struct EventFeed: Sendable {
         var slices = 0
     }
 
-    private var subscribers: [Subscriber] = []
+    /// The sinks that get new changes.
+    private var subscribers: [Int] = []
+    /// The keys whose previous values a watch has wanted since there have been subscribers.
+    private var withPrevious: KeyRangeSet = KeyRangeSet()
     /// The last revision that has been published.
     private var published: Int64 = 0
     /// The incomplete batch of the next publication, if one slice was not enough.
@@ -92,7 +92,7 @@ public struct EventFeed: Sendable {
     public init() {}
 
     public var hasSubscribers: Bool { !subscribers.isEmpty }
-    package var subscribedSinks: [Int] { subscribers.map(\.sink) }
+    package var subscribedSinks: [Int] { subscribers }
     public var hasReads: Bool { !reads.isEmpty }
 
     /// Whether changes are waiting to be published. Their rows must not be removed yet.
@@ -105,22 +105,24 @@ public struct EventFeed: Sendable {
         _ request: FeedRequest, from sink: Int, _ store: KeyValueStore, header: ResponseHeader
     ) -> FeedMessage? {
         switch request {
-        case .revision(let id, _, let hasPrevious):
-            if subscribers.isEmpty { published = store.currentRevision }
-            if let known = subscribers.firstIndex(where: { $0.sink == sink }) {
-                if hasPrevious { subscribers[known].hasPrevious = true }
-            } else {
-                subscribers.append(Subscriber(sink: sink, hasPrevious: hasPrevious))
+        case .revision(let id, let range, let hasPrevious):
+            if subscribers.isEmpty {
+                published = store.currentRevision
+                withPrevious = KeyRangeSet()
+            }
+            if !subscribers.contains(sink) { subscribers.append(sink) }
+            if hasPrevious {
+                withPrevious.insert(range ?? KeyRange(key: [], rangeEnd: [0]), limit: Self.previousRangeLimit)
             }
             let answer = FeedResponse.revision(
                 current: store.currentRevision, compacted: store.compactRevision, published: published)
             return .answer(answer, to: id, header)
-        case .changes(let first, let hasPrevious, let ranges, let bytes):
-            let batch: EventBatch = EventBatch(from: first, hasPrevious: hasPrevious, ranges: ranges)
+        case .changes(let first, let withPrevious, let ranges, let bytes):
+            let batch: EventBatch = EventBatch(from: first, withPrevious: withPrevious, ranges: ranges)
             reads.append(Read(sink: sink, batch: batch, bytes: bytes))
             return nil
         case .leave:
-            subscribers.removeAll { $0.sink == sink }
+            subscribers.removeAll { $0 == sink }
             reads.removeAll { $0.sink == sink }
             if subscribers.isEmpty { next = nil }
             return nil
@@ -139,7 +141,7 @@ public struct EventFeed: Sendable {
     /// Ends all subscriptions and reads.
     /// - Returns: the sinks to notify.
     public mutating func endAll() -> [Int] {
-        let sinks = Set(subscribers.map(\.sink)).union(reads.map(\.sink)).sorted()
+        let sinks = Set(subscribers).union(reads.map(\.sink)).sorted()
         subscribers.removeAll()
         reads.removeAll()
         next = nil
@@ -161,8 +163,7 @@ public struct EventFeed: Sendable {
     /// - Returns: the sinks that receive them; nil if there are none, or a revision has not been read completely.
     public mutating func publish(_ store: KeyValueStore) throws(StoreError) -> (sinks: [Int], batch: EventBatch)? {
         guard isBehind(store) else { return nil }
-        var batch =
-            next ?? EventBatch(from: published + 1, hasPrevious: subscribers.contains { $0.hasPrevious })
+        var batch = next ?? EventBatch(from: published + 1, withPrevious: withPrevious)
         next = nil
         let isWhole: Bool
         do { isWhole = try store.readEvents(into: &batch, includingCompacted: true) } catch {
@@ -175,7 +176,7 @@ public struct EventFeed: Sendable {
             return nil
         }
         published = batch.last
-        return (subscribers.map(\.sink), batch)
+        return (subscribers, batch)
     }
 
     /// Performs a slice of the next read in round-robin order.

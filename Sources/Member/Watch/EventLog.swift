@@ -32,7 +32,7 @@ struct EventLog {
         precondition(batch.last > last, "a batch through revision \(batch.last) after \(last)")
         last = batch.last
         if let run = runs.indices.last, runs[run].bytes < byteLimit / Self.parts,
-            runs[run].hasPrevious == batch.hasPrevious
+            runs[run].withPrevious == batch.withPrevious
         {
             bytes -= runs[run].bytes
             runs[run].append(batch)
@@ -58,7 +58,7 @@ struct EventLog {
     ) -> Int {
         var work: Int = 1
         for run in position..<runs.count {
-            if subject.hasPrevious, !runs[run].hasPrevious { break }
+            if subject.lacksPrevious(in: runs[run].firstBatch) { break }
             work += runs[run].encode(subject, from: &cursor, limit: limit, into: &encoder)
             if encoder.byteCount >= limit { break }
         }
@@ -66,13 +66,13 @@ struct EventLog {
     }
 
     /// The position of the run that covers a revision; nil if a watcher must read it from the store. O(log n).
-    func position(of revision: Int64, withPrevious: Bool) -> Int? {
+    func position(of revision: Int64, for subject: WatchSubject) -> Int? {
         guard revision >= first, revision <= last else { return nil }
         var (low, high) = (0, runs.count)
         while low < high {
             let middle = (low + high) / 2
             if runs[middle].last < revision { low = middle + 1 } else { high = middle }
         }
-        return withPrevious && !runs[low].hasPrevious ? nil : low
+        return subject.lacksPrevious(in: runs[low].firstBatch) ? nil : low
     }
 }

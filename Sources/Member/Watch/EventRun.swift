@@ -26,12 +26,12 @@ struct EventRun: Sendable {
 
     var first: Int64 { batches[0].first }
     var last: Int64 { batches[batches.count - 1].last }
-    var hasPrevious: Bool { batches[0].hasPrevious }
+    var withPrevious: KeyRangeSet { batches[0].withPrevious }
     var firstBatch: EventBatch { batches[0] }
 
     /// - Parameter batch: may repeat revisions of the one before.
     mutating func append(_ batch: EventBatch) {
-        assert(batches.isEmpty || batch.hasPrevious == hasPrevious, "only some events have their previous values")
+        assert(batches.isEmpty || batch.withPrevious == withPrevious, "only some events have their previous values")
         batches.append(batch)
         eventCount += batch.events.count
         bytes += batch.bytes.count + MemoryLayout<EventBatch>.stride

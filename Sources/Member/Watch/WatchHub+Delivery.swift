@@ -48,7 +48,7 @@ extension WatchHub {
     /// Delivers the events of a batch to the synced watches of a group. They are encoded once.
     private mutating func deliver(_ batch: EventBatch, to group: Int, from cursor: Int64, _ reserve: Reserve) {
         let subject = groups[group].subject
-        if subject.hasPrevious, !batch.hasPrevious {
+        if subject.lacksPrevious(in: batch) {
             // Published before the member learned that previous values are required.
             groups[group].matches.removeAll(keepingCapacity: true)
             return unsync(groups[group].synced, from: cursor)
@@ -142,13 +142,12 @@ extension WatchHub {
         var left = limit
         while left > 0, let number = lagging.popFirst() {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
-            let hasPrevious = groups[watcher.group].subject.hasPrevious
             // Another read would put a second copy of a large revision into memory.
             var shared: EventRun? = held.first { watcher.cursor != compacted && serves($0, watcher) }.map(EventRun.init)
             if watcher.cursor > log.last || streams[watcher.stream]?.isBlocked(limits) ?? true {
                 place(number)
             } else if watcher.cursor != compacted,
-                let position = log.position(of: watcher.cursor, withPrevious: hasPrevious)
+                let position = log.position(of: watcher.cursor, for: groups[watcher.group].subject)
             {
                 // Only the store can tell which changes of the compacted revision itself remain.
                 left -= readLog(number, watcher, from: position, reserve)
@@ -174,7 +173,7 @@ extension WatchHub {
     private func serves(_ batch: EventBatch, _ watcher: Watcher) -> Bool {
         let subject = groups[watcher.group].subject
         return watcher.cursor >= batch.first && watcher.cursor <= batch.last
-            && (batch.hasPrevious || !subject.hasPrevious) && (batch.ranges?.contains(subject.range) ?? true)
+            && !subject.lacksPrevious(in: batch) && (batch.ranges?.contains(subject.range) ?? true)
     }
 
     /// Delivers the matching events of the next batches to a watch, up to the size of one response.
@@ -204,24 +203,27 @@ extension WatchHub {
         place(number)
     }
 
-    /// Requests changes from the store for the watch that has waited longest, and for all others that need the same
-    /// changes.
+    /// Requests changes from the store, for all watches that need them.
+    ///
+    /// Every second read begins at the lowest cursor. That read takes along each watch whose cursor it passes, so that
+    /// any number of watches cost two passes over the history at most. The other reads are for the watch that has
+    /// waited longest, which therefore need not wait for a watch that is far behind it.
     private mutating func readStore() {
-        guard readingFrom == nil, history == nil, let first = unread.first, let cursor = watchers[first]?.cursor else {
-            return
-        }
+        guard readingFrom == nil, history == nil, !unread.isEmpty else { return }
+        let waiting: [Watcher] = unread.all.compactMap { watchers[$0] }
+        readsForLowestCursor.toggle()
+        let cursor: Int64 = waiting.prefix(readsForLowestCursor ? .max : 1).reduce(.max) { min($0, $1.cursor) }
         var ranges: [KeyRange] = []
-        var hasPrevious = false
-        for number in unread.all {
-            guard let watcher = watchers[number], watcher.cursor >= cursor else { continue }
+        var withPrevious: KeyRangeSet = KeyRangeSet()
+        for watcher in waiting where watcher.cursor >= cursor {
             let subject = groups[watcher.group].subject
-            hasPrevious = hasPrevious || subject.hasPrevious
+            if subject.hasPrevious { withPrevious.insert(subject.range, limit: limits.selectedRanges) }
             if ranges.count <= limits.selectedRanges, !ranges.contains(subject.range) { ranges.append(subject.range) }
         }
         readingFrom = cursor
         feedRequests.append(
             .changes(
-                from: cursor, hasPrevious: hasPrevious, ranges: ranges.count <= limits.selectedRanges ? ranges : nil,
+                from: cursor, withPrevious: withPrevious, ranges: ranges.count <= limits.selectedRanges ? ranges : nil,
                 bytes: limits.unsentBytes))
     }
 

@@ -45,6 +45,8 @@ public struct WatchHub: Sendable {
     var unread = WatcherQueue()
     /// The first revision of the store read in progress.
     var readingFrom: Int64?
+    /// Whether the last store read began at the lowest cursor, and not at that of the watch that had waited longest.
+    var readsForLowestCursor: Bool = false
     /// The result of the last store read, kept until all watches that waited for it have been served.
     var history: (run: EventRun, endPosition: Int)?
     var held: HeldBatches = HeldBatches()

@@ -42,3 +42,8 @@ public struct WatchSubject: Hashable, Sendable {
 
     func admits(_ event: EventBatch.Event) -> Bool { event.isDeletion ? !omitsDeletions : !omitsPuts }
 }
+
+extension WatchSubject {
+    /// Whether its watches want previous values that the batch was read without.
+    func lacksPrevious(in batch: EventBatch) -> Bool { hasPrevious && !batch.withPrevious.covers(range) }
+}

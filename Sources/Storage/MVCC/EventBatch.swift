@@ -18,7 +18,8 @@ public struct EventBatch: Sendable {
     public let first: Int64
     /// The last revision that it covers: it contains all changes from `first` through `last` that match `ranges`.
     public internal(set) var last: Int64
-    public let hasPrevious: Bool
+    /// The keys whose events include their previous values.
+    public let withPrevious: KeyRangeSet
     /// Nil: all keys.
     public let ranges: [KeyRange]?
     public internal(set) var bytes: [UInt8] = []
@@ -30,11 +31,11 @@ public struct EventBatch: Sendable {
     /// A batch that covers nothing yet; `KeyValueStore.readEvents` fills it.
     /// - Parameters:
     ///   - first: the first revision to read.
-    ///   - hasPrevious: whether each event includes the key's previous value.
+    ///   - withPrevious: the keys whose events are to include their previous values.
     ///   - ranges: the key ranges to include; nil for all keys.
-    public init(from first: Int64, hasPrevious: Bool, ranges: [KeyRange]? = nil) {
+    public init(from first: Int64, withPrevious: KeyRangeSet = KeyRangeSet(), ranges: [KeyRange]? = nil) {
         self.first = first
-        self.hasPrevious = hasPrevious
+        self.withPrevious = withPrevious
         self.ranges = ranges
         last = first - 1
         next = Revision(main: first)

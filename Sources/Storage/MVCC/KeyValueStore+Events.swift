@@ -32,7 +32,8 @@ extension KeyValueStore {
             swap(&bytes, &batch.bytes)
             swap(&events, &batch.events)
         }
-        let (ranges, hasPrevious) = (batch.ranges, batch.hasPrevious)
+        let ranges = batch.ranges
+        let withPrevious = batch.withPrevious
         let lastRevision = batch.next.sub > 0 ? batch.next.main : .max
         do throws(BackendError) {
             try backend.forEachRow(from: batch.next, through: currentRevision) {
@@ -52,7 +53,7 @@ extension KeyValueStore {
                 }
                 guard let key = wanted else { return true }
                 let end = bytes.count
-                if hasPrevious, !Self.createsAgain(row, value) {
+                if !withPrevious.isEmpty, withPrevious.contains(bytes[key]), !Self.createsAgain(row, value) {
                     // Copies the key: a slice would share `bytes` and cause a copy of all of it.
                     try appendPrevious(of: Array(bytes[key]), before: row.revision.main, to: &bytes)
                 }

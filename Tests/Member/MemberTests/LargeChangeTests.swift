@@ -165,7 +165,7 @@ import Testing
         let (revision, hash) = (store.currentRevision, try store.hashKV(0))
         var steps = 0
         while store.currentRevision == revision, steps < 200 {
-            var batch = EventBatch(from: revision + 1, hasPrevious: false)
+            var batch = EventBatch(from: revision + 1)
             #expect(try store.readEvents(into: &batch) && batch.events.isEmpty)
             #expect(try keyCount(store) == Self.keys && store.hashKV(0) == hash)
             #expect(member.core.statistics().keys == Self.keys)

@@ -8,7 +8,7 @@ import Testing
 
 @Suite struct QuietSinksTests {
     private func publication(of key: String, _ store: TestStore) throws -> FeedMessage {
-        var batch = EventBatch(from: store.store.currentRevision + 1, hasPrevious: false)
+        var batch = EventBatch(from: store.store.currentRevision + 1)
         _ = try store.put(.with { $0.key = Data(key.utf8) })
         _ = try store.store.readEvents(into: &batch)
         return .published(batch, TestStore.header)

@@ -16,6 +16,8 @@ final class TestWatches {
     private(set) var responses: [Int: [Etcdserverpb_WatchResponse]] = [:]
     /// The beginning of a message in pieces, and the length that was announced.
     var pieces: [Int: (bytes: [UInt8], length: Int?)] = [:]
+    /// Of the events in all reports that the hub has heard.
+    private(set) var bytesRead = 0
     /// What the member has said and the hub has not heard yet.
     private var reports: [FeedMessage] = []
 
@@ -37,7 +39,13 @@ final class TestWatches {
 
     /// The hub hears the next reports.
     func runHub(reports count: Int = .max) throws {
-        for report in reports.prefix(count) { hub.receive(report) }
+        for report in reports.prefix(count) {
+            switch report {
+            case .published(let batch, _), .changes(let batch): bytesRead += batch.bytes.count
+            default: break
+            }
+            hub.receive(report)
+        }
         reports.removeFirst(min(count, reports.count))
         hub.work()
         var failure: (any Error)?

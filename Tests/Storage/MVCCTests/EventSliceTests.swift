@@ -14,7 +14,7 @@ import Testing
             $0.success = ["a", "b"].map { key in .with { $0.requestPut.key = Data(key.utf8) } }
         }
         for _ in 0..<1200 { _ = try test.txn(pair) }
-        var batch = EventBatch(from: 1, hasPrevious: false)
+        var batch = EventBatch(from: 1)
         #expect(try !test.store.readEvents(into: &batch, limit: limit))
         #expect(try test.store.readEvents(into: &batch, limit: limit))
         #expect(batch.events.count == limit + 1)
@@ -28,7 +28,7 @@ import Testing
             ($0.requestDeleteRange.key, $0.requestDeleteRange.rangeEnd) = (Data("k".utf8), Data([0]))
         }
         _ = try test.txn(.with { $0.success = [deletion] + puts })
-        var batch = EventBatch(from: 4, hasPrevious: true)
+        var batch = EventBatch(from: 4, withPrevious: .all)
         _ = try test.store.readEvents(into: &batch)
         #expect(batch.events.map { $0.previousEnd > $0.fields.upperBound } == [true, true, false])
     }

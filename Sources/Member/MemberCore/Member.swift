@@ -37,6 +37,7 @@ package final class Member {
     var snapshots: SnapshotCoordinator
     var integrity: IntegrityChecks
     private var scrub: ScrubSchedule
+    private(set) var pace: Pace = Pace()
     var compaction: Compaction
     var commits: BackendCommits
     var defragmentation = Defragmentation()
@@ -113,6 +114,7 @@ package final class Member {
             answerConfirmedReads()
             if hasTicked { runTick(&output) }
             transfers.finish(context)
+            pace.note(context.applier.store.counters)
             publishEvents()
             // 6. Background work.
             runBackgroundWork(&output)
@@ -247,7 +249,8 @@ package final class Member {
         // The rows of changes that are not published yet are needed.
         if !hasUnpublishedEvents {
             compaction.removeHistory(
-                behind: &ranges, isAwaited: defragmentation.isRequested, isUrgent: space.isScarce(context), context)
+                behind: &ranges, at: pace, isAwaited: defragmentation.isRequested, isUrgent: space.isScarce(context),
+                context)
         }
         leases.continuePromotion(context)
         let survey: SurveyFetch? = reserve?.survey(context)

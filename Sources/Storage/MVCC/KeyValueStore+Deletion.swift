@@ -108,6 +108,7 @@ extension KeyValueStore {
         index.tombstone(at: position, revision)
         assert(backend.lastPendingRow == revision, "tombstone \(revision) is not the last row")
         changes += 1
+        counters.tombstones += 1
     }
 
     // MARK: Leases

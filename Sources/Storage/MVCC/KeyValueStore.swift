@@ -110,6 +110,8 @@ public struct StoreCounters: Sendable, Equatable {
     public var ranges = 0
     public var puts = 0
     public var deletes = 0
+    /// Keys that have been deleted.
+    package var tombstones: Int = 0
     /// Transactions of more than one operation.
     public var txns = 0
     /// Bytes of keys and values put.

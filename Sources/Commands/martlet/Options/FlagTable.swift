@@ -292,7 +292,7 @@ package enum FlagTable {
                 "Keys and revisions in one step of a compaction, at most 10000; 0 means 100."),
             .duration(
                 "compaction-sleep-interval", "0s", \.compactionSleepInterval,
-                "Pause between the steps of a compaction; 0 means 1ms."),
+                "Pause between the steps of a compaction; 0 means 1ms. Writes cause further steps."),
             .duration(
                 "watch-progress-notify-interval", "0s", \.watchProgressNotifyInterval,
                 "Interval of progress notifications for watches without events; 0 means 10m."),

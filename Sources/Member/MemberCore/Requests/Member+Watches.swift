@@ -63,7 +63,10 @@ extension Member {
         reportAccessChange()
         let store = context.applier.store
         do throws(StoreError) {
-            if let (sinks, batch) = try watches.publish(store) {
+            // A row costs its own bytes and those of its previous value. Every second slice may only finish a revision.
+            let further: Int = pace.slices(of: KeyValueStore.eventSlice, unitsPerRow: 6)
+            for _ in 0...further where watches.isBehind(store) {
+                guard let (sinks, batch) = try watches.publish(store) else { continue }
                 assert(batch.last <= store.currentRevision, "changes are published before they are made")
                 if watchesMoveOnForDamage() { return }
                 let message = FeedMessage.published(batch, context.header)

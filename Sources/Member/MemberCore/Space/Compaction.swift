@@ -5,9 +5,12 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
 
-/// Removes the history of compacted revisions, a slice in each iteration, and proposes the compactions that the
-/// operator's retention demands.
+/// Removes the history of compacted revisions in slices, and proposes the compactions that the operator's retention
+/// demands.
 struct Compaction {
+    /// A compaction sorts a row, may hash it, and removes it. This lets it take twice as many rows as are written.
+    private static let unitsPerRow: Int = 6
+
     /// Responses to physical compactions, ascending by revision. They wait until the history is gone from the backend
     /// file: before that a crash would restore it, and a backup would hold it.
     private var waiting: [(revision: Int64, address: RequestToken, message: [UInt8])] = []
@@ -35,17 +38,33 @@ struct Compaction {
         waiting.append((context.applier.store.compactRevision, address, message))
     }
 
-    /// Removes a slice of history.
+    /// Removes a slice of history after each pause, and further slices for this iteration's writes.
     /// - Parameters:
     ///   - ranges: those that need the history delay its removal. No new one needs it.
     ///   - isAwaited: whether a defragmentation waits for the removal.
     ///   - isUrgent: whether the space is needed. Only then does it cut off a client that reads.
     mutating func removeHistory(
-        behind ranges: inout RangeReads, isAwaited: Bool, isUrgent: Bool, _ context: MemberContext
+        behind ranges: inout RangeReads, at pace: Pace, isAwaited: Bool, isUrgent: Bool, _ context: MemberContext
     ) {
         let store = context.applier.store
-        guard store.isCompacting, context.now >= nextSlice else { return }
-        nextSlice = context.now + context.configuration.compactionPause
+        guard store.isCompacting else { return }
+        var slices: Int = pace.slices(of: context.configuration.compactionSlice, unitsPerRow: Self.unitsPerRow)
+        if context.now >= nextSlice {
+            nextSlice = context.now + context.configuration.compactionPause
+            slices += 1
+        }
+        while slices > 0, store.isCompacting,
+            removeSlice(behind: &ranges, isAwaited: isAwaited, isUrgent: isUrgent, context)
+        {
+            slices -= 1
+        }
+    }
+
+    /// - Returns: false if the removal has to wait.
+    private mutating func removeSlice(
+        behind ranges: inout RangeReads, isAwaited: Bool, isUrgent: Bool, _ context: MemberContext
+    ) -> Bool {
+        let store = context.applier.store
         let begun = begun ?? (time: context.now, removedRows: store.counters.compactedRows)
         self.begun = begun
         if let revision = store.compactingRevision, !context.configuration.has(.compactPastReader) {
@@ -54,19 +73,21 @@ struct Compaction {
                 let patience: Duration = isAwaited ? MemberLimits.awaitedPinDuration : MemberLimits.pinDuration
                 ranges.recallResponses(before: revision, patience: isUrgent ? .zero : patience, context)
             }
-            if ranges.needsHistory(before: revision) { return }
+            if ranges.needsHistory(before: revision) { return false }
         }
-        if store.backend.hasEnoughRemovals { return }
+        if store.backend.hasEnoughRemovals { return false }
         do throws(StoreError) {
             guard case .finished(let revision) = try store.compactStep(limit: context.configuration.compactionSlice)
-            else { return }
+            else { return true }
             let took: Duration = context.now - begun.time
             logEnd(at: revision, took: took, rows: store.counters.compactedRows - begun.removedRows, context)
             context.metrics.compactionTotal.observe(took.inSeconds * 1e3)
             context.metrics.lastCompaction = Double(context.time.unixMilliseconds) / 1e3
             self.begun = nil
+            return true
         } catch {
             _ = context.clientError(error)
+            return false
         }
     }
 

@@ -71,12 +71,13 @@ import Testing
             var clusters: [Substring?] = []
             let bump = "--mark-compacted --bump-revision"
             // The time for unknown leases changes the state only at revision 5.
-            for flags in ["3", "3 --lease-ttl=9s", "4", "3 \(bump)=4", "3 \(bump)=3", "5", "5 --lease-ttl=9s"] {
+            for flags in ["3", "3 --lease-ttl=9s", "4", "3 \(bump)=4", "3 \(bump)=5", "5", "5 --lease-ttl=9s"] {
                 let result = try await shell(
                     "martletutl backup restore \(path) --data-dir \(path).\(UUID()) --revision \(flags)")
                 clusters.append(try result.succeeded().firstMatch(of: /to cluster (\w+)/)?.1)
-                #expect(result.errorText.contains("clients may have seen 6") == flags.hasSuffix("=3"), "\(flags)")
             }
+            let low = try await restore(path, "--revision=3", "--bump-revision=3")
+            #expect(low.status == 1 && low.errorText.contains("clients may have seen 6"))
             #expect(clusters[0] == clusters[1] && Set(clusters).count == clusters.count - 1)
             for (flag, error) in [
                 ("--revision=7", "revisions 1 to 6"), ("--revision=0", "above 0"), ("--history=x", "there is no x"),

@@ -112,6 +112,8 @@ import Testing
             #expect(try await warnings("/whole") == [false, false, false, false])
             let server = try await TestServer.start(
                 martlet, .init(dataDirectory: directory + "/old", arguments: ["--backend-batch-interval=1h"]))
+            // The snapshot waits for the checkpoint that the start needs, which would otherwise take the put along.
+            _ = try await ctl(server, "snapshot", "save", directory + "/started.db")
             _ = try await ctl(server, "put", "late", "1")
             await server.crash()
             #expect(try await warnings("/behind") == [true, true, true, true])

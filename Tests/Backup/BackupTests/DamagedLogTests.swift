@@ -14,6 +14,7 @@ import Testing
         try await withMember(arguments: ["--backend-batch-interval=1h"]) { server, _ in
             await server.stop()
             server = try await TestServer.start(server.program, server.options)
+            try await server.awaitCheckpoint()
             try await withClient([server.endpoint]) { client in
                 let value = ByteString(String(repeating: "v", count: 1000))
                 for number in 1...40 { try await client.put("key-\(number)", value) }

@@ -103,6 +103,7 @@ import Testing
                 dataDirectory: directory + "/data",
                 arguments: ["--backend-batch-interval=1h", "--wal-dir", directory + "/wal"])
             let server = try await TestServer.start(program, options)
+            if isMartlet { try await server.awaitCheckpoint() }
             let before = try await withClient([server.endpoint]) { client in
                 for _ in 0..<5 {
                     let revision = try await client.put("a", "1", lease: client.grantLease(timeToLive: .seconds(99)).id)

@@ -106,6 +106,12 @@ extension TestServer {
             .run(line.split(separator: " ").map(String.init)).succeeded()
     }
 
+    /// Returns once the checkpoint of the start is on disk, so that no later write gets into it. A snapshot is sent
+    /// from a checkpoint, and so waits for one.
+    func awaitCheckpoint() async throws {
+        _ = try await ctl("snapshot save \(options.dataDirectory).started.db")
+    }
+
     func everything() async throws -> Page { try await withClient([endpoint]) { try await $0.everything() } }
 
     static func cluster(of count: Int, _ program: ServerProgram, in directory: String) async throws -> [TestServer] {

@@ -18,11 +18,24 @@ public enum FeedRequest: Sendable, Equatable {
     /// Requests the member's current revisions and subscribes to new changes. For a new watch, `range` is the range
     /// that its client must be permitted to read.
     case revision(ID, range: KeyRange?, hasPrevious: Bool)
-    /// Requests the changes from a revision on, for the given ranges; nil for all keys. The answer ends with the
-    /// revision that brings it to `bytes`.
-    case changes(from: Int64, withPrevious: KeyRangeSet, ranges: [KeyRange]?, bytes: Int)
+    /// Requests older changes, for watches that catch up.
+    case changes(HistoryRead)
     /// Unsubscribes from new changes.
     case leave
+}
+
+/// Which older changes a watch hub needs, and how many of them it takes in one answer.
+public struct HistoryRead: Sendable, Equatable {
+    /// The first revision to read.
+    let first: Int64
+    /// The keys whose changes are wanted.
+    let keys: KeyRangeSet
+    /// The keys whose changes are wanted with their previous values.
+    let withPrevious: KeyRangeSet
+    /// The answer ends with the revision that brings it to this size.
+    let bytes: Int
+    /// After this many slices of the store the read is answered, even if it has found few changes.
+    let slices: Int
 }
 
 /// The answer to ``FeedRequest/revision(_:range:hasPrevious:)``.
@@ -51,8 +64,7 @@ public enum FeedMessage: Sendable {
     case ended(EtcdError)
     /// The newest changes, and the header for the following responses.
     case published(EventBatch, ResponseHeader)
-    /// The answer to ``FeedRequest/changes(from:withPrevious:ranges:bytes:)``: a part that is large enough for a
-    /// response, or all.
+    /// The answer to ``FeedRequest/changes(_:)``: a part that is large enough for a response, or all.
     case changes(EventBatch)
     /// The other answer to that request: the changes up to this revision have been compacted.
     case compacted(Int64)
@@ -63,8 +75,6 @@ public enum FeedMessage: Sendable {
 ///
 /// Invariant: without subscribers nothing is read.
 public struct EventFeed: Sendable {
-    /// Maximum number of slices before a read is answered, even if few changes were found.
-    private static let answerSlices = 32
     /// With more separate ranges of watches that want previous values, those of all keys are published.
     private static let previousRangeLimit: Int = 256
 
@@ -72,7 +82,7 @@ public struct EventFeed: Sendable {
         var sink: Int
         var batch: EventBatch
         let bytes: Int
-        var slices = 0
+        var slicesLeft: Int
     }
 
     /// The sinks that get new changes.
@@ -117,9 +127,9 @@ public struct EventFeed: Sendable {
             let answer = FeedResponse.revision(
                 current: store.currentRevision, compacted: store.compactRevision, published: published)
             return .answer(answer, to: id, header)
-        case .changes(let first, let withPrevious, let ranges, let bytes):
-            let batch: EventBatch = EventBatch(from: first, withPrevious: withPrevious, ranges: ranges)
-            reads.append(Read(sink: sink, batch: batch, bytes: bytes))
+        case .changes(let read):
+            let batch: EventBatch = EventBatch(from: read.first, withPrevious: read.withPrevious, keys: read.keys)
+            reads.append(Read(sink: sink, batch: batch, bytes: read.bytes, slicesLeft: read.slices))
             return nil
         case .leave:
             subscribers.removeAll { $0 == sink }
@@ -186,10 +196,10 @@ public struct EventFeed: Sendable {
         var read = reads.removeFirst()
         do throws(StoreError) {
             let isWhole = try store.readEvents(into: &read.batch, byteLimit: read.bytes)
-            read.slices += 1
+            read.slicesLeft -= 1
             let isEnough =
                 read.batch.last >= store.currentRevision || read.batch.bytes.count >= read.bytes
-                || (read.slices >= Self.answerSlices && read.batch.last >= read.batch.first)
+                || (read.slicesLeft <= 0 && read.batch.last >= read.batch.first)
             if isWhole, isEnough { return (read.sink, .changes(read.batch)) }
             // A large revision is finished first, so that the sinks do not each have a part of it in memory.
             reads.insert(read, at: read.batch.bytes.count >= read.bytes ? 0 : reads.count)

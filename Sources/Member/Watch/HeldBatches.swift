@@ -17,7 +17,7 @@ struct HeldBatches: Sendable {
     private func index(of batch: EventBatch) -> Int? {
         entries.firstIndex {
             ($0.batch.first, $0.batch.last, $0.batch.bytes.count) == (batch.first, batch.last, batch.bytes.count)
-                && $0.batch.ranges == batch.ranges
+                && $0.batch.keys == batch.keys
         }
     }
 

@@ -7,6 +7,12 @@ extension WatchHub {
     private static let windowsAtOnce: Int = 64
     /// Bytes of a response that count as much work as one examined event.
     private static let bytesPerEvent: Int = 4 << 10
+    /// The slices after which a read of the store for few watches is answered, even if it has found few changes.
+    private static let slicesPerRead: Int = 32
+    /// For each so many waiting watches, a read of the store grows by the size of a read for one watch.
+    private static let watchesPerReadSize: Int = 1024
+    /// A read of the store is at most this many times as large as one for a single watch.
+    private static let largestReadScale: Int = 32
 
     /// Handles a publication or an answer of the member.
     public mutating func receive(_ report: FeedMessage, reserve: Reserve = { _, _ in true }) {
@@ -173,7 +179,7 @@ extension WatchHub {
     private func serves(_ batch: EventBatch, _ watcher: Watcher) -> Bool {
         let subject = groups[watcher.group].subject
         return watcher.cursor >= batch.first && watcher.cursor <= batch.last
-            && !subject.lacksPrevious(in: batch) && (batch.ranges?.contains(subject.range) ?? true)
+            && !subject.lacksPrevious(in: batch) && (batch.keys?.covers(subject.range) ?? true)
     }
 
     /// Delivers the matching events of the next batches to a watch, up to the size of one response.
@@ -208,23 +214,28 @@ extension WatchHub {
     /// Every second read begins at the lowest cursor. That read takes along each watch whose cursor it passes, so that
     /// any number of watches cost two passes over the history at most. The other reads are for the watch that has
     /// waited longest, which therefore need not wait for a watch that is far behind it.
+    ///
+    /// Each answer costs a visit to every waiting watch. So an answer has only the keys that they want, and it covers
+    /// more of the history the more of them there are. Otherwise the cost would be the product of the two.
     private mutating func readStore() {
         guard readingFrom == nil, history == nil, !unread.isEmpty else { return }
         let waiting: [Watcher] = unread.all.compactMap { watchers[$0] }
         readsForLowestCursor.toggle()
         let cursor: Int64 = waiting.prefix(readsForLowestCursor ? .max : 1).reduce(.max) { min($0, $1.cursor) }
-        var ranges: [KeyRange] = []
-        var withPrevious: KeyRangeSet = KeyRangeSet()
-        for watcher in waiting where watcher.cursor >= cursor {
-            let subject = groups[watcher.group].subject
-            if subject.hasPrevious { withPrevious.insert(subject.range, limit: limits.selectedRanges) }
-            if ranges.count <= limits.selectedRanges, !ranges.contains(subject.range) { ranges.append(subject.range) }
+        var subjects: [WatchSubject] = []
+        var seenGroups: Set<Int> = []
+        for watcher in waiting where watcher.cursor >= cursor && seenGroups.insert(watcher.group).inserted {
+            subjects.append(groups[watcher.group].subject)
         }
         readingFrom = cursor
-        feedRequests.append(
-            .changes(
-                from: cursor, withPrevious: withPrevious, ranges: ranges.count <= limits.selectedRanges ? ranges : nil,
-                bytes: limits.unsentBytes))
+        let scale: Int = min(1 + waiting.count / Self.watchesPerReadSize, Self.largestReadScale)
+        // Events beyond the windows of the streams would be dropped, and read again when those have drained.
+        let windows: Int = min(scale, Set(waiting.lazy.map(\.stream)).count)
+        let read: HistoryRead = HistoryRead(
+            first: cursor, keys: KeyRangeSet(subjects.map(\.range)),
+            withPrevious: KeyRangeSet(subjects.filter(\.hasPrevious).map(\.range)),
+            bytes: windows * limits.unsentBytes, slices: scale * Self.slicesPerRead)
+        feedRequests.append(.changes(read))
     }
 
     /// Handles the requested changes from the store.

@@ -295,8 +295,8 @@ public struct WatchOutput: Sendable {
 public struct WatchLimits: Sendable {
     /// Bytes of the newest changes that are kept for watches that are slightly behind.
     public var logBytes = 8 << 20
-    /// Unsent bytes of a stream above which its watches are parked. Also the size of a read from the store, and
-    /// of a piece of a long message.
+    /// Unsent bytes of a stream above which its watches are parked. Also the size of a piece of a long message,
+    /// and of a read from the store for few watches.
     public var unsentBytes = 1 << 20
     /// Maximum number of waiting requests of a stream, and of its unsent answers.
     public var queuedRequests = 1000
@@ -305,8 +305,6 @@ public struct WatchLimits: Sendable {
     public var fragmentBytes = 1_572_864 + 524_288
     /// Bytes of changes in one response to an unsynced watch; a revision is never divided.
     public var responseBytes = 256 << 10
-    /// Maximum number of ranges in a store read; with more, it reads all keys.
-    public var selectedRanges = 64
     #if DEBUG
         /// An injected fault, for the tests of the watch checker.
         package var fault: WatchFault?

@@ -16,12 +16,12 @@ public struct EventBatch: Sendable {
 
     /// The first revision that it covers.
     public let first: Int64
-    /// The last revision that it covers: it contains all changes from `first` through `last` that match `ranges`.
+    /// The last revision that it covers: it contains all changes from `first` through `last` that match `keys`.
     public internal(set) var last: Int64
     /// The keys whose events include their previous values.
     public let withPrevious: KeyRangeSet
-    /// Nil: all keys.
-    public let ranges: [KeyRange]?
+    /// The keys whose changes it has; nil for all keys.
+    public let keys: KeyRangeSet?
     public internal(set) var bytes: [UInt8] = []
     /// In order of revision.
     public internal(set) var events: [Event] = []
@@ -32,11 +32,11 @@ public struct EventBatch: Sendable {
     /// - Parameters:
     ///   - first: the first revision to read.
     ///   - withPrevious: the keys whose events are to include their previous values.
-    ///   - ranges: the key ranges to include; nil for all keys.
-    public init(from first: Int64, withPrevious: KeyRangeSet = KeyRangeSet(), ranges: [KeyRange]? = nil) {
+    ///   - keys: the keys to include; nil for all keys.
+    public init(from first: Int64, withPrevious: KeyRangeSet = KeyRangeSet(), keys: KeyRangeSet? = nil) {
         self.first = first
         self.withPrevious = withPrevious
-        self.ranges = ranges
+        self.keys = keys
         last = first - 1
         next = Revision(main: first)
     }

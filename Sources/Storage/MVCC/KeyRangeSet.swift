@@ -34,24 +34,26 @@ public struct KeyRangeSet: Equatable, Sendable {
     }
 
     /// O(log n).
-    public func contains(_ key: ArraySlice<UInt8>) -> Bool { last(startingBy: key)?.contains(key) ?? false }
+    public func contains(_ key: ArraySlice<UInt8>) -> Bool { contains(key.span.bytes) }
+
+    func contains(_ key: RawSpan) -> Bool { last(startingBy: key)?.contains(key) ?? false }
 
     /// Whether the set has all keys of a range. O(log n).
     public func covers(_ wanted: KeyRange) -> Bool {
-        guard let range = last(startingBy: wanted.start[...]) else { return false }
+        guard let range = last(startingBy: wanted.start.span.bytes) else { return false }
         guard let end = range.end else { return true }
         guard let wantedEnd = wanted.end else { return false }
         return precedes(wanted.start, end) && !precedes(end, wantedEnd)
     }
 
     /// The last range that starts at or before a key.
-    private func last(startingBy key: ArraySlice<UInt8>) -> KeyRange? {
+    private func last(startingBy key: RawSpan) -> KeyRange? {
         var low = 0
         var high = ranges.count
         while low < high {
             let middle = (low + high) / 2
             let start = ranges[middle].start
-            let isLater = compareBytes(start.span.bytes, key.span.bytes) > 0
+            let isLater = compareBytes(start.span.bytes, key) > 0
             if isLater { high = middle } else { low = middle + 1 }
         }
         return low > 0 ? ranges[low - 1] : nil

@@ -32,7 +32,7 @@ extension KeyValueStore {
             swap(&bytes, &batch.bytes)
             swap(&events, &batch.events)
         }
-        let ranges = batch.ranges
+        let keys = batch.keys
         let withPrevious = batch.withPrevious
         let lastRevision = batch.next.sub > 0 ? batch.next.main : .max
         do throws(BackendError) {
@@ -47,7 +47,7 @@ extension KeyValueStore {
                 let start = bytes.count
                 let wanted: Range<Int>?
                 do throws(WireError) {
-                    wanted = try Self.appendEvent(row, value, matching: ranges, to: &bytes)
+                    wanted = try Self.appendEvent(row, value, matching: keys, to: &bytes)
                 } catch {
                     throw .malformedRow(bucket: "key", key: row.encoded, reason: "\(error)")
                 }
@@ -79,13 +79,13 @@ extension KeyValueStore {
         return stopped.sub == 0
     }
 
-    /// Appends the fields `type` and `kv` of an event, if its key is in `ranges`.
-    /// - Returns: the range of the key in `out`; nil if it is not in `ranges`.
+    /// Appends the fields `type` and `kv` of an event, if its key is in `keys`.
+    /// - Returns: the range of the key in `out`; nil if it is not in `keys`.
     private static func appendEvent(
-        _ row: RowKey, _ value: Span<UInt8>, matching ranges: [KeyRange]?, to out: inout [UInt8]
+        _ row: RowKey, _ value: Span<UInt8>, matching keys: KeyRangeSet?, to out: inout [UInt8]
     ) throws(WireError) -> Range<Int>? {
         var key = try StoredKeyValue.keyRange(in: value)
-        if let ranges, !ranges.contains(where: { $0.contains(value.bytes.extracting(key)) }) { return nil }
+        if let keys, !keys.contains(value.bytes.extracting(key)) { return nil }
         if row.isTombstone {
             let deleted = StoredKeyValue(createRevision: 0, modRevision: row.revision.main, version: 0, lease: 0)
             Wire.appendVarintField(1, 1, to: &out)

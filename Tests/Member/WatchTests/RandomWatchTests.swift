@@ -10,7 +10,6 @@ import Testing
         limits.unsentBytes = seed % 3 == 0 ? 90 : 400
         limits.responseBytes = 300
         limits.fragmentBytes = 200
-        limits.selectedRanges = 2
         return limits
     }
 

@@ -47,6 +47,30 @@ import Testing
         }
         for _ in 0..<20 where watches.hub.watcherCount == 0 || watches.hub.unsyncedCount > 0 { try watches.settle() }
         #expect(streams.allSatisfy { watches.take($0).flatMap(\.events).count == 1 })
-        #expect(watches.bytesRead < 3 * 400 * 220)
+        #expect(watches.bytesRead < 400 * 220 / 10, "the changes of the busy key were read")
+    }
+
+    /// Lets a watch of each of `count` keys catch up with its one event.
+    private func catchUp(_ count: Int, streams streamCount: Int) throws -> TestWatches {
+        var limits = WatchLimits()
+        limits.unsentBytes = 4000
+        let watches = try TestWatches(limits: limits)
+        let streams = (0..<streamCount).map { _ in watches.hub.open() }
+        for key in 0..<count { try watches.store.put("\(10_000 + key)", "") }
+        for key in 0..<count {
+            watches.hub.receive(create("\(10_000 + key)", from: 2), on: streams[key % streamCount])
+        }
+        for _ in 0..<20 where watches.hub.watcherCount == 0 || watches.hub.unsyncedCount > 0 { try watches.settle() }
+        #expect(streams.flatMap(watches.take).flatMap(\.events).count == count)
+        return watches
+    }
+
+    /// Each answer costs a visit to every watch, so their number must not grow with the watches' events.
+    @Test func moreWatchesTakeNoMoreReads() throws {
+        #expect(try catchUp(5000, streams: 100).readsAnswered <= 2 * catchUp(1000, streams: 100).readsAnswered)
+    }
+
+    @Test func nothingIsReadThatTheStreamsCannotTake() throws {
+        #expect(try catchUp(5000, streams: 1).bytesRead <= 3 * catchUp(5000, streams: 100).bytesRead)
     }
 }

@@ -18,6 +18,8 @@ final class TestWatches {
     var pieces: [Int: (bytes: [UInt8], length: Int?)] = [:]
     /// Of the events in all reports that the hub has heard.
     private(set) var bytesRead = 0
+    /// The answers to reads of the store that the hub has heard.
+    private(set) var readsAnswered = 0
     /// What the member has said and the hub has not heard yet.
     private var reports: [FeedMessage] = []
 
@@ -44,6 +46,7 @@ final class TestWatches {
             case .published(let batch, _), .changes(let batch): bytesRead += batch.bytes.count
             default: break
             }
+            if case .changes = report { readsAnswered += 1 }
             hub.receive(report)
         }
         reports.removeFirst(min(count, reports.count))

@@ -33,6 +33,8 @@ struct LeaseClock: Sendable {
     /// Nil once all have a slot.
     private var inherited: InheritedLeases?
     private var nextPass: Instant
+    /// The leases that have been granted since a pass had to leave expired ones for later; nil if it left none.
+    private var grantsWhileBehind: Int?
     /// Until this time the former leader may still acknowledge renewals.
     private let graceEnd: Instant
     /// Until this time leases expire late: see ``Lessor/renewalsAreDelayed(at:)``.
@@ -109,6 +111,7 @@ struct LeaseClock: Sendable {
         slotOfLease[lease.id] = slot
         ends.set(slot, end)
         scheduleCheckpoint(slot, at: now)
+        if !isInherited { grantsWhileBehind? += 1 }
     }
 
     mutating func remove(_ id: LeaseID) {
@@ -172,29 +175,43 @@ struct LeaseClock: Sendable {
 
     // MARK: What is due
 
+    /// Whether expired leases have waited for earlier revocations, and those are done.
+    var mayRevokeMore: Bool { grantsWhileBehind != nil && revocations.count == 0 }
+
     mutating func takeDue(at now: Instant) -> DueLeases {
         var due = DueLeases()
+        if now >= nextPass || mayRevokeMore { due.ended = takeExpired(at: now) }
         guard now >= nextPass else { return due }
         nextPass = now + LessorLimits.passInterval
-        // Lost revocations come first: they occupy the limit until they are done.
-        while due.ended.count < LessorLimits.revocationsPerPass, let (slot, again) = revocations.first, again <= now {
-            revocations.set(slot, now + LessorLimits.revocationRetry)
-            due.ended.append(slots[slot].id)
-        }
-        while due.ended.count < LessorLimits.revocationsPerPass,
-            revocations.count < LessorLimits.revocationsUnderWay, let (slot, end) = ends.first,
-            end + lateness(at: now) <= now
-        {
-            ends.remove(slot)
-            revocations.set(slot, now + LessorLimits.revocationRetry)
-            due.ended.append(slots[slot].id)
-        }
         while due.checkpoints.count < LessorLimits.checkpointRequestsPerPass {
             let request = takeCheckpoints(at: now)
             if request.isEmpty { break }
             due.checkpoints.append(request)
         }
         return due
+    }
+
+    /// Takes the next revocations. While expired leases wait, each grant earns two further revocations, so that the
+    /// backlog shrinks however fast clients grant. Their grants share the log with these, and slow down.
+    private mutating func takeExpired(at now: Instant) -> [LeaseID] {
+        let limit: Int = settings.revocationsAtOnce + 2 * (grantsWhileBehind ?? 0)
+        grantsWhileBehind = nil
+        var expired: [LeaseID] = []
+        // Lost revocations come first: they occupy the limit until they are done.
+        while expired.count < limit, let (slot, again) = revocations.first, again <= now {
+            revocations.set(slot, now + LessorLimits.revocationRetry)
+            expired.append(slots[slot].id)
+        }
+        while let (slot, end) = ends.first, end + lateness(at: now) <= now {
+            guard revocations.count < limit else {
+                grantsWhileBehind = 0
+                break
+            }
+            ends.remove(slot)
+            revocations.set(slot, now + LessorLimits.revocationRetry)
+            expired.append(slots[slot].id)
+        }
+        return expired
     }
 
     private mutating func takeCheckpoints(at now: Instant) -> [LeaseCheckpoint] {

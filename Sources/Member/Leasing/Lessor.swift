@@ -99,8 +99,12 @@ public struct Lessor: Sendable {
 
     // MARK: Due proposals
 
-    /// Returns the revocations and checkpoints to propose, at most once in `LessorLimits.passInterval` and within the
-    /// limits. A proposal that is not applied in time is returned again.
+    /// Whether ``takeDue(at:)`` should be called at once, because expired leases wait and no revocation is in progress.
+    package var mayRevokeMore: Bool { primary?.mayRevokeMore ?? false }
+
+    /// Returns the revocations and checkpoints to propose, once in `LessorLimits.passInterval` and within the limits.
+    /// Expired leases beyond the limit follow as soon as the revocations before them have been applied. A proposal that
+    /// is not applied in time is returned again.
     public mutating func takeDue(at now: Instant) -> DueLeases { primary?.takeDue(at: now) ?? DueLeases() }
 
     /// Raft has appended a checkpoint that was due. The next leader may start from it, although it is not applied yet.

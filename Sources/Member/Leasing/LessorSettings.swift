@@ -8,6 +8,8 @@ public struct LessorSettings: Sendable {
     /// The interval of checkpoints, which store a lease's remaining time on all members, so that the next leader need
     /// not restart it; nil for no checkpoints. Shorter leases have none.
     public var checkpointInterval: Duration?
+    /// The revocations that may be in progress at once, besides those that new grants earn.
+    package var revocationsAtOnce: Int = LessorLimits.revocationsAtOnce
 
     public init(grace: Duration, minimumTTL: Int64, checkpointInterval: Duration? = nil) {
         self.grace = grace
@@ -20,10 +22,8 @@ public struct LessorSettings: Sendable {
 public enum LessorLimits {
     /// The interval between checks for due leases.
     public static let passInterval: Duration = .milliseconds(500)
-    /// Maximum number of leases revoked after one check.
-    public static let revocationsPerPass = 500
-    /// Maximum number of revocations in progress.
-    public static let revocationsUnderWay = 500
+    /// The default of `LessorSettings.revocationsAtOnce`.
+    package static let revocationsAtOnce: Int = 500
     /// A revocation that has not been applied after this time is proposed again.
     public static let revocationRetry: Duration = .seconds(3)
     /// With many leases, a new leader lets at most this number expire in a second.

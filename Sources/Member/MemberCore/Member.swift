@@ -306,7 +306,7 @@ package final class Member {
     private var nextIteration: Instant {
         let hasWork =
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound && !isMembershipChangeHeld
-            || hasReleasableRequests || hasLateRequests || leases.isPromoting
+            || hasReleasableRequests || hasLateRequests || leases.hasWork
             || leases.hasUnfinishedLists || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
             || !admission.awaitingWindow.isEmpty && isWindowOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }

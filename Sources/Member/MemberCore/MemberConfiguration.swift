@@ -70,6 +70,8 @@ public struct MemberConfiguration: Sendable {
     /// make them smaller.
     package var readSlice = KeyValueStore.readSlice
     package var applySlice = MemberLimits.readsPerIteration
+    /// The revocations of expired leases that may be in progress at once; nil for the lessor's default.
+    package var revocationsAtOnce: Int?
     /// See `ClientLimits.requests`. Tests make it smaller.
     package var maxWaitingRequests: Int = ClientLimits.requests
     /// The memory that the process may use, the file's cache included.

@@ -64,6 +64,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case applyChangeBeforeSync
     /// Ends as soon as its own removal is committed, although the remaining member may not know of the commit.
     case leaveBeforeOthersKnow
+    /// Gives a compaction one slice after each pause, however much is written meanwhile.
+    case compactWithoutPace
 
     /// The corresponding fault of the applier, if it is one.
     package var inApplier: ApplyFault? {

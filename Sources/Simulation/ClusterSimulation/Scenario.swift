@@ -8,7 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses, delays, runaway, renewals, holders, priorities, pairs
+    case sicknesses, delays, runaway, renewals, holders, priorities, pairs, flood
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -36,6 +36,8 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
             "Disks or links of several members are slow together, and the cluster goes on; the number has no meaning."
         case .runaway:
             "One client fills a store that has a reserve, and stops nobody else; the number has no meaning."
+        case .flood:
+            "Writes and grants never pause: history and expired leases stay bounded; the number has no meaning."
         case .versionChanges:
             "The cluster's version is lowered, and raised by rolling restarts; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
@@ -106,6 +108,7 @@ package struct Scenario: Codable, Sendable {
             "`delays` needs three members, and no other faults")
         try check(
             workloads[.delays] == nil || workloads[.priorities] == nil, .workloads, "`delays` allows no transfers")
+        try check(workloads[.flood] == nil || faults.isEmpty, .workloads, "`flood` allows no faults")
         try check(seconds > 0 && seconds <= 3_600, .seconds, "a run takes more than 0 and at most 3600 s")
         try check(workloads.values.allSatisfy { (1...100).contains($0) }, .workloads, "1 to 100 clients of a kind")
         try check(
@@ -180,6 +183,7 @@ package struct Scenario: Codable, Sendable {
             // With the full wait few transfers would meet a fault.
             if settings != .defaults { configuration.priorityWaitTimeouts = [1, 1, 2, 4][Int(seed % 4)] }
         }
+        if workloads[.flood] != nil { Flood.configure(&configuration) }
         if workloads[.runaway] != nil {
             (configuration.quotaBytes, configuration.smallestReserve) = (Runaway.quota, Runaway.reserve)
             (configuration.hasReserve, configuration.shortestHistory) = (true, .seconds(3))
@@ -246,6 +250,7 @@ package struct Scenario: Codable, Sendable {
             case .sicknesses: return Sicknesses(group(), world)
             case .delays: return SharedDelays(group(), world)
             case .runaway: return Runaway(group(.milliseconds(60)), world)
+            case .flood: return Flood(group(.milliseconds(25)), world)
             case .versionChanges: return VersionChanges(group(.seconds(1)), world)
             case .replacements: return Replacements(group(.milliseconds(500)), world)
             case .pairs: return Pairs(group(.milliseconds(200)), world)

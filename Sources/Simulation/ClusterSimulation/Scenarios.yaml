@@ -63,6 +63,10 @@
   faults: {kill: 7, restart: 7, powerLoss: 12, isolate: 9, slowDisk: 9}
   faultLength: [0.02, 2]
 
+- name: flood
+  about: Clients cause background work without a pause, and none of it falls behind.
+  workloads: {flood: 1, registers: 2, watches: 1}
+
 - name: elections
   about: Leaders end or are separated all the time, while disks are slow.
   workloads: {registers: 6, lists: 3, leaderMoves: 1}

@@ -49,6 +49,7 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
             .member(.alarmForOwnBacklog), .member(.leadWhileSlow), .member(.readyWithHangingLog):
             ["sicknesses"]
         case .member(.trustSilence), .member(.stepDownForOwnDisk), .member(.timeOutDuringOwnSync): ["delays"]
+        case .member(.compactWithoutPace): ["flood"]
         case .member(.trimBehindFetchedDatabase): ["corruptions"]
         case .member(.forgetTransfers), .member(.dropForwardedProposals): ["priorities"]
         case .member: ["crashes", "disks", "snapshots"]

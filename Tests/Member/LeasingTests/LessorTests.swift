@@ -149,6 +149,34 @@ extension Instant {
         #expect(lessor.isConsistent)
     }
 
+    @Test func expiredLeasesFollowEachOtherWithoutAPause() {
+        var lessor = primary()
+        for id in 1...1200 { lessor.granted(lease(Int64(id), 5), at: .at(0)) }
+        for (time, count) in [(10, 500), (10.01, 500), (10.02, 200)] {
+            let due = ended(&lessor, at: time)
+            #expect(due.count == count)
+            #expect(!lessor.mayRevokeMore)
+            for id in due { lessor.revoked(LeaseID(id)) }
+            #expect(lessor.mayRevokeMore == (count == 500))
+        }
+    }
+
+    /// Clients grant 2,000 leases in the time that a revocation takes.
+    @Test func expiryKeepsPaceWithTheGrants() {
+        var lessor = primary()
+        var granted: Int64 = 0
+        var revoked: Int64 = 0
+        for step in 0..<50 {
+            let time = Double(step) / 5
+            let due = ended(&lessor, at: time)
+            for id in granted + 1...granted + 2000 { lessor.granted(lease(id, 2), at: .at(time)) }
+            for id in due { lessor.revoked(LeaseID(id)) }
+            granted += 2000
+            revoked += Int64(due.count)
+            #expect(granted - revoked <= 2000 * 15, "after \(time) s")
+        }
+    }
+
     @Test func aNewLeaderSetsManyLeasesApart() {
         let lessor = primary((1...3000).map { lease($0, 10) })
         var perSecond = [Int](repeating: 0, count: 10)

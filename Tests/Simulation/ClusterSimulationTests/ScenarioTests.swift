@@ -34,6 +34,7 @@ import Testing
         "sicknesses": ["sicknesses", "calls refused for the disk"],
         "delays": ["puts under a delay"],
         "runaway": ["runaway refused", "early compactions"],
+        "flood": ["flood compactions", "flood leases"],
         "leases": ["locks taken", "leases renewed"],
         "renewals": ["renewals answered late"],
         "holders": ["renewals acknowledged", "promises checked"],

@@ -18,10 +18,11 @@ struct Leases {
     private var keyLists: LeaseKeyLists = LeaseKeyLists()
 
     init(_ configuration: MemberConfiguration) {
-        lessor = Lessor(
-            LessorSettings(
-                grace: configuration.electionTimeout, minimumTTL: configuration.minimumLeaseTTL,
-                checkpointInterval: configuration.checkpointsLeases ? configuration.leaseCheckpointInterval : nil))
+        var settings = LessorSettings(
+            grace: configuration.electionTimeout, minimumTTL: configuration.minimumLeaseTTL,
+            checkpointInterval: configuration.checkpointsLeases ? configuration.leaseCheckpointInterval : nil)
+        settings.revocationsAtOnce = configuration.revocationsAtOnce ?? settings.revocationsAtOnce
+        lessor = Lessor(settings)
     }
 
     // MARK: Leadership
@@ -59,7 +60,8 @@ struct Leases {
         continuePromotion(context)
     }
 
-    var isPromoting: Bool { lessor.isPromoting }
+    /// Whether the next iteration is due at once, for a step of the promotion or for further revocations.
+    var hasWork: Bool { lessor.isPromoting || lessor.mayRevokeMore }
 
     mutating func continuePromotion(_ context: MemberContext) {
         lessor.continuePromotion(limit: context.configuration.applySlice, at: context.now)

@@ -49,6 +49,7 @@ struct Compaction {
         let store = context.applier.store
         guard store.isCompacting else { return }
         var slices: Int = pace.slices(of: context.configuration.compactionSlice, unitsPerRow: Self.unitsPerRow)
+        if context.configuration.has(.compactWithoutPace) { slices = 0 }
         if context.now >= nextSlice {
             nextSlice = context.now + context.configuration.compactionPause
             slices += 1

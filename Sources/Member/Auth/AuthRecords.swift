@@ -84,10 +84,14 @@ public struct Permission: Sendable, Equatable {
     /// `authpb.Permission`.
     public var encoded: [UInt8] {
         var out: [UInt8] = []
+        append(to: &out)
+        return out
+    }
+
+    func append(to out: inout [UInt8]) {
         if kind != .read { Wire.appendVarintField(1, kind.rawValue, to: &out) }
         if !key.isEmpty { Wire.appendBytesField(2, key, to: &out) }
         if !rangeEnd.isEmpty { Wire.appendBytesField(3, rangeEnd, to: &out) }
-        return out
     }
 }
 
@@ -110,7 +114,13 @@ public struct RoleRecord: Sendable, Equatable {
     public var encoded: [UInt8] {
         var out: [UInt8] = []
         if !name.isEmpty { Wire.appendBytesField(1, name, to: &out) }
-        for permission in permissions { Wire.appendBytesField(2, permission.encoded, to: &out) }
+        // Each grant encodes the whole role, so its permissions share one buffer.
+        var fields: [UInt8] = []
+        for permission in permissions {
+            fields.removeAll(keepingCapacity: true)
+            permission.append(to: &fields)
+            Wire.appendBytesField(2, fields, to: &out)
+        }
         return out
     }
 }

@@ -114,7 +114,7 @@ extension AuthStore {
         if isEnabled, name == Self.rootRole { throw .invalidAuthManagement }
         guard role(name) != nil else { throw .roleNotFound }
         removeRole(name, from: backend)
-        for var user in allUsers {
+        for var user in holders(of: name) {
             guard let position = user.roles.firstIndex(of: name) else { continue }
             user.roles.remove(at: position)
             store(user, in: backend)
@@ -131,7 +131,7 @@ extension AuthStore {
         if let held = role.permissionReplaced(by: permission) {
             role.permissions[held].kind = permission.kind
         } else {
-            role.permissions = PermissionOrder.sorted(role.permissions + [permission])
+            role.permissions = PermissionOrder.adding(permission, to: role.permissions)
         }
         store(role, in: backend)
         raiseRevision(backend)

@@ -21,6 +21,8 @@ public struct AuthStore: Sendable {
     public private(set) var revision: UInt64 = 0
     private var users: [[UInt8]: UserRecord] = [:]
     private var roles: [[UInt8]: RoleRecord] = [:]
+    /// The names of the users who have each role.
+    private var holders: [[UInt8]: Set<[UInt8]>] = [:]
     /// The permissions of each user, computed on first use.
     private var rights: [[UInt8]: Rights] = [:]
     /// The revision at which each user was added or got its password; absent if that was before the start.
@@ -54,7 +56,7 @@ public struct AuthStore: Sendable {
         for row in try backend.items(in: .authUsers) {
             let user = try Self.decode(row, "authUsers") { bytes throws(WireError) in try UserRecord(decoding: bytes) }
             try Self.check(user.name, of: row, "authUsers")
-            users[row.key] = user
+            setUser(row.key, to: user)
         }
         for row in try backend.items(in: .authRoles) {
             let role = try Self.decode(row, "authRoles") { bytes throws(WireError) in try RoleRecord(decoding: bytes) }
@@ -153,12 +155,26 @@ public struct AuthStore: Sendable {
         return made
     }
 
+    /// The users who have a role, ascending by name. O(h log h) for h of them.
+    func holders(of role: [UInt8]) -> [UserRecord] {
+        holders[role, default: []].sorted(by: precedes).compactMap { users[$0] }
+    }
+
     // MARK: Writing, for the changes
+
+    private mutating func setUser(_ name: [UInt8], to user: UserRecord?) {
+        for role in users[name]?.roles ?? [] {
+            holders[role]?.remove(name)
+            if holders[role]?.isEmpty == true { holders[role] = nil }
+        }
+        users[name] = user
+        for role in user?.roles ?? [] { holders[role, default: []].insert(name) }
+    }
 
     mutating func store(_ user: UserRecord, in backend: BufferedBackend) {
         if users[user.name]?.password != user.password { passwordRevisions[user.name] = revision + 1 }
         userRevisions[user.name] = revision + 1
-        users[user.name] = user
+        setUser(user.name, to: user)
         backend.put(user.name, user.encoded, in: .authUsers)
     }
 
@@ -169,7 +185,7 @@ public struct AuthStore: Sendable {
     }
 
     mutating func removeUser(_ name: [UInt8], from backend: BufferedBackend) {
-        users[name] = nil
+        setUser(name, to: nil)
         passwordRevisions[name] = nil
         userRevisions[name] = nil
         backend.delete(name, in: .authUsers)

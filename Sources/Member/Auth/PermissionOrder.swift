@@ -18,6 +18,14 @@ package struct PermissionOrder {
         return order.items
     }
 
+    /// The same as sorting with one more permission at the end. Distinct keys have only one order, which takes no sort.
+    package static func adding(_ added: Permission, to permissions: [Permission]) -> [Permission] {
+        var all: [Permission] = permissions
+        all.insert(added, at: permissions.firstIndex { precedes(added.key, $0.key) } ?? permissions.count)
+        let ascendsStrictly: Bool = all.indices.dropFirst().allSatisfy { precedes(all[$0 - 1].key, all[$0].key) }
+        return ascendsStrictly ? all : sorted(permissions + [added])
+    }
+
     private static func bitLength(_ number: Int) -> Int { Int.bitWidth - number.leadingZeroBitCount }
 
     private func isBefore(_ a: Int, _ b: Int) -> Bool { precedes(items[a].key, items[b].key) }

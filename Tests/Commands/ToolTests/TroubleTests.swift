@@ -84,6 +84,14 @@ import Testing
         }
     }
 
+    @Test func eachLineOfATransactionHasItsOwnOperandsAndFlags() async throws {
+        try await RunningMember.with { member in
+            let input = "\nput a 1\nput ab 2\nput -- -c -3\nput d 4\nget a --prefix\nget a\nget d\nget -- -c\n\n\n"
+            let lines = try await member.ctl("txn", input: input).succeeded().split(separator: "\n")
+            #expect(lines.dropFirst(5) == ["a", "1", "ab", "2", "a", "1", "d", "4", "-c", "-3"])
+        }
+    }
+
     /// The tool's parent may close the pipe only when it has the result.
     @Test func aTransactionMayBeFollowedByBlankLinesAndAnOpenPipe() async throws {
         try await RunningMember.with { member in

@@ -27,20 +27,19 @@ struct Txn: ClientCommand {
     @Argument(help: .private) var operands: [String] = []
     @Flag(name: .shortAndLong, help: "Asks for each part.") var interactive: Bool = false
 
-    private struct Step: ParsableCommand {
-        static let configuration: CommandConfiguration = CommandConfiguration(subcommands: [
-            Get.self, Put.self, Del.self,
-        ])
-    }
-
     func run(_ session: Session) async throws {
         try operands.require(0...0, "txn command does not accept argument")
         // Its password comes first.
         _ = try session.settings
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.compare = try lines("compares:").map(Self.condition)
-        for line in try lines("success requests (get, put, del):") { request.success.append(try await Self.step(line)) }
-        for line in try lines("failure requests (get, put, del):") { request.failure.append(try await Self.step(line)) }
+        var parser: StepParser = StepParser()
+        for line in try lines("success requests (get, put, del):") {
+            request.success.append(try await parser.step(line))
+        }
+        for line in try lines("failure requests (get, put, del):") {
+            request.failure.append(try await parser.step(line))
+        }
         if !interactive { try Self.requireEndOfInput() }
         let response: Etcdserverpb_TxnResponse = try await session.call("KV/Txn", request, as: .change)
         try session.printer.show(response, fields: { $0.fields(.responseTxn(response)) }) {
@@ -66,21 +65,6 @@ struct Txn: ClientCommand {
             .invalidInput,
             "\(GoString.quote(text)) follows the third part: each empty line ends a part, so there is one too many "
                 + "before it; nothing was sent")
-    }
-
-    private static func step(_ line: [UInt8]) async throws -> Etcdserverpb_RequestOp {
-        var command: (any ParsableCommand)?
-        if let words = GoString.words(of: line), words.count > 1 {
-            command = try? Step.parseAsRoot(Invocation(words, root: Step.self, syntax: MartletCtl.syntax).arguments)
-        }
-        var step: Etcdserverpb_RequestOp = Etcdserverpb_RequestOp()
-        switch command {
-        case let get as Get: step.requestRange = try get.request()
-        case let put as Put: step.requestPut = try put.request { [] }
-        case let del as Del: step.requestDeleteRange = try await del.request()
-        default: throw CommandFailure(.invalidInput, "invalid txn request: \(GoString.quote(line))")
-        }
-        return step
     }
 
     /// `TARGET("KEY") RELATION "VALUE"`.

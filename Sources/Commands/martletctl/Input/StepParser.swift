@@ -1,0 +1,46 @@
+internal import ArgumentParser
+internal import MartletCommandSupport
+internal import MartletEtcdProto
+
+/// Turns the lines of `txn`'s input, which are written like the commands `get`, `put` and `del`, into requests.
+struct StepParser {
+    private struct Step: ParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(subcommands: [
+            Get.self, Put.self, Del.self,
+        ])
+    }
+
+    /// The commands of earlier lines without flags, by their first word. The argument parser takes 2 ms for a line, so
+    /// further lines of that kind reuse its result, and replace only the operands.
+    private var plainCommands: [[UInt8]: any ParsableCommand] = [:]
+
+    mutating func step(_ line: [UInt8]) async throws -> Etcdserverpb_RequestOp {
+        var step: Etcdserverpb_RequestOp = Etcdserverpb_RequestOp()
+        let parsed: (command: any ParsableCommand, operands: [[UInt8]])? = parse(GoString.words(of: line) ?? [])
+        let operands: [Bytes] = parsed?.operands.map { Bytes($0) } ?? []
+        switch parsed?.command {
+        case var get as Get:
+            get.operands = operands
+            step.requestRange = try get.request()
+        case var put as Put:
+            put.operands = operands
+            step.requestPut = try put.request { [] }
+        case var del as Del:
+            del.operands = operands
+            step.requestDeleteRange = try await del.request()
+        default: throw CommandFailure(.invalidInput, "invalid txn request: \(GoString.quote(line))")
+        }
+        return step
+    }
+
+    private mutating func parse(_ words: [[UInt8]]) -> (command: any ParsableCommand, operands: [[UInt8]])? {
+        guard words.count > 1 else { return nil }
+        let isPlain: Bool = !words.contains { $0.first == UInt8(ascii: "-") }
+        if isPlain, let command = plainCommands[words[0]] { return (command, Array(words[1...])) }
+        guard let invocation = try? Invocation(words, root: Step.self, syntax: MartletCtl.syntax),
+            let command = try? Step.parseAsRoot(invocation.arguments)
+        else { return nil }
+        if isPlain { plainCommands[words[0]] = command }
+        return (command, invocation.operands)
+    }
+}

@@ -145,7 +145,7 @@ extension MartletBench {
         }
 
         /// "etcd 3.7.1", or the path of another program.
-        private static func title(of program: String) throws -> String {
+        static func title(of program: String) throws -> String {
             let (process, output): (Process, Pipe) = (Process(), Pipe())
             process.executableURL = URL(filePath: program)
             process.arguments = ["--version"]

@@ -56,9 +56,24 @@ final class MemberProcesses {
             "--initial-cluster=\(known)", "--initial-cluster-state=\(member < setting.members ? "new" : "existing")",
             "--quota-backend-bytes=\(16 << 30)",
         ]
+        let command: [String] = [program] + flags + setting.flags + (certificate?.flags ?? [])
+        try launch((setting.syncDelay > 0 ? delay : []) + command, as: member)
+    }
+
+    /// Starts a gRPC proxy of the first member. It takes the number, and so the client port, of the next member.
+    func startProxy() throws {
+        let number: Int = processes.count
+        let flags: [String] = [
+            "--endpoints=127.0.0.1:\(clientPort(of: 0))", "--listen-addr=127.0.0.1:\(clientPort(of: number))",
+            "--data-dir=\(directory.path)/proxy", "--max-send-bytes=200000000",
+        ]
+        try launch([program, "grpc-proxy", "start"] + flags, as: number)
+    }
+
+    private func launch(_ command: [String], as member: Int) throws {
         let process: Process = Process()
         process.executableURL = URL(filePath: "/usr/bin/env")
-        process.arguments = (setting.syncDelay > 0 ? delay : []) + [program] + flags + (certificate?.flags ?? [])
+        process.arguments = command
         try Data().write(to: logFile(of: member))
         process.standardInput = FileHandle.nullDevice
         process.standardError = try FileHandle(forWritingTo: logFile(of: member))

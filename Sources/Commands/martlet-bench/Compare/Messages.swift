@@ -6,6 +6,10 @@ struct Request: Sendable {
 
     let path: String
     let message: [UInt8]
+    /// The token of a user who has logged in.
+    var token: String?
+
+    var metadata: [(name: String, value: String)] { token.map { [("token", $0)] } ?? [] }
 
     /// - Parameters:
     ///   - end: empty for a single key.

@@ -2,10 +2,12 @@ internal import Foundation
 
 extension Process {
     /// Runs a program of the `PATH`, which must succeed.
-    static func check(_ command: [String]) throws {
+    static func check(_ command: [String], input: FileHandle? = nil, output: FileHandle? = nil) throws {
         let (process, errors): (Process, Pipe) = (Process(), Pipe())
         process.executableURL = URL(filePath: "/usr/bin/env")
         process.arguments = command
+        if let input { process.standardInput = input }
+        if let output { process.standardOutput = output }
         process.standardError = errors
         try process.run()
         let text: String = String(decoding: try errors.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)

@@ -8,7 +8,7 @@ internal import NIOPosix
 final class RunningCluster {
     let members: MemberProcesses
     let client: ClientConfiguration
-    /// As of ``waitForLeader()``.
+    /// Where the load goes: the leader as of ``waitForLeader()``, or the proxy.
     private(set) var leader: Int = 0
     /// All connections share it, and leave the other cores to the server.
     let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
@@ -35,6 +35,17 @@ final class RunningCluster {
     private func leads() async throws -> Bool {
         let status: WireMessage = try await call(Request(path: "/etcdserverpb.Maintenance/Status", message: []))
         return try status.message(1)?.unsigned(2) == status.unsigned(4)
+    }
+
+    /// Starts a proxy of the first member, which gets all further load.
+    func startProxy() async throws {
+        try members.startProxy()
+        leader = ports.count - 1
+        for _ in 0..<600 {
+            if (try? await leads()) == true { return }
+            try await Task.sleep(for: .milliseconds(50))
+        }
+        throw LoadFailure(description: "the proxy does not answer after 30 s")
     }
 
     // MARK: Load
@@ -68,7 +79,8 @@ final class RunningCluster {
 
     func call(_ request: Request) async throws -> WireMessage {
         try await withConnections(1) {
-            try WireMessage(try await $0[0].call(path: request.path, message: request.message).get())
+            try WireMessage(
+                try await $0[0].call(path: request.path, message: request.message, metadata: request.metadata).get())
         }
     }
 
@@ -109,9 +121,8 @@ final class RunningCluster {
         return DeviceUsage(under: members.directory.path)
     }
 
-    /// A lone member has committed its backend after this time. Of three members' work, up to 4 MiB each may still
-    /// wait.
-    var commitDelay: Duration { .milliseconds(ports.count == 1 ? 1150 : 250) }
+    /// The members have committed their backends after this time.
+    var commitDelay: Duration { .milliseconds(1150) }
 
     /// The members' processor seconds for `body`, with the commit of the backend that follows it.
     func processorTime<R>(of body: () async throws -> R) async throws -> (seconds: Double, result: R) {

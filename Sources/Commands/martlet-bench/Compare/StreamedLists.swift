@@ -28,7 +28,9 @@ struct StreamedLists: RequestSource {
 extension GRPCClientConnection {
     /// The messages of a stream are concatenated. To be called on the event loop.
     func response(to request: Request) -> EventLoopFuture<[UInt8]> {
-        guard request.path == Request.streamPath else { return call(path: request.path, message: request.message) }
+        guard request.path == Request.streamPath else {
+            return call(path: request.path, message: request.message, metadata: request.metadata)
+        }
         let whole: EventLoopPromise<[UInt8]> = eventLoop.makePromise()
         let received: NIOLoopBoundBox<[UInt8]> = NIOLoopBoundBox([], eventLoop: eventLoop)
         let stream: GRPCClientStream = open(path: request.path) { event in

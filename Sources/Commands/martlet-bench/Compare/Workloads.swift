@@ -25,6 +25,8 @@ struct Workload: Sendable {
         var isSecure: Bool = false
         /// Whether consecutive workloads with this setting use one cluster.
         var isShared: Bool = true
+        /// Further flags of the members.
+        var flags: [String] = []
     }
 
     struct Size: Sendable {

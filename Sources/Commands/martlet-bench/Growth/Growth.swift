@@ -1,0 +1,119 @@
+internal import ArgumentParser
+internal import Foundation
+
+extension MartletBench {
+    struct Growth: AsyncParsableCommand {
+        static let configuration: CommandConfiguration = CommandConfiguration(
+            abstract: "Runs work at a usual size and at ten times that, and prints how its cost has grown.",
+            discussion: """
+                Exits with 1 if Martlet's processor time or memory grows more than \(Int(bound)) times. Each server's \
+                command line tool must be beside it. Needs curl and GNU time. The work:
+                \(GrowthCase.all.map { "  \($0.name)" }.joined(separator: "\n"))
+                """)
+
+        /// Ten times the work may cost this many times as much.
+        private static let bound: Double = 13
+
+        @Option(help: "etcd's program, or another build of Martlet. May be repeated.")
+        var peer: [String] = []
+
+        @Option(help: "Martlet's program; by default the one beside this one.")
+        var server: String?
+
+        @Option(help: "Run only the work whose name contains this. May be repeated.")
+        var only: [String] = []
+
+        @Option(help: "Use only this interface. May be repeated.")
+        var interface: [GrowthTrial.Interface] = GrowthTrial.Interface.allCases
+
+        @Option(help: "Multiplies all sizes.")
+        var scale: Double = 1
+
+        @Option(help: "Number of rounds. The cheapest one of each size counts, because noise only adds.")
+        var rounds: Int = 3
+
+        @Option(help: "Seconds after which a trial is given up.")
+        var limit: Int = 60
+
+        @Option(help: "Directory for the members' data.")
+        var data: String = FileManager.default.temporaryDirectory.path
+
+        @Option(help: "The first of the six ports that the member and the proxy listen on.")
+        var port: Int = 22980
+
+        private var programs: [String] {
+            ([server ?? Bundle.main.bundleURL.appending(path: "martlet").path] + peer).map { URL(filePath: $0).path }
+        }
+
+        func validate() throws {
+            guard rounds > 0, (1...86400).contains(limit), (0.001...100).contains(scale) else {
+                throw ValidationError("--rounds must be positive, --limit 1 to 86,400, and --scale 0.001 to 100")
+            }
+            guard (1...65530).contains(port) else { throw ValidationError("--port must be 1 to 65530") }
+            for part in only where !GrowthCase.all.contains(where: { $0.name.contains(part) }) {
+                throw ValidationError("no work's name contains \"\(part)\"; --help lists them")
+            }
+            let tools: [String] = interface.contains(.commands) ? programs.map(GrowthTrial.tool) : []
+            for program in programs + tools where !FileManager.default.isExecutableFile(atPath: program) {
+                throw ValidationError("\(program) is not the path of a program")
+            }
+            guard !work.isEmpty else { throw ValidationError("none of this work uses that --interface") }
+        }
+
+        private var work: [(subject: GrowthCase, interface: GrowthTrial.Interface)] {
+            GrowthCase.all.filter { subject in only.isEmpty || only.contains { subject.name.contains($0) } }
+                .flatMap { subject in interface.filter(subject.uses).map { (subject, $0) } }
+        }
+
+        func run() async throws {
+            let titles: [String] = try ["Martlet"] + peer.map(Compare.title)
+            Self.printRow(["work", "size", "by"] + titles.flatMap { ["\($0), CPU ms", "MiB"] })
+            Self.printRow(["---", "---:", "---"] + repeatElement("---:", count: 2 * titles.count))
+            var excessive: [String] = []
+            for (subject, interface) in work {
+                let size: Int = max(1, Int(Double(subject.usualSize) * scale))
+                var cells: [String] = [subject.name, "\(size)", interface.rawValue]
+                for (number, program) in programs.enumerated() {
+                    let trial: GrowthTrial = GrowthTrial(
+                        subject: subject, interface: interface, program: program, directory: data, firstPort: port,
+                        limit: .seconds(limit))
+                    guard let usual = try await cheapest(trial, size: size),
+                        let large = try await cheapest(trial, size: 10 * size)
+                    else {
+                        cells += ["over \(limit) s", ""]
+                        if number == 0 { excessive.append("\(subject.name) by \(interface.rawValue)") }
+                        continue
+                    }
+                    cells.append(Self.cell(usual.milliseconds, large.milliseconds))
+                    cells.append(Self.cell(usual.mebibytes, large.mebibytes))
+                    let growth: Double = max(large.milliseconds / usual.milliseconds, large.mebibytes / usual.mebibytes)
+                    if number == 0, growth > Self.bound { excessive.append("\(subject.name) by \(interface.rawValue)") }
+                }
+                Self.printRow(cells)
+            }
+            guard excessive.isEmpty else {
+                throw LoadFailure(description: "above \(Int(Self.bound)) times: \(excessive.joined(separator: "; "))")
+            }
+        }
+
+        /// - Returns: nil if a round has exceeded the time limit.
+        private func cheapest(_ trial: GrowthTrial, size: Int) async throws -> GrowthTrial.Cost? {
+            var least: GrowthTrial.Cost = GrowthTrial.Cost(milliseconds: .infinity, mebibytes: .infinity)
+            for _ in 0..<rounds {
+                guard let cost = try await trial.run(size: size) else { return nil }
+                least.milliseconds = min(least.milliseconds, cost.milliseconds)
+                least.mebibytes = min(least.mebibytes, cost.mebibytes)
+            }
+            return least
+        }
+
+        private static func cell(_ usual: Double, _ large: Double) -> String {
+            String(format: "%.0f → %.0f, %.1f×", usual, large, large / usual)
+        }
+
+        /// Writes a row of a Markdown table at once, since the whole run takes minutes.
+        private static func printRow(_ cells: [String]) {
+            FileHandle.standardOutput.write(Data("| \(cells.joined(separator: " | ")) |\n".utf8))
+        }
+    }
+}

@@ -1,0 +1,75 @@
+internal import MartletEtcdProto
+internal import MartletHTTP2
+internal import NIOCore
+
+// Work that grows with the clients that are there at the same time.
+extension GrowthCase {
+    /// Watches of one key each resume at different revisions. Each gets one event from the history, which has three
+    /// for each watch, and then a new one.
+    static func watches(ofPrefixes: Bool) -> GrowthCase {
+        GrowthCase(
+            name: ofPrefixes ? "watches of prefixes" : "watches of keys", usualSize: 10_000,
+            fill: { cluster, size in
+                let others: Resource = Resource("events")
+                try await cluster.call(times: 2 * size) { .put(others.key($0), smallValue[...]) }
+                try await cluster.call(times: size) { .put(pods.key($0), smallValue[...]) }
+            },
+            use: { cluster, size in
+                let subjects: [Watchers.Subject] = (0..<size).map { number in
+                    Watchers.Subject(
+                        key: pods.key(number), end: ofPrefixes ? pods.key(number) + [0xff] : [],
+                        revision: Int64(2 + number * 1_000_003 % (2 * size)))
+                }
+                try await cluster.withConnections(10) { connections in
+                    try await followChanges(Watchers(subjects, on: connections), count: size, cluster)
+                }
+            })
+    }
+
+    /// Each connection has a watch of its own key.
+    static let connections: GrowthCase = GrowthCase(
+        name: "connections", usualSize: 500, fill: keys.fill,
+        use: { cluster, size in
+            try await cluster.withConnections(size) { connections in
+                try await followChanges(Watchers(firstKeys(size), on: connections), count: size, cluster)
+            }
+        })
+
+    /// Each stream has a watch of its own key.
+    static let streams: GrowthCase = GrowthCase(
+        name: "streams of a connection", usualSize: 2000, fill: keys.fill,
+        use: { cluster, size in
+            try await cluster.withConnections(1) { connections in
+                let repeated: [GRPCClientConnection] = Array(repeating: connections[0], count: size)
+                try await followChanges(Watchers(firstKeys(size), on: repeated), count: size, cluster)
+            }
+        })
+
+    /// All ask for the lock at once, and each releases it as soon as it has it.
+    static let waiters: GrowthCase = GrowthCase(
+        name: "waiters for a lock", usualSize: 500,
+        fill: { cluster, size in try await cluster.call(times: size) { grant(lease: $0 + 1) } },
+        use: { cluster, size in
+            try await cluster.withConnections(1) { connections in
+                let connection: GRPCClientConnection = connections[0]
+                let turns: [EventLoopFuture<[UInt8]>] = (1...size).map { lease in
+                    let lock: [UInt8] = Request.Field.encoded([.bytes(1, Array("lock".utf8)), .number(2, lease)])
+                    return connection.call(path: "/v3lockpb.Lock/Lock", message: lock)
+                        .flatMapThrowing { Request.Field.encoded([.bytes(1, try WireMessage($0).byteString(2))]) }
+                        .flatMap { connection.call(path: "/v3lockpb.Lock/Unlock", message: $0) }
+                }
+                try await EventLoopFuture.andAllSucceed(turns, on: connection.eventLoop).get()
+            }
+        })
+
+    private static func firstKeys(_ count: Int) -> [Watchers.Subject] {
+        (0..<count).map { Watchers.Subject(key: pods.key($0), revision: 2) }
+    }
+
+    /// Waits for an old event of each of the first keys, puts them again, and waits for the new events.
+    private static func followChanges(_ watchers: Watchers, count: Int, _ cluster: RunningCluster) async throws {
+        try await watchers.wait(for: count)
+        try await cluster.call(times: count) { .put(pods.key($0), smallValue[...]) }
+        try await watchers.wait(for: 2 * count)
+    }
+}

@@ -1,0 +1,104 @@
+internal import ArgumentParser
+internal import Foundation
+
+/// Runs one kind of work at one size on a new member, through one interface, and measures what that costs.
+struct GrowthTrial {
+    enum Interface: String, CaseIterable, ExpressibleByArgument {
+        case grpc, proxy, json, commands
+    }
+
+    /// What the member has used, together with the proxy or the command in front of it.
+    struct Cost {
+        var milliseconds: Double
+        /// The peak of the resident memory, above what the member and the proxy had before the work.
+        var mebibytes: Double
+    }
+
+    /// Allocators and buffers vary by a few MiB from run to run, so a smaller growth of the memory counts as this much.
+    private static let leastMebibytes: Double = 8
+    /// These flags lift the limits that the large sizes would meet, and keep the cost of a login out of the figures.
+    private static let flags: [String] = ["--max-txn-ops=10000000", "--max-request-bytes=200000000", "--bcrypt-cost=4"]
+
+    let subject: GrowthCase
+    let interface: Interface
+    let program: String
+    let directory: String
+    let firstPort: Int
+    let limit: Duration
+
+    /// The command line tool that belongs to a server's program: `etcdctl` or `martletctl`.
+    static func tool(of program: String) -> String { program + "ctl" }
+
+    /// - Returns: nil if the work has exceeded the time limit.
+    func run(size: Int) async throws -> Cost? {
+        let members: MemberProcesses = try MemberProcesses(
+            program, Workload.Setting(flags: Self.flags), in: directory, firstPort: firstPort)
+        defer { members.stop() }
+        let cluster: RunningCluster = try RunningCluster(members)
+        try await cluster.waitForLeader()
+        if interface == .proxy { try await cluster.startProxy() }
+        let deadline: ContinuousClock.Instant = .now + limit
+        let processes: [Process] = members.processes
+        // The end of the processes fails whatever waits for them.
+        let timer: Task<Void, any Error> = Task {
+            try await Task.sleep(until: deadline)
+            for process in processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
+        }
+        defer { timer.cancel() }
+        do {
+            return try await measure(size: size, on: cluster)
+        } catch {
+            guard .now < deadline else { return nil }
+            throw LoadFailure(description: "\(program), \(subject.name) of \(size) by \(interface.rawValue): \(error)")
+        }
+    }
+
+    private func measure(size: Int, on cluster: RunningCluster) async throws -> Cost {
+        let calls: [ToolCall]
+        switch interface {
+        case .grpc, .proxy:
+            return try await cost(on: cluster) {
+                try await subject.fill(cluster, size)
+                try await subject.use(cluster, size)
+                return ToolCall.Usage()
+            }
+        case .json: calls = subject.json?(size) ?? []
+        case .commands: calls = subject.commands?(size) ?? []
+        }
+        try await subject.fill(cluster, size)
+        try await cluster.awaitCheckpoint()
+        return try await cost(on: cluster) {
+            var total: ToolCall.Usage = ToolCall.Usage()
+            for call in calls {
+                let usage: ToolCall.Usage = try call.run(
+                    tool: Self.tool(of: program), port: cluster.ports[0], limit: limit, in: cluster.members.directory)
+                total.processorSeconds += usage.processorSeconds
+                total.peakBytes = max(total.peakBytes, usage.peakBytes)
+            }
+            // Only the commands are part of the product; curl is not.
+            return interface == .commands ? total : ToolCall.Usage()
+        }
+    }
+
+    /// - Parameter work: returns what its commands have used.
+    private func cost(on cluster: RunningCluster, of work: () async throws -> ToolCall.Usage) async throws -> Cost {
+        // This resets a process's peak to its present size; see proc_pid_clear_refs(5).
+        for process in cluster.members.processes {
+            try Data("5".utf8).write(to: URL(filePath: "/proc/\(process.processIdentifier)/clear_refs"))
+        }
+        let before: [ProcessUsage] = try cluster.usage()
+        var total: ToolCall.Usage = try await work()
+        try await cluster.awaitCheckpoint()
+        for (former, latter) in zip(before, try cluster.usage()) {
+            total.processorSeconds += latter.processorSeconds - former.processorSeconds
+            total.peakBytes += latter.peakBytes - former.peakBytes
+        }
+        return Cost(
+            milliseconds: total.processorSeconds * 1e3,
+            mebibytes: max(Double(total.peakBytes) / Double(1 << 20), Self.leastMebibytes))
+    }
+}
+
+extension RunningCluster {
+    fileprivate func awaitCheckpoint() async throws { try await Task.sleep(for: commitDelay) }
+}

@@ -18,8 +18,8 @@ public enum FeedRequest: Sendable, Equatable {
     /// Requests the member's current revisions and subscribes to new changes. For a new watch, `range` is the range
     /// that its client must be permitted to read.
     case revision(ID, range: KeyRange?, hasPrevious: Bool)
-    /// Requests older changes, for watches that catch up.
-    case changes(HistoryRead)
+    /// Requests older changes, for watches that catch up. It is boxed so that it does not enlarge every client request.
+    indirect case changes(HistoryRead)
     /// Unsubscribes from new changes.
     case leave
 }

@@ -494,7 +494,7 @@ import Testing
 
     /// A lease that has ended and waits for its revocation behind many others has nothing left, and not less.
     @Test func nothingIsTheLeastThatIsLeft() throws {
-        let cluster = try started(1)
+        let cluster = try started(1, configure: { $0.revocationsAtOnce = 5 })
         try grantMany(cluster)
         try pass(.milliseconds(3000), cluster)
         var left: [Int64] = []
@@ -508,7 +508,7 @@ import Testing
         #expect(left.count { $0 == 0 } > 20 && left.last == -1)
     }
 
-    /// More leases than are revoked at once: all go, at the rate of the limits.
+    /// More leases than are revoked at once: all go, each batch as soon as the one before it is applied.
     @Test func manyLeasesEnd() throws {
         let cluster = try started(1)
         try grantMany(cluster)
@@ -520,9 +520,9 @@ import Testing
                 return counts.last == 1200
             }, "\(counts.last ?? 0)")
         let lasted = cluster.clock.now() - start
-        #expect(lasted > .milliseconds(3500) && lasted < .milliseconds(6500), "\(lasted)")
-        // 500 in half a second.
-        for i in counts.indices.dropFirst(50) { #expect(counts[i] - counts[i - 45] <= 500) }
+        // The leases last 3 s and the next pass comes within 0.5 s. A pause between the batches would add a second.
+        #expect(lasted > .milliseconds(2900) && lasted < .milliseconds(3700), "\(lasted)")
+        for (earlier, later) in zip(counts, counts.dropFirst()) { #expect(later - earlier <= 500) }
     }
 }
 

@@ -13,10 +13,13 @@ package enum RecordContent {
 }
 
 extension RecordReader {
-    /// Decodes the record that `next` returned last. The checksum does not cover a record's type, so an entry with a
+    /// Decodes the record that `next` returned last. The checksum does not cover a record's type, so a record with a
     /// damaged one is refused here.
     /// - Parameter hardState: the last one before the record.
     package func content(of record: Record, after hardState: HardState) throws(WALError) -> RecordContent {
+        if let required = record.requiredType, record.type != required.rawValue {
+            throw .wrongRecordType(file: fileName, offset: record.offset)
+        }
         switch RecordType(rawValue: record.type) {
         case nil: throw .unknownRecordType(file: fileName, offset: record.offset, type: record.type)
         case .crc: return .crc

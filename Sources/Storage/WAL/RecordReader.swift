@@ -28,7 +28,12 @@ package struct RecordReader {
         /// Where the frame starts: the position of its segment in the list, and the offset in that segment.
         package var segment: Int
         package var offset: Int64
+        /// The type that the record's place demands; nil behind the head of a segment.
+        var requiredType: RecordType?
     }
+
+    /// The types of the records with which every segment begins.
+    private static let head: [RecordType] = [.crc, .metadata]
 
     private let segments: [SegmentFile]
     private let endsLog: Bool
@@ -38,6 +43,8 @@ package struct RecordReader {
     package private(set) var segment = 0
     package private(set) var offset: Int64 = 0
     private var size: Int64
+    /// The records of the current segment's head that have not been read.
+    private var restOfHead: ArraySlice<RecordType> = RecordReader.head[...]
     package private(set) var crc = CRC32C()
 
     /// Bytes per read, unless a record is larger.
@@ -63,6 +70,7 @@ package struct RecordReader {
         try self.init([segment])
         self.offset = offset
         self.crc = CRC32C(crc)
+        restOfHead = []
     }
 
     /// The next record; nil at the end of the last segment. A segment ends at its last byte or at a zero length word.
@@ -86,6 +94,7 @@ package struct RecordReader {
             let file = segments[segment].file
             size = try onDisk { () throws(DiskError) in try file.size() }
             offset = 0
+            restOfHead = RecordReader.head[...]
             buffer = []
             bufferOffset = 0
         }
@@ -121,7 +130,8 @@ package struct RecordReader {
         }
         assert(data.lowerBound >= body.lowerBound && data.upperBound <= body.upperBound, "data outside their record")
         let record = Record(
-            type: Int64(bitPattern: type), crc: UInt32(stored), data: data, segment: segment, offset: offset)
+            type: Int64(bitPattern: type), crc: UInt32(stored), data: data, segment: segment, offset: offset,
+            requiredType: restOfHead.popFirst())
         try check(record, total)
         guard total % 8 == 0 else { throw .wrongLength(file: fileName, offset: offset) }
         offset += total

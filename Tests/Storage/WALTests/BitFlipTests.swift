@@ -47,4 +47,36 @@ import Testing
         let count = silent.count
         #expect(count == 0, "\(silent.prefix(10))")
     }
+
+    /// A later segment repeats what an earlier one says, so a wrong type in its head would only show after a purge.
+    @Test func noRecordOfAnySegmentPassesWithAWrongType() throws {
+        let disk = SimDisk()
+        let metadata = WALMetadata(memberID: MemberID(7), clusterID: ClusterID(9))
+        let log = try WriteAheadLog.create(
+            on: disk, clock: StoppedClock(), directory: "wal", metadata: metadata, options: options)
+        for index in UInt64(1)...5 {
+            let entry = Entry(term: Term(2), index: LogIndex(index), data: [UInt8](repeating: 7, count: 2500))
+            let state = HardState(term: Term(2), vote: MemberID(7), commit: LogIndex(index - 1))
+            try log.save(hardState: state, entries: [entry], sync: true)
+        }
+        let paths = try disk.list("wal").filter { $0.hasSuffix(".wal") }.map { "wal/\($0)" }
+        try #require(paths.count == 3)
+        var accepted: [String] = []
+        for path in paths {
+            let bytes = try disk.contents(of: path)
+            var frame = 0
+            while frame < bytes.count, case let length = Int(bytes[frame]) | Int(bytes[frame + 1]) << 8, length > 0 {
+                // The type follows the length word and its own tag.
+                let type = frame + 9
+                for bit in 0..<8 {
+                    let image = disk.crash(.loseUnsynced)
+                    try image.flipBit(bit, at: Int64(type), of: path)
+                    if (try? contents(image)) != nil { accepted.append("bit \(bit) of byte \(type) of \(path)") }
+                }
+                frame += 8 + (length + 7) / 8 * 8
+            }
+            #expect(frame > 2500, "\(path) has no entry")
+        }
+        #expect(accepted == [])
+    }
 }

@@ -73,7 +73,7 @@ import Testing
     /// Runs that have failed once.
     private static let findings: [(String, UInt64)] = [
         ("permissions", 983_076), ("space", 38), ("space", 117), ("sicknesses", 869_207), ("everything", 236_398),
-        ("tails", 13_301), ("space", 558_880),
+        ("tails", 13_301), ("space", 558_880), ("space", 378_962),
     ]
 
     @Test(arguments: findings) func earlierFindings(name: String, seed: UInt64) throws {

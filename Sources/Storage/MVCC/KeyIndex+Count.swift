@@ -10,6 +10,8 @@ extension KeyIndex {
         var changed: Int64 = 0
         /// Keys of which a compaction may remove something: an older revision, or their tombstone.
         var withHistory: Int = 0
+        /// The create revisions of the keys that exist.
+        var created: CreationBounds = CreationBounds()
 
         init() {}
 
@@ -17,12 +19,14 @@ extension KeyIndex {
             live = record.isTombstone ? 0 : 1
             changed = record.created > 0 ? record.created : record.modifiedMain
             withHistory = record.history != 0 || record.isTombstone ? 1 : 0
+            if !record.isTombstone { created = CreationBounds(oldest: record.created, newest: record.created) }
         }
 
         mutating func add(_ other: Tally) {
             live += other.live
             withHistory += other.withHistory
             changed = max(changed, other.changed)
+            created.add(other.created)
         }
 
         /// The keys that exist for a read that sees everything through `revision`; nil if that is not `live`.

@@ -34,9 +34,10 @@ extension KeyIndex {
         change.live -= Tally(old).live
         change.withHistory -= Tally(old).withHistory
         // Most changes are further updates, which leave the tallies alone.
-        guard change.live != 0 || change.withHistory != 0 || change.changed > leaves[position.leaf].tally.changed else {
-            return
-        }
+        guard
+            change.live != 0 || change.withHistory != 0 || record.created != old.created
+                || change.changed > leaves[position.leaf].tally.changed
+        else { return }
         leaves[position.leaf].tally.add(change)
         add(change, above: position.leaf)
     }

@@ -67,11 +67,6 @@ extension RangeCommand {
         }
     }
 
-    /// Without an explicit order and without filters, only the first `limit + 1` keys in key order are sorted.
-    fileprivate var cutsBeforeSorting: Bool {
-        sortOrder == .none && !hasFilter && resultLimit < .max
-    }
-
     func admits(modified: Int64, created: Int64) -> Bool {
         (maxModRevision == 0 || modified <= maxModRevision) && (minModRevision == 0 || modified >= minModRevision)
             && (maxCreateRevision == 0 || created <= maxCreateRevision)
@@ -261,7 +256,7 @@ extension KeyValueStore {
     /// returns false the remaining keys are only counted, unless that has been done ahead.
     /// - Returns: whether that were all.
     @inline(__always)
-    private func visitNext(
+    func visitNext(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget,
         _ body: (VisibleRevision, KeyIndex.Position, _ ordinal: Int, inout ReadBudget) throws(StoreError) -> Bool
     ) throws(StoreError) -> Bool {
@@ -322,7 +317,7 @@ extension KeyValueStore {
     }
 
     /// A key's create revision and version. For the newest revision they are in the index, otherwise in the row.
-    private func details(
+    func details(
         of visible: VisibleRevision, _ budget: inout ReadBudget
     ) throws(StoreError) -> (created: Int64, version: Int64) {
         if visible.isNewest { return (visible.created, visible.version) }
@@ -405,119 +400,6 @@ extension KeyValueStore {
         } catch {
             throw .malformed(error)
         }
-    }
-}
-
-// MARK: - Results in another order
-
-extension KeyValueStore {
-    /// Collects, orders, then appends results: `limit` cuts after filtering and sorting.
-    /// - Returns: whether that was all.
-    private func sortNext(
-        _ walk: inout RangeWalk, _ sorter: inout ResultSorter, _ command: RangeCommand, in request: [UInt8],
-        _ budget: inout ReadBudget, into out: inout [UInt8]
-    ) throws(StoreError) -> Bool {
-        if !walk.hasSeenAll {
-            walk.hasSeenAll = try collectNext(&walk, &sorter, command, in: request, &budget)
-            guard walk.hasSeenAll else { return false }
-        }
-        var left = budget
-        defer { budget = left }
-        while true {
-            let isPlaced = try sorter.placeNext { (a, b) throws(StoreError) in try precedes(a, b, command, &left) }
-            if isPlaced { break }
-            left.read(0)
-            if left.isSpent { return false }
-        }
-        precondition(sorter.items.count <= command.resultLimit, "\(sorter.items.count) results are kept")
-        sorter.finish()
-        assert(sorter.sent <= sorter.order.count, "\(sorter.sent) of \(sorter.order.count) results are sent")
-        while sorter.sent < sorter.order.count {
-            if left.isSpent { return false }
-            let start = out.count
-            let revision = sorter.order[sorter.sent]
-            if command.keysOnly {
-                try appendKey(revision, command, field: 2, to: &out)
-            } else if walk.measured != nil {
-                let bytes: Int = try size(ofRow: revision)
-                Wire.appendBytesHeader(2, count: bytes, to: &out)
-                walk.measured? += bytes
-            } else {
-                try appendRow(revision, field: 2, to: &out)
-            }
-            left.read(out.count - start)
-            sorter.sent += 1
-        }
-        return true
-    }
-
-    /// - Returns: whether all keys of the range have been seen.
-    private func collectNext(
-        _ walk: inout RangeWalk, _ sorter: inout ResultSorter, _ command: RangeCommand, in request: [UInt8],
-        _ budget: inout ReadBudget
-    ) throws(StoreError) -> Bool {
-        assert(!walk.hasSeenAll, "results are collected twice")
-        let last = command.cutsBeforeSorting ? command.resultLimit + 1 : .max
-        var admitted = walk.admitted
-        defer { walk.admitted = admitted }
-        return try visitNext(&walk, command, in: request, &budget) {
-            (visible, _, ordinal, budget) throws(StoreError) in
-            if ordinal > last { return false }
-            let item = try item(ordinal, visible, command, &budget)
-            guard command.admits(modified: item.modified.main, created: item.created) else { return true }
-            admitted += 1
-            budget.read(0)
-            try sorter.insert(item) { (a, b) throws(StoreError) in try precedes(a, b, command, &budget) }
-            return true
-        }
-    }
-
-    private func item(
-        _ ordinal: Int, _ visible: VisibleRevision, _ command: RangeCommand, _ budget: inout ReadBudget
-    ) throws(StoreError) -> SortedItem {
-        guard command.sortTarget == .value else {
-            let (created, version) = try details(of: visible, &budget)
-            return SortedItem(ordinal: ordinal, modified: visible.modified, created: created, version: version)
-        }
-        let row = try readRow(visible.modified)
-        budget.read(scratch.count)
-        let value = scratch[row.value]
-        return SortedItem(
-            ordinal: ordinal, modified: visible.modified, created: row.createRevision, version: row.version,
-            value: Array(value.prefix(SortedItem.valueBytes)), hasWholeValue: value.count <= SortedItem.valueBytes)
-    }
-
-    /// Whether `a` precedes `b` in the response; equal items are in key order.
-    private func precedes(
-        _ a: SortedItem, _ b: SortedItem, _ command: RangeCommand, _ budget: inout ReadBudget
-    ) throws(StoreError) -> Bool {
-        assert(a.ordinal != b.ordinal, "result \(a.ordinal) is compared with itself")
-        func compare(_ a: Int64, _ b: Int64) -> Int { a < b ? -1 : a == b ? 0 : 1 }
-        let order =
-            switch command.sortTarget {
-            case .key: a.ordinal - b.ordinal
-            case .version: compare(a.version, b.version)
-            case .createRevision: compare(a.created, b.created)
-            case .modRevision: compare(a.modified.main, b.modified.main)
-            case .value: try compareValues(a, b, &budget)
-            case .unknown: 0
-            }
-        if order == 0 { return a.ordinal < b.ordinal }
-        return command.sortOrder == .descending ? order > 0 : order < 0
-    }
-
-    private func compareValues(
-        _ a: SortedItem, _ b: SortedItem, _ budget: inout ReadBudget
-    ) throws(StoreError) -> Int {
-        let order = compareBytes(a.value.span.bytes, b.value.span.bytes)
-        if order != 0 || a.hasWholeValue && b.hasWholeValue { return order }
-        if a.hasWholeValue != b.hasWholeValue { return a.hasWholeValue ? -1 : 1 }
-        let row = try readRow(a.modified)
-        let value = Array(scratch[row.value])
-        let other = try readRow(b.modified)
-        let stored = scratch
-        budget.read(value.count + stored.count)
-        return compareBytes(value.span.bytes, stored.span.bytes.extracting(other.value))
     }
 }
 

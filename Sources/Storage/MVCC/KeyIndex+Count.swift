@@ -10,7 +10,7 @@ extension KeyIndex {
         var changed: Int64 = 0
         /// Keys of which a compaction may remove something: an older revision, or their tombstone.
         var withHistory: Int = 0
-        /// The create revisions of the keys that exist.
+        /// Bounds of the create revisions of the keys that exist.
         var created: CreationBounds = CreationBounds()
 
         init() {}

@@ -40,6 +40,7 @@ extension KeyIndex {
             let oldest = max(bounds.oldest, admitted.oldest)
             let newest = min(bounds.newest, admitted.newest)
             guard oldest <= newest else { return nil }
+            // The complement reverses the order, and unlike a negation it cannot overflow.
             let rank = isDescending ? ~newest : oldest
             return matches.count == wanted && rank > matches[wanted - 1].rank ? nil : rank
         }

@@ -5,7 +5,7 @@ struct SortedItem: Sendable {
     /// Bytes of a value that are kept for comparison; if two prefixes are equal, the rows are read.
     static let valueBytes = 256
 
-    /// Its position in key order.
+    /// Orders results that are equal in the sort target as their keys do. With the key as target, it orders all.
     var ordinal: Int
     var modified: Revision
     var created: Int64

@@ -77,23 +77,36 @@ extension MartletBench {
                     let trial: GrowthTrial = GrowthTrial(
                         subject: subject, interface: interface, program: program, directory: data, firstPort: port,
                         limit: .seconds(limit))
-                    guard let usual = try await cheapest(trial, size: size),
-                        let large = try await cheapest(trial, size: 10 * size)
-                    else {
-                        cells += ["over \(limit) s", ""]
-                        if number == 0 { excessive.append("\(subject.name) by \(interface.rawValue)") }
-                        continue
+                    let isPeer: Bool = number > 0
+                    do {
+                        let row = try await measure(trial, from: size)
+                        cells += row.cells
+                        if !isPeer, row.isExcessive { excessive.append("\(subject.name) by \(interface.rawValue)") }
+                    } catch let failure as LoadFailure where isPeer {
+                        // A peer that cannot do the work must not cost the remaining rows.
+                        FileHandle.standardError.write(Data("\(failure)\n".utf8))
+                        cells += ["fails", ""]
                     }
-                    cells.append(Self.cell(usual.milliseconds, large.milliseconds))
-                    cells.append(Self.cell(usual.mebibytes, large.mebibytes))
-                    let growth: Double = max(large.milliseconds / usual.milliseconds, large.mebibytes / usual.mebibytes)
-                    if number == 0, growth > Self.bound { excessive.append("\(subject.name) by \(interface.rawValue)") }
                 }
                 Self.printRow(cells)
             }
             guard excessive.isEmpty else {
                 throw LoadFailure(description: "above \(Int(Self.bound)) times: \(excessive.joined(separator: "; "))")
             }
+        }
+
+        /// Runs a trial at the usual size and at ten times that.
+        /// - Returns: the table's cells for processor time and memory, and whether the growth exceeds the bound.
+        private func measure(_ trial: GrowthTrial, from size: Int) async throws -> (cells: [String], isExcessive: Bool)
+        {
+            guard let usual = try await cheapest(trial, size: size),
+                let large = try await cheapest(trial, size: 10 * size)
+            else { return (["over \(limit) s", ""], true) }
+            let cells = [
+                Self.cell(usual.milliseconds, large.milliseconds), Self.cell(usual.mebibytes, large.mebibytes),
+            ]
+            let growth = max(large.milliseconds / usual.milliseconds, large.mebibytes / usual.mebibytes)
+            return (cells, growth > Self.bound)
         }
 
         /// - Returns: nil if a round has exceeded the time limit.

@@ -94,33 +94,3 @@ public struct Permission: Sendable, Equatable {
         if !rangeEnd.isEmpty { Wire.appendBytesField(3, rangeEnd, to: &out) }
     }
 }
-
-/// A role as stored in bucket `authRoles`: `authpb.Role`.
-public struct RoleRecord: Sendable, Equatable {
-    public var name: [UInt8]
-    /// Ascending by key; permissions for the same key in the order in which they were granted.
-    public var permissions: [Permission]
-
-    public init(name: [UInt8], permissions: [Permission] = []) {
-        self.name = name
-        self.permissions = permissions
-    }
-
-    public init(decoding bytes: [UInt8]) throws(WireError) {
-        let message = try WireMessage(bytes)
-        self.init(name: try message.byteString(1), permissions: try message.messages(2).map(Permission.init))
-    }
-
-    public var encoded: [UInt8] {
-        var out: [UInt8] = []
-        if !name.isEmpty { Wire.appendBytesField(1, name, to: &out) }
-        // Each grant encodes the whole role, so its permissions share one buffer.
-        var fields: [UInt8] = []
-        for permission in permissions {
-            fields.removeAll(keepingCapacity: true)
-            permission.append(to: &fields)
-            Wire.appendBytesField(2, fields, to: &out)
-        }
-        return out
-    }
-}

@@ -68,11 +68,9 @@ extension AuthStore {
         case .deleteRole(let name): try deleteRole(name, backend)
         case .grantPermission(let role, let permission): try grant(permission, to: role, rules, backend)
         case .revokePermission(let name, let key, let rangeEnd):
-            guard var role = role(name) else { throw .roleNotFound }
-            let count = role.permissions.count
-            role.permissions.removeAll { $0.key == key && $0.rangeEnd == rangeEnd }
-            guard role.permissions.count < count else { throw .permissionNotGranted }
-            store(role, in: backend)
+            guard let isGranted = role(name)?.hasPermission(key: key, rangeEnd: rangeEnd) else { throw .roleNotFound }
+            guard isGranted else { throw .permissionNotGranted }
+            updateRole(name, in: backend) { $0.revoke(key: key, rangeEnd: rangeEnd) }
             raiseRevision(backend)
         }
     }
@@ -127,13 +125,8 @@ extension AuthStore {
     ) throws(EtcdError) {
         guard let permission else { throw .permissionNotGiven }
         if rules.refusesEmptyRanges, !permission.holdsKeys { throw .invalidAuthManagement }
-        guard var role = role(name) else { throw .roleNotFound }
-        if let held = role.permissionReplaced(by: permission) {
-            role.permissions[held].kind = permission.kind
-        } else {
-            role.permissions = PermissionOrder.adding(permission, to: role.permissions)
-        }
-        store(role, in: backend)
+        guard role(name) != nil else { throw .roleNotFound }
+        updateRole(name, in: backend) { $0.grant(permission) }
         raiseRevision(backend)
     }
 
@@ -150,16 +143,5 @@ extension AuthStore {
         guard let user = user(name), !user.hasNoPassword else { throw .authFailed }
         if tokenPrefix.isEmpty { return "" }
         return tokens.assign(prefix: tokenPrefix, index: index, to: name, form: form)
-    }
-}
-
-extension RoleRecord {
-    /// The position of the permission whose kind a grant changes; nil if the grant adds one.
-    ///
-    /// etcd looks only at the first permission with the key. Behind another one the range is added again, and the role
-    /// keeps the rights that it had.
-    func permissionReplaced(by granted: Permission) -> Int? {
-        guard let first = permissions.firstIndex(where: { $0.key == granted.key }) else { return nil }
-        return permissions[first].rangeEnd == granted.rangeEnd ? first : nil
     }
 }

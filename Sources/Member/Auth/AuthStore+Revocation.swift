@@ -25,8 +25,9 @@ extension AuthStore {
     package func checkEffect(of request: AuthRequest) throws(EtcdError) {
         guard case .grantPermission(let name, let wanted?) = request, let role = role(name) else { return }
         let replaced: Int? = role.permissionReplaced(by: wanted)
-        for (position, held) in role.permissions.enumerated()
-        where position != replaced && held.key == wanted.key && held.rangeEnd == wanted.rangeEnd {
+        for position in role.positions(of: wanted.key) where position != replaced {
+            let held = role.permissions[position]
+            guard held.rangeEnd == wanted.rangeEnd else { continue }
             if held.kind.allowsReads && !wanted.kind.allowsReads || held.kind.allowsWrites && !wanted.kind.allowsWrites
             {
                 throw .permissionNotNarrowed

@@ -181,7 +181,16 @@ public struct AuthStore: Sendable {
     mutating func store(_ role: RoleRecord, in backend: BufferedBackend) {
         roleRevisions[role.name] = revision + 1
         roles[role.name] = role
-        backend.put(role.name, role.encoded, in: .authRoles)
+        backend.put(role.name, in: .authRoles, estimatedBytes: role.estimatedBytes) { role.encoded }
+    }
+
+    /// Changes an existing role without copying or encoding its permissions, of which it may have thousands.
+    mutating func updateRole(_ name: [UInt8], in backend: BufferedBackend, _ change: (inout RoleRecord) -> Void) {
+        guard var role = roles.removeValue(forKey: name) else { preconditionFailure("a missing role is changed") }
+        // An uncommitted put of the role shares its array of permissions, which the change would have to copy.
+        backend.delete(name, in: .authRoles)
+        change(&role)
+        store(role, in: backend)
     }
 
     mutating func removeUser(_ name: [UInt8], from backend: BufferedBackend) {

@@ -12,18 +12,11 @@ package struct PermissionOrder {
 
     private var items: [Permission]
 
-    package static func sorted(_ permissions: [Permission]) -> [Permission] {
-        var order: PermissionOrder = PermissionOrder(items: permissions)
-        order.sort(permissions.indices, unevenSplits: bitLength(permissions.count))
-        return order.items
-    }
-
-    /// The same as sorting with one more permission at the end. Distinct keys have only one order, which takes no sort.
-    package static func adding(_ added: Permission, to permissions: [Permission]) -> [Permission] {
-        var all: [Permission] = permissions
-        all.insert(added, at: permissions.firstIndex { precedes(added.key, $0.key) } ?? permissions.count)
-        let ascendsStrictly: Bool = all.indices.dropFirst().allSatisfy { precedes(all[$0 - 1].key, all[$0].key) }
-        return ascendsStrictly ? all : sorted(permissions + [added])
+    package static func sort(_ permissions: inout [Permission]) {
+        var order = PermissionOrder(items: [])
+        swap(&order.items, &permissions)
+        order.sort(order.items.indices, unevenSplits: bitLength(order.items.count))
+        permissions = order.items
     }
 
     private static func bitLength(_ number: Int) -> Int { Int.bitWidth - number.leadingZeroBitCount }

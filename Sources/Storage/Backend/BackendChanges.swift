@@ -3,9 +3,28 @@ internal import MartletBolt
 
 /// Writes to a bucket other than `key` that are not in the file yet.
 struct PendingTable: Sendable {
-    enum Change: Sendable, Equatable {
+    enum Change: Sendable {
         case put([UInt8])
+        /// A put whose value is encoded only when it is read or committed.
+        case lazyPut(estimatedBytes: Int, encode: @Sendable () -> [UInt8])
         case delete
+
+        /// The value that the key has after this change, or nil if the change deletes the key.
+        var value: [UInt8]? {
+            switch self {
+            case .put(let value): value
+            case .lazyPut(_, let encode): encode()
+            case .delete: nil
+            }
+        }
+
+        var valueBytes: Int {
+            switch self {
+            case .put(let value): value.count
+            case .lazyPut(let estimatedBytes, _): estimatedBytes
+            case .delete: 0
+            }
+        }
     }
 
     private var changes: [[UInt8]: Change] = [:]
@@ -16,6 +35,9 @@ struct PendingTable: Sendable {
         get { changes[key] }
         set { changes[key] = newValue }
     }
+
+    /// Records a change, and returns the earlier change of the same key that it replaces.
+    mutating func replace(_ key: [UInt8], with change: Change) -> Change? { changes.updateValue(change, forKey: key) }
 
     /// All changes in key order. O(n log n).
     var sorted: [(key: [UInt8], change: Change)] {
@@ -45,9 +67,10 @@ struct BackendChanges: Sendable {
         assert(bucket != .key, "rows of bucket key have no table")
         operations += 1
         if bucket != .lease { hasSettings = true }
-        tableBytes += key.count
-        if case .put(let value) = change { tableBytes += value.count }
-        tables[bucket.rawValue][key] = change
+        tableBytes += key.count + change.valueBytes
+        if let replaced = tables[bucket.rawValue].replace(key, with: change) {
+            tableBytes -= key.count + replaced.valueBytes
+        }
     }
 
     mutating func removeStored(_ key: RowKey) {

@@ -219,9 +219,10 @@ public final class BackendFile: Sendable {
                     }
                     for (key, change) in table.sorted where extent.contains(key) {
                         if !compacts, bucket == .meta, key == MetaKey.finishedCompactRevision { continue }
-                        switch change {
-                        case .put(let value): try transaction.put(key, value, in: bucket.nameBytes)
-                        case .delete: try transaction.delete(key, in: bucket.nameBytes)
+                        if let value = change.value {
+                            try transaction.put(key, value, in: bucket.nameBytes)
+                        } else {
+                            try transaction.delete(key, in: bucket.nameBytes)
                         }
                     }
                 }

@@ -25,7 +25,7 @@ extension BufferedBackend {
         /// Passes the buffered items before `key` to `body`; all of them for nil.
         func flush(before key: [UInt8]?) throws(BackendError) {
             while goOn, next < overlay.count, key.map({ precedes(overlay[next].key, $0) }) ?? true {
-                if case .put(let value) = overlay[next].change {
+                if let value = overlay[next].change.value {
                     goOn = try body(overlay[next].key, value)
                     left -= 1
                     if left == 0 { goOn = false }

@@ -87,6 +87,16 @@ public final class BufferedBackend {
         pending.set(.put(value), for: key, in: bucket)
     }
 
+    /// Puts a large value that may be replaced many times before the next commit, which encodes only the last one.
+    /// - Parameter estimatedBytes: what the value counts towards the limits of the write buffer.
+    package func put(
+        _ key: [UInt8], in bucket: BackendBucket, estimatedBytes: Int, encode: @escaping @Sendable () -> [UInt8]
+    ) {
+        precondition(bucket != .key, "rows of bucket key are appended by the store")
+        precondition(!key.isEmpty, "an empty key in bucket \(bucket.name)")
+        pending.set(.lazyPut(estimatedBytes: estimatedBytes, encode: encode), for: key, in: bucket)
+    }
+
     public func delete(_ key: [UInt8], in bucket: BackendBucket) {
         precondition(bucket != .key, "rows of bucket key are removed by the store")
         pending.set(.delete, for: key, in: bucket)
@@ -98,12 +108,8 @@ public final class BufferedBackend {
             var value: [UInt8] = []
             return try appendRow(row.revision, to: &value) ? value : nil
         }
-        for changes in [pending.tables[bucket.rawValue][key], frozen.tables[bucket.rawValue][key]] {
-            switch changes {
-            case .put(let value): return value
-            case .delete: return nil
-            case nil: continue
-            }
+        if let change = pending.tables[bucket.rawValue][key] ?? frozen.tables[bucket.rawValue][key] {
+            return change.value
         }
         return try stored.get(key, in: bucket)
     }

@@ -90,7 +90,7 @@ package struct AttachedKeys: Sendable {
 }
 
 /// The number of elements for which `isBefore` holds. They must precede all others. O(log n).
-func partitionPoint<Element>(of elements: [Element], _ isBefore: (Element) -> Bool) -> Int {
+package func partitionPoint<Element>(of elements: [Element], _ isBefore: (Element) -> Bool) -> Int {
     var (low, high): (Int, Int) = (0, elements.count)
     while low < high {
         let middle: Int = (low + high) / 2

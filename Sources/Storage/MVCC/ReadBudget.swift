@@ -38,6 +38,14 @@ public struct ReadBudget: Sendable {
         left &-= other.total &- other.left
     }
 
+    /// Raises what is left to at least `units`, and returns the units that this has added.
+    package mutating func refill(to units: Int) -> Int {
+        let missing = units - left / ReadBudget.keysPerUnit
+        guard missing > 0 else { return 0 }
+        left += missing * ReadBudget.keysPerUnit
+        return missing
+    }
+
     /// Deducts a visited key.
     @inline(__always)
     mutating func visit() { left &-= 1 }

@@ -39,6 +39,37 @@ import Testing
         #expect(try (100..<170).allSatisfy { try KV.pairs(try #require(cluster[0].responses[$0]).get()).count == 3 })
     }
 
+    /// A read that was put off would run behind many later keys, and cost more the longer the burst is.
+    @Test func aBurstOfWaitersIsAnsweredAsItIsApplied() throws {
+        let cluster = try SimulatedCluster(1) { $0.applySlice = 200 }
+        #expect(try cluster.run { $0[0].isReady })
+        let first = cluster[0].core.revision
+        let waiters = try (0..<UInt64(500)).map { number in
+            let txn = Etcdserverpb_TxnRequest.with {
+                $0.success = [
+                    .with {
+                        $0.requestRange.key = Data("lock/".utf8)
+                        $0.requestRange.rangeEnd = Data("lock0".utf8)
+                        $0.requestRange.sortTarget = .create
+                        $0.requestRange.sortOrder = .descend
+                        $0.requestRange.limit = 1
+                    },
+                    .with { $0.requestPut.key = Data("lock/\(number * 7919 % 500)".utf8) },
+                ]
+            }
+            return ClientRequest(callID: number, body: .txn(try txn.serializedBytes(), .write))
+        }
+        cluster[0].post(waiters)
+        var mostUnanswered = 0
+        let hasEnded = try cluster.run {
+            mostUnanswered = max(mostUnanswered, Int($0[0].core.revision - first) - $0[0].answered)
+            return $0[0].answered == waiters.count
+        }
+        #expect(hasEnded)
+        #expect(cluster[0].core.revision == first + 500)
+        #expect(mostUnanswered == 0)
+    }
+
     @Test func aChangeIsRefusedOnlyBeforeItIsProposed() throws {
         let cluster = try SimulatedCluster(1) { ($0.readSlice, $0.applySlice, $0.maxWaitingRequests) = (20, 2, 300) }
         #expect(try cluster.run { $0[0].isReady })

@@ -9,8 +9,7 @@ internal import RaftCore
 extension Member {
     /// Handles what raft has ready until there is nothing left in this iteration.
     func runRaft(_ output: inout MemberOutput) {
-        entries.budget = ReadBudget(units: context.configuration.applySlice, window: ClientLimits.appliedWindow)
-        (entries.budget.dividesWrites, entries.yieldsToCommit) = (true, false)
+        entries.beginSlice(units: context.configuration.applySlice)
         applyCommitted()
         limitBacklog()
         while context.failure == nil, let ready = context.node.next() {

@@ -10,10 +10,7 @@ internal import RaftCore
 // From committed entries to applied ones and answered clients.
 extension Member {
     func applyCommitted(isBounded: Bool = true) {
-        while context.failure == nil, let entry = entries.next,
-            !(isBounded
-                && (isBackendAtBound || entries.yieldsToCommit || entry.type == .confChange && isMembershipChangeHeld))
-        {
+        while context.failure == nil, let entry = entries.next, !(isBounded && mustWait(entry)) {
             precondition(
                 entry.index == context.appliedIndex.next(),
                 "entry \(entry.index) is applied after entry \(context.appliedIndex)")
@@ -31,11 +28,17 @@ extension Member {
         }
     }
 
+    /// Whether the next committed entry is left for a later iteration.
+    private func mustWait(_ entry: Entry) -> Bool {
+        isBackendAtBound || entries.yieldsToCommit || entries.isSliceOver
+            || entry.type == .confChange && isMembershipChangeHeld
+    }
+
     /// Applies everything that is committed, however long it takes: the store is about to be replaced, and the new one
     /// has to reach the same entry.
     func finishApplying() {
         guard !entries.isEmpty else { return }
-        entries.budget = ReadBudget(units: .max)
+        entries.liftBudget()
         applyCommitted(isBounded: false)
         precondition(entries.isEmpty || context.failure != nil, "an entry would be applied to the new store alone")
     }
@@ -43,7 +46,7 @@ extension Member {
     /// Finishes a large deletion, so that the backend can commit.
     func finishWrite() {
         guard context.applier.store.isWriting else { return }
-        (entries.budget, entries.yieldsToCommit) = (ReadBudget(units: .max), false)
+        entries.liftBudget()
         applyCommitted()
     }
 

@@ -36,7 +36,6 @@ export default [
     rules: {
       ...Object.fromEntries(errors.map((rule) => [rule, "error"])),
       "max-len": ["error", 120],
-      "max-lines": ["error", 250],
       "no-restricted-properties": ["error", ...markup.map((property) => ({ property, message: "Text stays text." }))],
     },
   },

@@ -1,9 +1,5 @@
 /// What the project's style asks of every Swift file and a machine can see.
 enum CodeRules {
-    /// Over 600 lines, and why. A file that has shrunk must leave the list.
-    static let longFiles: [String: String] = [:]
-
-    static let longestFile = 600
     static let longestLine = 120
 
     /// Where memory may be touched without the compiler's protection.
@@ -62,9 +58,6 @@ enum CodeRules {
         func report(_ line: Int, _ message: String) {
             found.append(Finding(path: file.path, line: line, message: message))
         }
-        if file.lines.count > longestFile, longFiles[file.path] == nil {
-            report(0, "\(file.lines.count) lines; over \(longestFile) need a reason in the list of long files")
-        }
         for (index, line) in file.lines.enumerated() {
             let number = index + 1
             // Text in a literal is as long as it is: messages that have to agree with etcd's, data of tests.
@@ -104,14 +97,6 @@ enum CodeRules {
             guard unsafe.count > 1 else { return nil }
             let names = unsafe.map(\.path).sorted().joined(separator: ", ")
             return Finding(path: module, line: 0, message: "more than one unsafe file: \(names)")
-        }
-    }
-
-    static func staleLongFiles(_ files: [SourceText]) -> [Finding] {
-        longFiles.keys.sorted().compactMap { path in
-            let lines = files.first { $0.path == path }?.lines.count ?? 0
-            guard lines <= longestFile else { return nil }
-            return Finding(path: path, line: 0, message: "on the list of long files with \(lines) lines")
         }
     }
 

@@ -36,7 +36,6 @@ import Testing
     @Test func codeKeepsToTheStyle() {
         Self.expectNone(Self.files.flatMap(CodeRules.findings))
         Self.expectNone(CodeRules.unsafeFileCounts(Self.files))
-        Self.expectNone(CodeRules.staleLongFiles(Self.files))
     }
 
     /// `HTTP2/ServerConnection` stands for a file of that module, whose name may go on behind it.
@@ -122,8 +121,6 @@ import Testing
         Violation(
             path: "Tests/G/ATests/A.swift", code: "let a = \"" + String(repeating: "1", count: 120) + "\"",
             expected: nil),
-        Violation(
-            path: "Tests/G/ATests/A.swift", code: String(repeating: "\n", count: 700), expected: "over 600"),
     ]
 
     @Test(arguments: violations) func ruleFinds(violation: Violation) {

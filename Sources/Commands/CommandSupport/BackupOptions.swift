@@ -61,7 +61,8 @@ package struct BackupTargetOptions: ParsableArguments {
 
     package func source(at location: BackupLocation) throws -> BackupRestore {
         var source: BackupRestore = BackupRestore(location)
-        (source.target, source.history) = (try target(), history)
+        source.target = try target()
+        source.history = history
         return source
     }
 
@@ -79,7 +80,8 @@ package struct BackupTargetOptions: ParsableArguments {
         var replaced: [String] = ["--user", "--password", "--auth-jwt-token"]
         if target.contains("--revision") { replaced += ["--history", "--revision", "--time"] }
         if target.contains("--bump-revision") { replaced.append("--bump-revision") }
-        var (words, rest) = ([String](), CommandLine.arguments[...])
+        var words = [String]()
+        var rest = CommandLine.arguments[...]
         while rest.first != "--", let word = rest.popFirst() {
             let flag = String(word.prefix { $0 != "=" })
             guard replaced.contains(flag) else {

@@ -8,7 +8,8 @@ package enum GoString {
 
     /// As `%q` does: what is printable stays, all else is escaped.
     package static func quote(_ bytes: some Collection<UInt8>) -> String {
-        var (rest, text): (ArraySlice<UInt8>, String.UnicodeScalarView) = (Array(bytes)[...], .init())
+        var rest = Array(bytes)[...]
+        var text = String.UnicodeScalarView()
         func escape(_ letter: String, _ value: UInt32, digits: Int) {
             text += ("\\" + letter + Hexadecimal.padded(value).suffix(digits)).unicodeScalars
         }
@@ -80,7 +81,8 @@ package enum GoString {
 
     /// The words of a line of input: bare, in single quotes as they stand, or in double quotes with escapes.
     package static func words(of line: [UInt8]) -> [[UInt8]]? {
-        var (rest, words): (ArraySlice<UInt8>, [[UInt8]]) = (line[...], [])
+        var rest = line[...]
+        var words: [[UInt8]] = []
         while true {
             rest = rest.drop(while: isSpace)
             switch rest.first {

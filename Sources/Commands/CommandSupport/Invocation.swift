@@ -91,7 +91,8 @@ package struct Invocation {
 
     /// - Returns: the words that do not name the command.
     private mutating func findCommand(in words: ArraySlice<[UInt8]>) throws -> [[UInt8]] {
-        var (words, others): (ArraySlice<[UInt8]>, [[UInt8]]) = (words, [])
+        var words = words
+        var others: [[UInt8]] = []
         while case let children = command.configuration.subcommands, !children.isEmpty, let word = words.popFirst() {
             let text: String = String(decoding: word, as: UTF8.self)
             if text == "--" { return others + [word] + words }

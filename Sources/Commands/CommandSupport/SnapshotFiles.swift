@@ -124,12 +124,17 @@ extension OutputFormat {
         package init(
             _ column: String, _ key: String, _ field: String, _ number: some BinaryInteger, shown: String? = nil
         ) {
-            (names, json, plain) = ((column, key, field), .number("\(number)"), "\(number)")
+            names = (column, key, field)
+            json = .number("\(number)")
+            plain = "\(number)"
             self.shown = shown ?? plain
         }
 
         init(_ column: String, _ key: String, _ field: String, text: String) {
-            (names, json, plain, shown) = ((column, key, field), .string(text), text, text)
+            names = (column, key, field)
+            json = .string(text)
+            plain = text
+            shown = text
         }
     }
 

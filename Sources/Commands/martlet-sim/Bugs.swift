@@ -57,7 +57,9 @@ struct Bugs: AsyncParsableCommand {
 
     private func search(_ bug: SeededBug) async -> Search {
         let search = Mutex(Search())
-        let (start, runs, seconds) = (Date(), runs, seconds ?? .infinity)
+        let start = Date()
+        let runs = runs
+        let seconds = seconds ?? .infinity
         let scenarios = bug.scenarios
         await withWorkers(jobs) {
             while let run = search.withLock({ search -> PlannedRun? in

@@ -6,10 +6,12 @@ extension Process {
     static func output(of command: [String]) async throws -> (status: Int32, isSignalled: Bool, text: String) {
         try await withCheckedThrowingContinuation { continuation in
             Thread.detachNewThread {
-                let (process, pipe): (Process, Pipe) = (Process(), Pipe())
+                let process = Process()
+                let pipe = Pipe()
                 process.executableURL = URL(filePath: "/usr/bin/env")
                 process.arguments = ["SWIFT_BACKTRACE=enable=no", "timeout", "--foreground", "-sKILL", "600"] + command
-                (process.standardOutput, process.standardError) = (pipe, pipe)
+                process.standardOutput = pipe
+                process.standardError = pipe
                 continuation.resume(
                     with: Result {
                         try process.run()

@@ -144,7 +144,8 @@ struct Run: AsyncParsableCommand {
         }
         func limited(to extent: Shrinker.Extent) -> PlannedRun {
             var run = planned
-            (run.seconds, run.faults) = (extent.seconds, extent.faults)
+            run.seconds = extent.seconds
+            run.faults = extent.faults
             return run
         }
         let best = await Shrinker.shrink(plan, seconds: seconds ?? scenario.seconds) { extent in

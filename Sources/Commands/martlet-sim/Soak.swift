@@ -39,7 +39,9 @@ struct Soak: AsyncParsableCommand {
         show("soak: scenarios \(all.joined(separator: ", ")); seeds from \(first)")
         let start = Date()
         let state = Mutex(State(nextReport: start + 10))
-        let (seconds, runs, file) = (seconds, runs, scenarios.file)
+        let seconds = seconds
+        let runs = runs
+        let file = scenarios.file
         await withWorkers(jobs) {
             while let run = state.withLock({ state -> PlannedRun? in
                 guard state.failure == nil, state.next < runs, Date().timeIntervalSince(start) < seconds else {

@@ -7,7 +7,7 @@ internal import MartletCommandSupport
 /// What a pod knows of its Helm release. The chart passes it in variables, which the tools of older images ignore.
 struct PodRelease {
     /// The StatefulSet that is to serve, and its size.
-    struct Wish: Equatable {
+    struct DesiredState: Equatable {
         let set: String
         let replicas: Int?
     }
@@ -25,20 +25,20 @@ struct PodRelease {
     var canReplaceCluster: Bool { directory != nil }
 
     /// Nil if the files say nothing. Silence neither stops a member nor starts one that was stopped.
-    var wish: Wish? {
+    var desired: DesiredState? {
         func word(_ key: String) -> String? {
             guard let directory, let data = FileManager.default.contents(atPath: "\(directory)/\(key)") else {
                 return nil
             }
             return String(decoding: data, as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(String.init)
         }
-        return word("statefulSet").map { Wish(set: $0, replicas: word("replicas").flatMap { Int($0) }) }
+        return word("statefulSet").map { DesiredState(set: $0, replicas: word("replicas").flatMap { Int($0) }) }
     }
 
     func isOwn(_ set: String) -> Bool { pod.name == "\(set)-\(pod.ordinal)" }
 
     /// Why an empty cluster would take the place of one that has had data. Nil if nothing shows that.
-    var objectionToFounding: String? {
+    var objectionToBootstrap: String? {
         let records: [String] = ["MARTLET_RESTORED_RECORD", "MARTLET_SERVED_RECORD"].compactMap { variables[$0] }
         if !records.isEmpty {
             let kubectl: String = "kubectl" + (variables["NAMESPACE"].map { " -n \(SafeText.shellWord($0))" } ?? "")
@@ -83,9 +83,9 @@ struct PodRelease {
                 + "pod is in another. Install the chart for this namespace, with a backup.location of its own")
     }
 
-    func awaitChange(from known: Wish?) async throws -> Wish {
+    func awaitChange(from known: DesiredState?) async throws -> DesiredState {
         while true {
-            if let wish, wish != known { return wish }
+            if let desired, desired != known { return desired }
             try await Task.sleep(for: Self.interval)
         }
     }
@@ -94,8 +94,8 @@ struct PodRelease {
     func stopWhenReplaced(parent: pid_t) async throws {
         var hasSaid: Bool = false
         while getppid() == parent {
-            if let wish, !isOwn(wish.set) {
-                if !hasSaid { Terminal.note("The release runs \(wish.set) now. Stopping this member.") }
+            if let desired, !isOwn(desired.set) {
+                if !hasSaid { Terminal.note("The release runs \(desired.set) now. Stopping this member.") }
                 hasSaid = true
                 // Again and again: a container's first process ignores a signal until it has a handler.
                 kill(parent, SIGTERM)

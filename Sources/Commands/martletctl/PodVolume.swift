@@ -34,14 +34,14 @@ struct PodVolume {
 
     /// A new token gives new IDs, so that no member of an earlier cluster passes for one of this. It is stored because
     /// a founder that stops between the creation of its log and the first entry needs the same IDs again.
-    func makeFoundingToken() throws -> String {
+    func makeBootstrapToken() throws -> String {
         let token: String = "\(UInt64.random(in: 0 ... .max))"
         try write(token, to: tokenPath)
         return token
     }
 
     /// Nil if no cluster was founded here. A server ignores it once its log has an entry, or is another member's.
-    func foundingToken() throws -> String? { try read(tokenPath, limit: 20) }
+    func bootstrapToken() throws -> String? { try read(tokenPath, limit: 20) }
 
     /// Refuses the data of another pod's member. A server would join that pod's cluster under the same member ID.
     func requireOwner(_ pod: StatefulSetPod, of stored: StoredIdentity) throws {

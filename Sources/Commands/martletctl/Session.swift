@@ -118,7 +118,8 @@ final class Session: Sendable {
 
     private func discover() throws -> [String] {
         let suffix: String = globals.discoverySrvName.isEmpty ? "" : "-\(globals.discoverySrvName)"
-        var (found, reasons): ([String], [String]) = ([], [])
+        var found: [String] = []
+        var reasons: [String] = []
         for (service, scheme) in [("etcd-client-ssl", "https"), ("etcd-client", "http")]
         where scheme == "https" || globals.insecureDiscovery.isOn {
             do {

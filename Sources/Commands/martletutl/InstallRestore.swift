@@ -18,7 +18,9 @@ struct InstallRestore {
     /// Nil outside that job.
     init?(_ volume: RestoreVolume, _ variables: [String: String]) {
         guard let source = variables["MARTLET_RESTORE_SOURCE"] else { return nil }
-        (self.volume, self.source, self.variables) = (volume, source, variables)
+        self.volume = volume
+        self.source = source
+        self.variables = variables
     }
 
     /// With a fixed bump, two restores of one source count the same revisions, and clients of the first miss writes of

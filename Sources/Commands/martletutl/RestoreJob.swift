@@ -10,7 +10,7 @@ internal import MartletOperations
 /// 2. A restore whose cluster has run is not made a second time: it would bring an old state back as the newest.
 struct RestoreJob {
     /// With at least this bump, a revision in the source that reaches the new cluster's first is of a restored cluster.
-    private static let tellingBump: UInt64 = 1_000_000_000
+    private static let distinguishingBump: UInt64 = 1_000_000_000
 
     private let number: Int
     /// The source and the target, as the release's values have them.
@@ -58,7 +58,7 @@ struct RestoreJob {
                     + "\(advice). If its other volumes have a quorum, set restores.\(number).done=true instead")
         }
         try volume.fill(from: entry, by: restore) { made, staging in
-            guard volume.isFromBackup, let history = try sequel(of: made, in: staging) else { return }
+            guard volume.isFromBackup, let history = try successorHistory(of: made, in: staging) else { return }
             throw CommandFailure(
                 .failed,
                 "the source shows that the cluster went on after restore \(number), in \(history), so this would "
@@ -70,7 +70,7 @@ struct RestoreJob {
     }
 
     private func acceptData() throws {
-        if let made = try volume.receipt(), made.entry != entry {
+        if let made = try volume.restoreRecord(), made.entry != entry {
             throw CommandFailure(
                 .failed, "restore \(number) was made from \(made.entry), and cannot be changed. \(advice)")
         }
@@ -84,9 +84,9 @@ struct RestoreJob {
     }
 
     /// The history in the source that a cluster from this restore, or from a later one, has written.
-    private func sequel(of made: StoredIdentity, in staging: String) throws -> String? {
+    private func successorHistory(of made: StoredIdentity, in staging: String) throws -> String? {
         let source: BackupLocation = try options.keys.location(options.file[0])
-        guard options.bumpRevision ?? 0 >= Self.tellingBump else {
+        guard options.bumpRevision ?? 0 >= Self.distinguishingBump else {
             // Here the chart gives a fixed token, so the same state gets the same cluster ID.
             return try BackupListing(of: source, verifying: false).stretches.last { $0.clusterID == made.cluster }?
                 .history

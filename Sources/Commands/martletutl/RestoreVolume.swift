@@ -8,7 +8,7 @@ internal import Platform
 /// The volume of a cluster's first pod, as a job of the Helm chart fills it. Data that have served are never changed.
 struct RestoreVolume {
     /// What the job leaves beside the data that it has made.
-    struct Receipt: Codable {
+    struct RestoreRecord: Codable {
         let cluster: UInt64
         let entry: String
     }
@@ -23,16 +23,18 @@ struct RestoreVolume {
         guard let options = (command as? Backup.Restore)?.options ?? (command as? Snapshot.Restore)?.options,
             let settings = try? options.settings(impliesMark: command is Backup.Restore)
         else { return nil }
-        (self.options, isFromBackup, directory) = (options, command is Backup.Restore, settings.dataDirectory)
+        self.options = options
+        isFromBackup = command is Backup.Restore
+        directory = settings.dataDirectory
     }
 
-    private var receiptPath: String { directory + "/restore-receipt" }
+    private var recordPath: String { directory + "/restore-receipt" }
 
     func hasData() throws -> Bool { try disk.exists(directory + "/member") }
 
     /// Whether the data are this job's own, and have never had a leader. A recovery gives another cluster ID.
     func isUnused() throws -> Bool {
-        guard let made = try receipt(), let stored = try StoredIdentity(dataDirectory: directory, on: disk) else {
+        guard let made = try restoreRecord(), let stored = try StoredIdentity(dataDirectory: directory, on: disk) else {
             return false
         }
         return stored.isNewClusterOfOne && stored.cluster == made.cluster
@@ -51,25 +53,25 @@ struct RestoreVolume {
             throw CommandFailure(.arguments, "remove --wal-dir: the log must stay in --data-dir")
         }
         try check(made, staging)
-        try publish(staging, Receipt(cluster: made.cluster, entry: entry))
+        try publish(staging, RestoreRecord(cluster: made.cluster, entry: entry))
     }
 
     /// Nil for the volume of an older job, or of a pod that has joined.
-    func receipt() throws -> Receipt? {
-        guard try disk.exists(receiptPath) else { return nil }
-        let data: Data = try Data(contentsOf: URL(filePath: receiptPath))
-        guard let receipt = try? JSONDecoder().decode(Receipt.self, from: data) else {
+    func restoreRecord() throws -> RestoreRecord? {
+        guard try disk.exists(recordPath) else { return nil }
+        let data: Data = try Data(contentsOf: URL(filePath: recordPath))
+        guard let record = try? JSONDecoder().decode(RestoreRecord.self, from: data) else {
             throw CommandFailure(
                 .failed,
-                "\(receiptPath) is damaged. To use the data as they are, remove `restore` from the values, "
+                "\(recordPath) is damaged. To use the data as they are, remove `restore` from the values, "
                     + "or set `done` in the entry of `restores`")
         }
-        return receipt
+        return record
     }
 
     /// The receipt comes before the data, so no data of this job are ever without theirs.
-    private func publish(_ staging: String, _ receipt: Receipt) throws {
-        let bytes: [UInt8] = Array(try JSONEncoder().encode(receipt))
+    private func publish(_ staging: String, _ record: RestoreRecord) throws {
+        let bytes: [UInt8] = Array(try JSONEncoder().encode(record))
         let file: any DiskFile = try disk.open(staging + "/receipt", .truncate)
         try file.write(bytes.span.bytes, at: 0)
         try file.sync()
@@ -81,7 +83,7 @@ struct RestoreVolume {
             }
             try disk.rename(directory + "/member", to: staging + "/unused")
         }
-        try disk.rename(staging + "/receipt", to: receiptPath)
+        try disk.rename(staging + "/receipt", to: recordPath)
         try disk.syncDirectory(directory)
         try disk.rename(staging + "/member", to: directory + "/member")
         try disk.syncDirectory(directory)

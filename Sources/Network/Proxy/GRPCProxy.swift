@@ -118,15 +118,16 @@ extension GRPCProxy.Settings {
     func members(_ upstream: Upstream, as caller: Caller, _ finish: @escaping (Etcdserverpb_MemberListResponse) -> Void)
     {
         func finishing(_ others: [Etcdserverpb_Member]) {
-            finish(
-                .with {
-                    $0.members =
-                        others.isEmpty ? [.with { ($0.name, $0.clientUrls) = (hostName, [advertised]) }] : others
-                })
+            let own: Etcdserverpb_Member = .with {
+                $0.name = hostName
+                $0.clientUrls = [advertised]
+            }
+            finish(.with { $0.members = others.isEmpty ? [own] : others })
         }
         if resolverPrefix.isEmpty { return finishing([]) }
         let range: Etcdserverpb_RangeRequest = .with {
-            ($0.key, $0.rangeEnd) = (registry, registry.dropLast() + "0".utf8)
+            $0.key = registry
+            $0.rangeEnd = registry.dropLast() + "0".utf8
         }
         upstream.call("KV/Range", range, as: caller) { (result: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
             finishing(
@@ -135,7 +136,10 @@ extension GRPCProxy.Settings {
                         return nil
                     }
                     let name: String? = json["Metadata"]?.string.flatMap { try? JSON.parse($0.utf8) }?["name"]?.string
-                    return .with { ($0.name, $0.clientUrls) = (name ?? "", [address]) }
+                    return .with {
+                        $0.name = name ?? ""
+                        $0.clientUrls = [address]
+                    }
                 })
         }
     }
@@ -162,7 +166,9 @@ extension GRPCProxy.Settings {
             (granted: Result<Etcdserverpb_LeaseGrantResponse, GRPCStatus>) in
             guard case .success(let lease) = granted else { return retry("\(granted)") }
             let put: Etcdserverpb_PutRequest = .with {
-                ($0.key, $0.value, $0.lease) = (registry + advertised.utf8, Data(value.text.utf8), lease.id)
+                $0.key = registry + advertised.utf8
+                $0.value = Data(value.text.utf8)
+                $0.lease = lease.id
             }
             upstream.call("KV/Put", put) { (result: Result<Etcdserverpb_PutResponse, GRPCStatus>) in
                 if case .failure(let status) = result { return retry(status.message) }

@@ -20,7 +20,10 @@ package struct GatewayHealth {
         let message: String
         let isTimeout: Bool
 
-        package init(_ message: String, isTimeout: Bool) { (self.message, self.isTimeout) = (message, isTimeout) }
+        package init(_ message: String, isTimeout: Bool) {
+            self.message = message
+            self.isTimeout = isTimeout
+        }
     }
 
     private struct Member {
@@ -61,7 +64,9 @@ package struct GatewayHealth {
     package mutating func tick(at now: NIODeadline) -> [Action] {
         let due: [Int] = members.indices.filter { index in nextProbe(of: index).map { $0 <= now } ?? false }
         for index in due {
-            (members[index].sent, members[index].ended, members[index].hasNewClient) = (now, nil, false)
+            members[index].sent = now
+            members[index].ended = nil
+            members[index].hasNewClient = false
         }
         return due.map { .probe($0) }
     }
@@ -74,7 +79,9 @@ package struct GatewayHealth {
         if let fault {
             // A failure without a witness breaks the row.
             if member.failed != nil { members[index].strikes = 0 }
-            (members[index].ended, members[index].fault, members[index].failed) = (now, fault, member.failed ?? now)
+            members[index].ended = now
+            members[index].fault = fault
+            members[index].failed = member.failed ?? now
             return []
         }
         members[index] = Member(sent: member.sent, ended: now, hasNewClient: member.hasNewClient)
@@ -92,7 +99,8 @@ package struct GatewayHealth {
         if let overdue = members[index].overdue, overdue <= sent { members[index].isUnfit = true }
         guard let fault = members[index].fault, let failed = members[index].failed, failed <= sent else { return [] }
         var actions: [Action] = members[index].isReported ? [] : [.report(index, error: fault.message)]
-        (members[index].isUnfit, members[index].isReported) = (true, true)
+        members[index].isUnfit = true
+        members[index].isReported = true
         guard isQuick || !fault.isTimeout else { return actions }
         members[index].failed = nil
         members[index].strikes += 1

@@ -25,7 +25,10 @@ final class GatewayMonitor: Sendable {
         var timer: Scheduled<Void>?
         var isOver: Bool = false
 
-        init(_ health: GatewayHealth, on loop: any EventLoop) { (self.health, self.loop) = (health, loop) }
+        init(_ health: GatewayHealth, on loop: any EventLoop) {
+            self.health = health
+            self.loop = loop
+        }
     }
 
     private static let probeTime: TimeAmount = .seconds(2)
@@ -124,7 +127,8 @@ final class GatewayMonitor: Sendable {
         let url: ServerURL = urls[index]
         var settings: ClientConfiguration = ClientConfiguration()
         // A probe takes the way of the gateway's clients.
-        (settings.connectTimeout, settings.takesProxy) = (Self.probeTime, false)
+        settings.connectTimeout = Self.probeTime
+        settings.takesProxy = false
         GRPCClientConnection.connect(host: url.host, port: url.port, group: run.loop, configuration: settings)
             .assumeIsolated().whenComplete { result in
                 switch result {

@@ -15,7 +15,7 @@ final class Renewals {
     }
 
     /// A renewal is repeated no longer than this: its client may be gone, and the lease must then expire.
-    private static let patience: TimeAmount = .seconds(8)
+    private static let retryTimeout: TimeAmount = .seconds(8)
 
     private let upstream: Upstream
     private let counters: ProxyCounters
@@ -37,7 +37,7 @@ final class Renewals {
         counters.add(waiters.count - 1, to: .mergedRenewals)
         RepeatedCall(
             "Lease/LeaseKeepAlive", Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = key.lease }, as: key.caller,
-            at: upstream, until: .now() + Self.patience
+            at: upstream, until: .now() + Self.retryTimeout
         ) {
             [self] (result: Result<Etcdserverpb_LeaseKeepAliveResponse, GRPCStatus>) in
             if let next = waiting.removeValue(forKey: key), !next.isEmpty { send(key, for: next) }
@@ -53,7 +53,7 @@ final class KeepAliveStream: ProxiedCall {
 
     private let downstream: Downstream
     private let renewals: Renewals
-    private var underWay: Int = 0
+    private var inFlight: Int = 0
     private var unsent: Int = 0
     private var hasEnded: Bool = false
 
@@ -66,8 +66,8 @@ final class KeepAliveStream: ProxiedCall {
         guard let request = try? Etcdserverpb_LeaseKeepAliveRequest(serializedBytes: message) else {
             return downstream.end(.undecodable)
         }
-        underWay += 1
-        if underWay + unsent >= Self.limit { downstream.connection.pauseReading(downstream.stream) }
+        inFlight += 1
+        if inFlight + unsent >= Self.limit { downstream.connection.pauseReading(downstream.stream) }
         renewals.renew(request.id, as: downstream.caller) { [weak self] in self?.answer($0) }
     }
 
@@ -75,7 +75,8 @@ final class KeepAliveStream: ProxiedCall {
         switch result {
         case .failure(let status): downstream.end(status)
         case .success(let response):
-            (underWay, unsent) = (underWay - 1, unsent + 1)
+            inFlight -= 1
+            unsent += 1
             downstream.send(response.bytes)
             if hasEnded { halfClosed() }
         }
@@ -83,12 +84,12 @@ final class KeepAliveStream: ProxiedCall {
 
     func halfClosed() {
         hasEnded = true
-        if underWay == 0 { downstream.end(.success) }
+        if inFlight == 0 { downstream.end(.success) }
     }
 
     func drained() {
         unsent = 0
-        if underWay < Self.limit { downstream.connection.resumeReading(downstream.stream) }
+        if inFlight < Self.limit { downstream.connection.resumeReading(downstream.stream) }
     }
 
     func close() {}

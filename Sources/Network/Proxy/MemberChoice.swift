@@ -9,13 +9,13 @@ internal import NIOCore
 /// calls, and a quiet watch may find its revision compacted. So it must have failed after another one has served.
 final class MemberChoice {
     /// The time for a probe, and the pause between two.
-    private static let patience: TimeAmount = .seconds(1)
+    private static let probeTimeout: TimeAmount = .seconds(1)
     /// The time for a probe grows to this while no member serves: all may be slow.
-    private static let longestPatience: TimeAmount = .seconds(4)
+    private static let maxProbeTimeout: TimeAmount = .seconds(4)
     /// How many times quicker another member must be than one that is left for its slowness.
-    private static let ratio: Int64 = 4
+    private static let slownessRatio: Int64 = 4
     /// Silence after a call at which the member is greeted, and after the greeting at which new calls go elsewhere.
-    private static let shortWait: TimeAmount = .milliseconds(250)
+    private static let silenceTimeout: TimeAmount = .milliseconds(250)
 
     private let loop: any EventLoop
     private let endpoints: Endpoints
@@ -25,20 +25,22 @@ final class MemberChoice {
     private var links: [MemberLink] = []
     private var current: MemberLink?
     /// Like a change that has failed since the last probe.
-    private var doubted: TrialChange?
+    private var pendingTrial: TrialWrite?
     /// For each call of ``connect(_:)`` to an endpoint; longer after a failure.
-    private var connectTime: TimeAmount = MemberChoice.patience
+    private var connectTimeout: TimeAmount = MemberChoice.probeTimeout
     /// New calls go to another member from now on.
     var didMove: () -> Void = {}
 
     init(_ endpoints: Endpoints, _ settings: ClientConfiguration, on loop: any EventLoop, logger: Logger) {
-        (self.endpoints, self.loop, self.logger) = (endpoints, loop, logger)
+        self.endpoints = endpoints
+        self.loop = loop
+        self.logger = logger
         search = MemberSearch(endpoints, settings, on: loop, logger: logger)
     }
 
     /// For a call that begins now; nil if ``connect(_:)`` must come first.
     func connectionForCall() -> GRPCClientConnection? {
-        guard let current, let connection = current.connectionWithRoom else { return nil }
+        guard let current, let connection = current.connectionWithCapacity else { return nil }
         awaitAnswer(from: current)
         return connection
     }
@@ -48,22 +50,22 @@ final class MemberChoice {
     func connect(_ finish: @escaping (GRPCStatus?) -> Void) {
         let ending: (Result<MemberSearch.Found, GRPCStatus>) -> Void = { [self] result in
             if case .success(let found) = result { adopt(found.probe) }
-            connectTime = result.failure == nil ? Self.patience : min(connectTime * 2, Self.longestPatience)
+            connectTimeout = result.failure == nil ? Self.probeTimeout : min(connectTimeout * 2, Self.maxProbeTimeout)
             finish(result.failure)
         }
         guard let current, current.isOpen else {
             let all: [ServerURL] = endpoints.all
             return search.find(
-                all.count > 1 ? .read : .answer, among: all, within: connectTime, orAtLeast: .answers, ending)
+                all.count > 1 ? .read : .answer, among: all, within: connectTimeout, orAtLeast: .answers, ending)
         }
         awaitAnswer(from: current)
         // It may serve the connections that it has, and take no further one.
-        search.find(.answer, among: current.isFull ? [] : [current.url], within: connectTime) { [self] result in
+        search.find(.answer, among: current.isFull ? [] : [current.url], within: connectTimeout) { [self] result in
             let rest: [ServerURL] = others(than: current).filter { url in
                 !links.contains { $0.url == url && $0.isFull }
             }
             guard case .failure = result, !rest.isEmpty else { return ending(result) }
-            search.find(.read, among: rest, within: connectTime, ending)
+            search.find(.read, among: rest, within: connectTimeout, ending)
         }
     }
 
@@ -89,7 +91,7 @@ final class MemberChoice {
     }
 
     /// A client's change has failed in a way that may be the member's own.
-    func doubt(_ change: @autoclosure () -> TrialChange?) { if doubted == nil { doubted = change() } }
+    func doubt(_ change: @autoclosure () -> TrialWrite?) { if pendingTrial == nil { pendingTrial = change() } }
 
     private func adopt(_ probe: MemberProbe) {
         let known: MemberLink? = links.first { $0.url == probe.url }
@@ -122,16 +124,16 @@ final class MemberChoice {
             link.isAwaitingAnswer = link.isOpen && link.isSilent(since: start)
             return link.isAwaitingAnswer
         }
-        loop.assumeIsolated().scheduleTask(in: Self.shortWait) { [self] in
+        loop.assumeIsolated().scheduleTask(in: Self.silenceTimeout) { [self] in
             guard isSilent() else { return }
-            link.probe?.greet(within: Self.shortWait) { [self] _ in
+            link.probe?.checkHealth(within: Self.silenceTimeout) { [self] _ in
                 guard isSilent() else { return }
-                search.find(.read, among: others(than: link), within: Self.patience, orAtLeast: .servesStaleReads) {
+                search.find(.read, among: others(than: link), within: Self.probeTimeout, orAtLeast: .servesStaleReads) {
                     [self] result in
                     guard case .success(let other) = result else { return link.isAwaitingAnswer = false }
                     guard isSilent() else { return other.probe.close() }
                     if link === current { adopt(other.probe) } else { other.probe.close() }
-                    loop.assumeIsolated().scheduleTask(in: Self.patience) { [self] in
+                    loop.assumeIsolated().scheduleTask(in: Self.probeTimeout) { [self] in
                         if isSilent(), other.rank == .meetsNeed { leave(link, because: "it does not answer") }
                         link.isAwaitingAnswer = false
                     }
@@ -142,8 +144,8 @@ final class MemberChoice {
 
     /// Probes a member for as long as it is used.
     /// - Parameter isOutdone: its last probe has failed, and another member has served since then.
-    private func watch(_ link: MemberLink, within time: TimeAmount = patience, isOutdone: Bool = false) {
-        loop.assumeIsolated().scheduleTask(in: Self.patience) { [self] in
+    private func watch(_ link: MemberLink, within time: TimeAmount = probeTimeout, isOtherServing: Bool = false) {
+        loop.assumeIsolated().scheduleTask(in: Self.probeTimeout) { [self] in
             link.tidy()
             if link.isIdle, link !== current || !link.isOpen {
                 links.removeAll { $0 === link }
@@ -153,16 +155,17 @@ final class MemberChoice {
             guard let probe = link.probe, !others(than: link).isEmpty else { return watch(link) }
             if link === current { awaitAnswer(from: link) }
             probe.read(within: time) { [self] fault in
-                guard let fault else { return checkChanges(at: link) }
+                guard let fault else { return checkWrites(at: link) }
                 findServing(within: time, except: link) { [self] result in
                     guard case .success(let took) = result else {
-                        if time == Self.patience {
+                        if time == Self.probeTimeout {
                             logger.warning("no endpoint serves", metadata: ["error": "\(link.url): \(fault.message)"])
                         }
-                        return watch(link, within: min(time * 2, Self.longestPatience))
+                        return watch(link, within: min(time * 2, Self.maxProbeTimeout))
                     }
-                    guard isOutdone else {
-                        return watch(link, within: max(Self.patience * 2, took * Self.ratio), isOutdone: true)
+                    guard isOtherServing else {
+                        return watch(
+                            link, within: max(Self.probeTimeout * 2, took * Self.slownessRatio), isOtherServing: true)
                     }
                     if link !== current, link.isOpen { leave(link, because: fault.message) }
                     watch(link)
@@ -172,11 +175,11 @@ final class MemberChoice {
     }
 
     /// A member that serves reads but takes no change keeps its open calls, and new ones go to one that takes it.
-    private func checkChanges(at link: MemberLink) {
-        guard link === current, let change = doubted.take(), let probe = link.probe else { return watch(link) }
-        probe.attempt(change, within: Self.patience) { [self] fault in
-            guard let fault, fault.isPassing else { return watch(link) }
-            search.find(.change(change), among: others(than: link), within: Self.patience) { [self] result in
+    private func checkWrites(at link: MemberLink) {
+        guard link === current, let change = pendingTrial.take(), let probe = link.probe else { return watch(link) }
+        probe.attempt(change, within: Self.probeTimeout) { [self] fault in
+            guard let fault, fault.isTransient else { return watch(link) }
+            search.find(.change(change), among: others(than: link), within: Self.probeTimeout) { [self] result in
                 defer { watch(link) }
                 guard case .success(let other) = result else { return }
                 logger.warning(

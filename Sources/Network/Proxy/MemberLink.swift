@@ -7,7 +7,7 @@ final class MemberLink {
     private struct Entry {
         let probe: MemberProbe
         /// Resets that are so long ago that the member no longer counts them.
-        var forgiven: Int = 0
+        var expiredResets: Int = 0
 
         var connection: GRPCClientConnection { probe.connection }
     }
@@ -34,11 +34,11 @@ final class MemberLink {
     func isSilent(since time: NIODeadline) -> Bool { entries.allSatisfy { $0.connection.load.lastRead < time } }
 
     /// One stream of each connection stays free for probes.
-    var connectionWithRoom: GRPCClientConnection? {
+    var connectionWithCapacity: GRPCClientConnection? {
         entries.first { entry in
             let load: ConnectionLoad = entry.connection.load
             return entry.connection.takesCalls && load.openCalls < max(1, load.callLimit - 1)
-                && load.openCalls + load.resets - entry.forgiven < Self.resetBudget
+                && load.openCalls + load.resets - entry.expiredResets < Self.resetBudget
         }?.connection
     }
 
@@ -47,10 +47,10 @@ final class MemberLink {
 
     /// To be called at most once a second. Closes the connections that are not needed.
     func tidy() {
-        let kept: GRPCClientConnection? = connectionWithRoom
+        let kept: GRPCClientConnection? = connectionWithCapacity
         for index in entries.indices {
             let load: ConnectionLoad = entries[index].connection.load
-            entries[index].forgiven = min(load.resets, entries[index].forgiven + Self.resetsPerSecond)
+            entries[index].expiredResets = min(load.resets, entries[index].expiredResets + Self.resetsPerSecond)
         }
         let isSpare: (Entry) -> Bool = { entry in
             entry.connection.load.openCalls == 0

@@ -16,7 +16,10 @@ final class MemberMetrics {
     /// Scrapes that overlap share one request.
     private var waiters: [(String?) -> Void] = []
 
-    init(_ endpoints: Endpoints, on loop: any EventLoop) { (self.endpoints, self.loop) = (endpoints, loop) }
+    init(_ endpoints: Endpoints, on loop: any EventLoop) {
+        self.endpoints = endpoints
+        self.loop = loop
+    }
 
     /// - Parameter finish: gets the page of the first endpoint that has one, or nil.
     func fetch(_ finish: @escaping (String?) -> Void) {

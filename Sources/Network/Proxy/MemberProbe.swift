@@ -10,7 +10,8 @@ final class MemberProbe {
     /// The health service's response with that status.
     private static let notServing: [UInt8] = [0x08, 0x02]
     private static let range: [UInt8] = Etcdserverpb_RangeRequest.with {
-        ($0.key, $0.countOnly) = (Data("health".utf8), true)
+        $0.key = Data("health".utf8)
+        $0.countOnly = true
     }.bytes
     /// etcd ignores it, and Martlet names it in a refusal.
     private static let marker: (name: String, value: String) = ("martlet-max-staleness-ms", "probe")
@@ -20,18 +21,21 @@ final class MemberProbe {
     let connection: GRPCClientConnection
     private var isMartlet: Bool = false
 
-    init(_ url: ServerURL, _ connection: GRPCClientConnection) { (self.url, self.connection) = (url, connection) }
+    init(_ url: ServerURL, _ connection: GRPCClientConnection) {
+        self.url = url
+        self.connection = connection
+    }
 
     func close() { _ = connection.close() }
 
     /// Asks the health service, which needs no quorum and so proves none.
     /// - Parameter finish: gets a failure if the member does not answer, and false if it turns all clients away.
-    func greet(within time: TimeAmount, _ finish: @escaping (Result<Bool, GRPCStatus>) -> Void) {
+    func checkHealth(within time: TimeAmount, _ finish: @escaping (Result<Bool, GRPCStatus>) -> Void) {
         call("/grpc.health.v1.Health/Check", [], [], until: .now() + time) { result in
             switch result {
             case .success(let response): finish(.success(response != Self.notServing))
             case .failure(let status):
-                finish(status.isPassing && !status.isRefusalOfLearner ? .failure(status) : .success(true))
+                finish(status.isTransient && !status.isRefusalOfLearner ? .failure(status) : .success(true))
             }
         }
     }
@@ -43,7 +47,8 @@ final class MemberProbe {
     /// is a linearizable read there; etcd would write that call to its log.
     /// - Parameter finish: gets nil if the member serves.
     func read(within time: TimeAmount, _ finish: @escaping (GRPCStatus?) -> Void) {
-        let (end, leader): (NIODeadline, (name: String, value: String)) = (.now() + time, ("hasleader", "true"))
+        let end: NIODeadline = .now() + time
+        let leader: (name: String, value: String) = ("hasleader", "true")
         guard !isMartlet else {
             return call("/etcdserverpb.Auth/AuthStatus", [], [leader], until: end) { finish($0.failure) }
         }
@@ -58,7 +63,7 @@ final class MemberProbe {
     }
 
     /// - Parameter finish: gets nil if the member would have made the change.
-    func attempt(_ change: TrialChange, within time: TimeAmount, _ finish: @escaping (GRPCStatus?) -> Void) {
+    func attempt(_ change: TrialWrite, within time: TimeAmount, _ finish: @escaping (GRPCStatus?) -> Void) {
         call("/etcdserverpb.KV/Txn", change.request, change.caller.headers, until: .now() + time) { finish($0.failure) }
     }
 
@@ -73,7 +78,7 @@ final class MemberProbe {
 
 /// A client's put, in the branch of a transaction that is never taken. It is authorized, checked for space and
 /// committed like the put, and changes nothing.
-struct TrialChange {
+struct TrialWrite {
     let caller: Caller
     let request: [UInt8]
 

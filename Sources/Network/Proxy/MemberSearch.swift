@@ -9,7 +9,7 @@ final class MemberSearch {
     enum Need {
         case answer
         case read
-        case change(TrialChange)
+        case change(TrialWrite)
     }
 
     enum Rank: Comparable {
@@ -34,7 +34,10 @@ final class MemberSearch {
     private var roundRobinIndex: Int = Int.random(in: 0..<1 << 16)
 
     init(_ endpoints: Endpoints, _ settings: ClientConfiguration, on loop: any EventLoop, logger: Logger) {
-        (self.endpoints, self.settings, self.loop, self.logger) = (endpoints, settings, loop, logger)
+        self.endpoints = endpoints
+        self.settings = settings
+        self.loop = loop
+        self.logger = logger
     }
 
     /// - Parameters:
@@ -75,7 +78,7 @@ final class MemberSearch {
                 return finish(nil, result.failure.map { NetworkErrorText.text($0) })
             }
             let probe: MemberProbe = MemberProbe(url, connection)
-            probe.greet(within: time) { greeting in
+            probe.checkHealth(within: time) { greeting in
                 let start: NIODeadline = .now()
                 func judge(_ fault: GRPCStatus?) {
                     let rank: Rank = fault == nil ? .meetsNeed : .servesStaleReads

@@ -102,7 +102,8 @@ struct Namespace {
     }
 
     func added(_ key: Data, _ end: Data) -> (Data, Data) {
-        var (key, end): (Data, Data) = (key, end)
+        var key = key
+        var end = end
         add(&key, &end)
         return (key, end)
     }

@@ -216,14 +216,14 @@ private final class Relay: ProxiedCall {
                 if isStreamed { upstream?.setPaused(true) }
                 downstream.send(response)
             case .ended(let status):
-                if status.isPassing { doubt() }
+                if status.isTransient { doubt() }
                 downstream.end(downstream.service.clientStatus(for: status))
             }
         }
     }
 
     private func doubt() {
-        downstream.service.upstream.choice.doubt(TrialChange(like: request, to: path, as: downstream.caller))
+        downstream.service.upstream.choice.doubt(TrialWrite(like: request, to: path, as: downstream.caller))
     }
 
     func receive(_ message: [UInt8]) {}

@@ -71,7 +71,7 @@ final class RepeatedCall {
         }
         // No other attempt mends these: the client or the operator has to.
         let lasts: Bool = status.isOverQuota || status.answer?.isStaleLogin == true
-        if status.isPassing, !lasts { retry(after: status) } else { complete(.failure(status)) }
+        if status.isTransient, !lasts { retry(after: status) } else { complete(.failure(status)) }
     }
 
     private func retry(after status: GRPCStatus) {

@@ -69,8 +69,8 @@ final class Upstream {
 
     /// Waits until the current member is one that serves. All who wait share the probes.
     /// - Parameter finish: gets the reason if none has served after `patience`.
-    func awaitService(for patience: TimeAmount = electionTime, _ finish: @escaping (GRPCStatus?) -> Void) {
-        awaitingService.append((.now() + patience, finish))
+    func awaitService(for timeout: TimeAmount = electionTime, _ finish: @escaping (GRPCStatus?) -> Void) {
+        awaitingService.append((.now() + timeout, finish))
         if !isCheckingService { checkService() }
     }
 
@@ -155,7 +155,8 @@ final class Upstream {
             waiters.removeFirst()
         }
         guard !waiters.isEmpty else {
-            (waiters, isConnecting) = ([], false)
+            waiters = []
+            isConnecting = false
             return
         }
         choice.connect { [self] failure in
@@ -203,9 +204,9 @@ extension GRPCStatus {
     var isOverQuota: Bool { answer == .noSpace }
 
     /// Whether the member or the connection is at fault, and not the request or its user.
-    var isPassing: Bool { Self.passingCodes.contains(code) && !isTooLarge }
+    var isTransient: Bool { Self.transientCodes.contains(code) && !isTooLarge }
 
-    private static let passingCodes: [UInt8] = [
+    private static let transientCodes: [UInt8] = [
         GRPCStatus.unavailable, deadlineExceeded, cancelled, resourceExhausted, unknown, `internal`,
     ]
 }

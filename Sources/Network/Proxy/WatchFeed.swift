@@ -28,7 +28,8 @@ final class Watcher {
     {
         self.id = id
         self.subject = subject
-        (wantsProgress, takesFragments) = (request.progressNotify, request.fragment)
+        wantsProgress = request.progressNotify
+        takesFragments = request.fragment
         self.next = next
         self.stream = stream
     }
@@ -134,7 +135,8 @@ final class WatchFeed {
     private func open() {
         next = max(next, confirmed)
         var request: Etcdserverpb_WatchRequest = .with { $0.createRequest = subject.request }
-        (request.createRequest.startRevision, request.createRequest.progressNotify) = (next, true)
+        request.createRequest.startRevision = next
+        request.createRequest.progressNotify = true
         call = all.upstream.open(
             "/etcdserverpb.Watch/Watch", request.bytes, headers: subject.caller.headers, endsRequests: false
         ) {
@@ -199,7 +201,8 @@ final class WatchFeed {
         if !all.namespace.prefix.isEmpty {
             for index in shared.events.indices { all.namespace.strip(&shared.events[index]) }
         }
-        (next, confirmed) = (last + 1, 0)
+        next = last + 1
+        confirmed = 0
         let bytes: [UInt8] = shared.bytes
         all.counters.add(shared.events.count * (watchers.count - 1), to: .mergedEvents)
         // Watchers leave meanwhile, and with them perhaps their streams.

@@ -38,7 +38,8 @@ final class WatchStream: ProxiedCall {
         isClosed = true
         check.take()?.cancel()
         for watcher in watchers.values { watcher.detach() }
-        (watchers, paused) = ([:], [])
+        watchers = [:]
+        paused = []
     }
 
     func drained() {
@@ -81,10 +82,13 @@ final class WatchStream: ProxiedCall {
         (subject.request.key, subject.request.rangeEnd) = feeds.namespace.added(
             request.key.isEmpty ? Data([0]) : request.key, request.rangeEnd)
         if request.key.isEmpty, !feeds.namespace.prefix.isEmpty { subject.request.key = feeds.namespace.prefix }
-        (subject.request.filters, subject.request.prevKv) = (request.filters, request.prevKv)
+        subject.request.filters = request.filters
+        subject.request.prevKv = request.prevKv
         let range: Etcdserverpb_RangeRequest = .with {
-            ($0.key, $0.rangeEnd) = (subject.request.key, subject.request.rangeEnd)
-            ($0.serializable, $0.countOnly) = (true, true)
+            $0.key = subject.request.key
+            $0.rangeEnd = subject.request.rangeEnd
+            $0.serializable = true
+            $0.countOnly = true
         }
         let txn: Etcdserverpb_TxnRequest = .with { $0.failure = [.with { $0.requestRange = range }] }
         check = RepeatedCall("KV/Txn", txn, as: downstream.caller, at: feeds.upstream) {
@@ -115,7 +119,8 @@ final class WatchStream: ProxiedCall {
     private func created(
         _ request: Etcdserverpb_WatchCreateRequest, _ subject: Watcher.Subject, _ header: Etcdserverpb_ResponseHeader
     ) {
-        let (key, end): (Data, Data) = (subject.request.key, subject.request.rangeEnd)
+        let key = subject.request.key
+        let end = subject.request.rangeEnd
         guard end.isEmpty || end == Data([0]) || key.lexicographicallyPrecedes(end) else {
             return refuse("mvcc: watcher range is empty", header)
         }
@@ -129,19 +134,29 @@ final class WatchStream: ProxiedCall {
         var id: Int64 = request.watchID
         if id == 0 {
             while watchers[nextID] != nil { nextID += 1 }
-            (id, nextID) = (nextID, nextID + 1)
+            id = nextID
+            nextID += 1
         }
         let next: Int64 = request.startRevision == 0 ? header.revision + 1 : request.startRevision
         let watcher: Watcher = Watcher(id: id, subject, request, next: next, on: self)
         watchers[id] = watcher
-        send(Etcdserverpb_WatchResponse.with { ($0.header, $0.watchID, $0.created) = (header, id, true) }.bytes)
+        send(
+            Etcdserverpb_WatchResponse.with {
+                $0.header = header
+                $0.watchID = id
+                $0.created = true
+            }.bytes)
         feeds.attach(watcher)
     }
 
     private func refuse(_ reason: String, _ header: Etcdserverpb_ResponseHeader) {
         send(
             Etcdserverpb_WatchResponse.with {
-                ($0.header, $0.watchID, $0.created, $0.canceled, $0.cancelReason) = (header, -1, true, true, reason)
+                $0.header = header
+                $0.watchID = -1
+                $0.created = true
+                $0.canceled = true
+                $0.cancelReason = reason
             }.bytes)
     }
 
@@ -150,7 +165,9 @@ final class WatchStream: ProxiedCall {
         guard let watcher = watchers.removeValue(forKey: id) else { return }
         watcher.detach()
         var response: Etcdserverpb_WatchResponse = cause
-        (response.watchID, response.created, response.canceled) = (id, false, true)
+        response.watchID = id
+        response.created = false
+        response.canceled = true
         if !response.hasHeader { response.header.revision = watcher.next - 1 }
         send(response.bytes)
     }
@@ -186,7 +203,8 @@ final class WatchStream: ProxiedCall {
         if oldest >= first, !isSplit { return address(bytes) }
         var rest: ArraySlice<Mvccpb_Event> = response.events.drop { $0.kv.modRevision < first }
         while !rest.isEmpty {
-            var (part, size): (Etcdserverpb_WatchResponse, Int) = (.with { $0.header = response.header }, 0)
+            var part: Etcdserverpb_WatchResponse = .with { $0.header = response.header }
+            var size = 0
             while let event = rest.first, case let more = isSplit ? event.bytes.count + 8 : 0,
                 size == 0 || size + more < feeds.fragmentBytes
             {
@@ -218,7 +236,11 @@ final class WatchStream: ProxiedCall {
                             && watcher.next <= oldest.revision + 1
                     })
                 else { return }
-                send(Etcdserverpb_WatchResponse.with { ($0.header, $0.watchID) = (oldest, -1) }.bytes)
+                send(
+                    Etcdserverpb_WatchResponse.with {
+                        $0.header = oldest
+                        $0.watchID = -1
+                    }.bytes)
             }
         }
     }

@@ -119,7 +119,8 @@ package final class ServerTLS: Sendable {
                 return named.context
             }
             var configuration: TLSConfiguration = base.configuration
-            (configuration.sendCANameList, configuration.trustRoots) = (true, .certificates(authorities))
+            configuration.sendCANameList = true
+            configuration.trustRoots = .certificates(authorities)
             let context: PreparedContext = try PreparedContext(configuration)
             named = (base, authorities, context)
             return context

@@ -7,7 +7,10 @@ package struct CredentialFiles: Sendable {
     let settings: TLSSettings
     let disk: TLSFileSource
 
-    package init(settings: TLSSettings, disk: TLSFileSource) { (self.settings, self.disk) = (settings, disk) }
+    package init(settings: TLSSettings, disk: TLSFileSource) {
+        self.settings = settings
+        self.disk = disk
+    }
 
     private var flags: TLSFlags { settings.flags }
 

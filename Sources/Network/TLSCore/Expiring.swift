@@ -18,7 +18,8 @@ extension PreparedContext: Expiring {
 extension ChainVerifier: Expiring {
     /// The next authority to expire. One that has expired counts only if all have: bundles keep former ones.
     var expiry: Int? {
-        let (times, present): ([Int], Int) = (authorities.map(\.notValidAfter), certificateTime())
+        let times = authorities.map(\.notValidAfter)
+        let present = certificateTime()
         return times.filter { $0 > present }.min() ?? times.max()
     }
 }

@@ -111,8 +111,10 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
         ]
         var text = reason
         if let shown = chain?.certificates.first {
-            let (subject, issuer) = (Self.text(shown.subjectName), Self.text(shown.issuerName))
-            (fields["subject"], fields["issuer"]) = ("\(subject)", "\(issuer)")
+            let subject = Self.text(shown.subjectName)
+            let issuer = Self.text(shown.issuerName)
+            fields["subject"] = "\(subject)"
+            fields["issuer"] = "\(issuer)"
             text += " (subject \"\(subject)\", issuer \"\(issuer)\")"
         }
         if case .server(let endpoint) = side {

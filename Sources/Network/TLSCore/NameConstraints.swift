@@ -24,7 +24,8 @@ struct GeneralName: Sendable, Equatable {
 
 /// The names that an authority may vouch for: RFC 5280 section 4.2.1.10.
 struct NameConstraints: Sendable {
-    private static let (dot, at): (UInt8, UInt8) = (UInt8(ascii: "."), UInt8(ascii: "@"))
+    private static let dot: UInt8 = UInt8(ascii: ".")
+    private static let at: UInt8 = UInt8(ascii: "@")
 
     private let permitted: [GeneralName]
     private let excluded: [GeneralName]
@@ -34,7 +35,8 @@ struct NameConstraints: Sendable {
         let subtrees: [[GeneralName?]] = [0, 1].map { tag in
             value.tagged(tag)?.children.map { $0.children.first.flatMap(GeneralName.init) } ?? []
         }
-        (permitted, excluded) = (subtrees[0].compactMap { $0 }, subtrees[1].compactMap { $0 })
+        permitted = subtrees[0].compactMap { $0 }
+        excluded = subtrees[1].compactMap { $0 }
         hasUnknownKind = subtrees.contains { $0.contains(nil) }
     }
 

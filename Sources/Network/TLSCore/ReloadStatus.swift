@@ -17,7 +17,10 @@ package struct ReloadStatus: Sendable, Equatable {
     package var expiry: Int?
 
     package init(kind: Kind, file: String, failures: UInt64, error: String?) {
-        (self.kind, self.file, self.failures, self.error) = (kind, file, failures, error)
+        self.kind = kind
+        self.file = file
+        self.failures = failures
+        self.error = error
     }
 
     /// Certificates that cannot be reloaded stay in use; a list does not.

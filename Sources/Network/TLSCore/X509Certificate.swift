@@ -36,13 +36,17 @@ struct X509Certificate: Sendable {
         self.encoded = encoded
         let parts: [DERTree] = try DERTree(encoded).children
         guard parts.count == 3, parts[2].identifier == .bitString, parts[2].bytes.first == 0 else { throw Malformed() }
-        (body, algorithm, signature) = (parts[0], parts[1], parts[2].bytes.dropFirst())
+        body = parts[0]
+        algorithm = parts[1]
+        signature = parts[2].bytes.dropFirst()
         // The algorithm, the issuer, the validity, the subject and the key.
         let fields: [DERTree] = body.children.filter { $0.identifier == .sequence }
         guard fields.count == 5, fields[0].encoded == algorithm.encoded, fields[2].children.count == 2 else {
             throw Malformed()
         }
-        (issuer, subject, key) = (fields[1].encoded, fields[3].encoded, fields[4])
+        issuer = fields[1].encoded
+        subject = fields[3].encoded
+        key = fields[4]
         validity = (try fields[2].children[0].secondsSince1970, try fields[2].children[1].secondsSince1970)
 
         let isVersion3: Bool = body.tagged(0)?.children.first?.bytes == [2]

@@ -71,7 +71,9 @@ package final class AuditLog: Sendable {
     private func run(_ write: ([UInt8]) -> Int, _ logger: Logger) {
         var batch: Buffer = Buffer()
         // Lines that the file has refused, and whether it ends in a part of one.
-        var (lost, isTorn, isFailing): (Int, Bool, Bool) = (0, false, false)
+        var lost = 0
+        var isTorn = false
+        var isFailing = false
         repeat {
             if lost == 0 { parker.park() } else { parker.park(until: LinuxClock().now() + .seconds(1)) }
             usleep(Self.pause)

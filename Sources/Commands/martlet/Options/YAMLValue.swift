@@ -101,7 +101,8 @@ private struct Composer {
             if case .scalar("<<", let isPlain, let tag, _) = event {
                 isMerge = isPlain || tag == Self.standardTag + "merge"
             }
-            let (outer, firstKey): ([String], Int) = (path, keys.count)
+            let outer = path
+            let firstKey = keys.count
             if !isMerge { path.append(name) }
             defer { path = outer }
             guard let value = try next(depth: depth) else { break }

@@ -71,7 +71,8 @@ struct ProxyFlags {
     /// - Parameter words: those behind the role.
     init(_ role: Role, _ words: ArraySlice<String>) throws(ValueError) {
         self.role = role
-        var (words, operands): (ArraySlice<String>, [String]) = (words, [])
+        var words = words
+        var operands: [String] = []
         while let word = words.popFirst() {
             let parts: [Substring] = word.dropFirst(2).split(
                 separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
@@ -128,7 +129,8 @@ struct ProxyFlags {
     /// Those of the SRV records, if there are any; else those of `--endpoints`.
     func targets(isSecure: Bool) throws(ValueError) -> (all: [TCPGateway.Target], areDiscovered: Bool) {
         var found: [TCPGateway.Target] = []
-        let (domain, name): (String, String) = (text("discovery-srv"), text("discovery-srv-name"))
+        let domain = text("discovery-srv")
+        let name = text("discovery-srv-name")
         for (service, isSecure) in [("etcd-client-ssl", true), ("etcd-client", false)]
         where !domain.isEmpty && (isSecure || isOn("insecure-discovery")) {
             for record

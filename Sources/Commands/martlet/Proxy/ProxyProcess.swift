@@ -59,7 +59,8 @@ struct ProxyProcess {
         var (targets, areDiscovered): ([TCPGateway.Target], Bool) = try flags.targets(isSecure: false)
         if areDiscovered, !flags.isOn("insecure-discovery") {
             var settings: TLSSettings = TLSSettings()
-            (settings.trustedCAFile, settings.serverName) = (flags.text("trusted-ca-file"), flags.text("discovery-srv"))
+            settings.trustedCAFile = flags.text("trusted-ca-file")
+            settings.serverName = flags.text("discovery-srv")
             let tls: ClientTLS = try ClientTLS(
                 settings, offering: ["h2"], disk: LinuxDisk(), system: system, logger: logger)
             for target in exchange(&targets, with: []) {
@@ -87,10 +88,10 @@ struct ProxyProcess {
 
     private func startProxy() async throws -> GRPCProxy {
         var dialling: TLSSettings = TLSSettings()
-        (dialling.certificateFile, dialling.keyFile) = (flags.text("cert"), flags.text("key"))
-        (dialling.trustedCAFile, dialling.trustsAllServers) = (
-            flags.text("cacert"), flags.isOn("insecure-skip-tls-verify")
-        )
+        dialling.certificateFile = flags.text("cert")
+        dialling.keyFile = flags.text("key")
+        dialling.trustedCAFile = flags.text("cacert")
+        dialling.trustsAllServers = flags.isOn("insecure-skip-tls-verify")
         if let name = try CertificateNames(file: dialling.certificateFile)?.commonName, !name.isEmpty {
             throw ValueError("cert has non empty Common Name (\(name)): every client of the proxy would be that user")
         }
@@ -117,10 +118,10 @@ struct ProxyProcess {
 
     private func settings() throws -> GRPCProxy.Settings {
         var settings: GRPCProxy.Settings = GRPCProxy.Settings()
-        (settings.namespace, settings.advertised) = (flags.text("namespace"), flags.text("advertise-client-url"))
-        (settings.resolverPrefix, settings.resolverSeconds) = (
-            flags.text("resolver-prefix"), Int64(flags.number("resolver-ttl"))
-        )
+        settings.namespace = flags.text("namespace")
+        settings.advertised = flags.text("advertise-client-url")
+        settings.resolverPrefix = flags.text("resolver-prefix")
+        settings.resolverSeconds = Int64(flags.number("resolver-ttl"))
         guard settings.resolverPrefix.isEmpty == (settings.resolverSeconds < 1),
             settings.resolverPrefix.isEmpty || !settings.advertised.isEmpty
         else { throw ValueError("--resolver-prefix, --resolver-ttl and --advertise-client-url go together") }
@@ -148,10 +149,10 @@ struct ProxyProcess {
     private func serverTLS(host: String, offering protocols: [String]) throws -> ServerTLS? {
         var settings: TLSSettings = TLSSettings()
         settings.flags = .clients
-        (settings.certificateFile, settings.keyFile) = (flags.text("cert-file"), flags.text("key-file"))
-        (settings.trustedCAFile, settings.revocationListFile) = (
-            flags.text("trusted-ca-file"), flags.text("client-crl-file")
-        )
+        settings.certificateFile = flags.text("cert-file")
+        settings.keyFile = flags.text("key-file")
+        settings.trustedCAFile = flags.text("trusted-ca-file")
+        settings.revocationListFile = flags.text("client-crl-file")
         settings.cipherSuites = flags.list("listen-cipher-suites")
         if !flags.text("tls-min-version").isEmpty {
             settings.minimumVersion = try TLSProtocol(named: flags.text("tls-min-version"))

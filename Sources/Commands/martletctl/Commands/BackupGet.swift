@@ -55,7 +55,9 @@ struct BackupGet: ClientCommand {
         guard putBack else {
             Terminal.note("The backup's \(state) has \(counted(entries.count, "such key")).")
             var range: Etcdserverpb_RangeResponse = Etcdserverpb_RangeResponse()
-            (range.header.revision, range.count, range.kvs) = (point.revision, Int64(entries.count), entries)
+            range.header.revision = point.revision
+            range.count = Int64(entries.count)
+            range.kvs = entries
             if keysOnly { for index in entries.indices { range.kvs[index].value = Data() } }
             return try session.printer.show(range, withKeys: !printValueOnly)
         }

@@ -37,7 +37,8 @@ struct CheckCommands: ParsableCommand {
                 throw CommandFailure(
                     .invalidInput, "prefix \(GoString.quote(prefix.bytes)) has keys; delete them, or name another")
             }
-            let (writers, begun): (Int, Shared<Int>) = (try writers, Shared(0))
+            let writers = try writers
+            let begun = Shared(0)
             let outcome: Shared<(seconds: [Double], errors: [String: Int])> = Shared(([], [:]))
             let value: ByteString = ByteString(bytes: repeatElement(0, count: valueBytes))
             let isWhole: Bool = try await untilSignal {
@@ -46,7 +47,8 @@ struct CheckCommands: ParsableCommand {
                         group.addTask {
                             while let time = due(
                                 begun.change {
-                                    $0 += 1; return $0 - 1
+                                    $0 += 1
+                                    return $0 - 1
                                 }), (try? await Task.sleep(until: time)) != nil
                             {
                                 let key: [UInt8] =
@@ -81,7 +83,11 @@ struct CheckCommands: ParsableCommand {
                 let revision: Int64 = try await client.page(.all, limit: 0).revision
                 Terminal.print("Compacting with revision \(revision)")
                 let _: Etcdserverpb_CompactionResponse = try await client.call(
-                    "KV/Compact", Etcdserverpb_CompactionRequest.with { ($0.revision, $0.physical) = (revision, true) },
+                    "KV/Compact",
+                    Etcdserverpb_CompactionRequest.with {
+                        $0.revision = revision
+                        $0.physical = true
+                    },
                     as: .change)
                 Terminal.print("Compacted with revision \(revision)")
             }
@@ -113,7 +119,8 @@ struct CheckCommands: ParsableCommand {
                 took = .now - start
             }
             let count: Double = Double(max(seconds.count, 1))
-            let (mean, slowest): (Double, Double) = (seconds.reduce(0, +) / count, seconds.max() ?? 0)
+            let mean = seconds.reduce(0, +) / count
+            let slowest = seconds.max() ?? 0
             let deviation: Double = (seconds.reduce(0) { $0 + ($1 - mean) * ($1 - mean) } / count).squareRoot()
             let elapsed: Double = took / Duration.seconds(1)
             let reached: Double = Double(seconds.count) / elapsed

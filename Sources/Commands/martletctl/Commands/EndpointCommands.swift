@@ -31,7 +31,8 @@ struct EndpointChoice: ParsableArguments {
         row: (String, Answer) -> [String],
         fields: @escaping (inout Output, String, Answer) -> Void
     ) async throws {
-        var (answers, hasFailed): ([(String, Answer)], Bool) = ([], false)
+        var answers: [(String, Answer)] = []
+        var hasFailed = false
         for (endpoint, result) in try await ask(session, question) {
             do {
                 answers.append((endpoint, try result.get()))

@@ -51,15 +51,19 @@ struct Get: ClientCommand {
             throw CommandFailure(.unsupported, "bad sort target \(sortBy)")
         }
         // Keys ascend anyway, and a server that is told to sort reads all of them.
-        (request.sortOrder, request.sortTarget) = (target == .key && order == .ascend ? .none : order, target)
+        request.sortOrder = target == .key && order == .ascend ? .none : order
+        request.sortTarget = target
         for (least, most) in [(minCreateRev, maxCreateRev), (minModRev, maxModRev)] where most > 0 && least > most {
             throw CommandFailure(.unsupported, "the least revision, \(least), is above the greatest, \(most)")
         }
-        (request.minCreateRevision, request.maxCreateRevision) = (max(minCreateRev, 0), max(maxCreateRev, 0))
-        (request.minModRevision, request.maxModRevision) = (max(minModRev, 0), max(maxModRev, 0))
-        (request.limit, request.revision, request.keysOnly, request.countOnly) = (
-            limit, max(rev, 0), keysOnly, countOnly
-        )
+        request.minCreateRevision = max(minCreateRev, 0)
+        request.maxCreateRevision = max(maxCreateRev, 0)
+        request.minModRevision = max(minModRev, 0)
+        request.maxModRevision = max(maxModRev, 0)
+        request.limit = limit
+        request.revision = max(rev, 0)
+        request.keysOnly = keysOnly
+        request.countOnly = countOnly
         return request
     }
 
@@ -116,8 +120,11 @@ struct Put: ClientCommand {
             request.value = try operands.dropFirst().first?.data ?? Data(input())
             guard operands.count > 1 || !request.value.isEmpty else { throw CommandFailure(.arguments, usage) }
         }
-        (request.key, request.lease) = (operands[0].data, try hexadecimal(lease, of: "lease"))
-        (request.prevKv, request.ignoreValue, request.ignoreLease) = (prevKv, ignoreValue, ignoreLease)
+        request.key = operands[0].data
+        request.lease = try hexadecimal(lease, of: "lease")
+        request.prevKv = prevKv
+        request.ignoreValue = ignoreValue
+        request.ignoreLease = ignoreLease
         return request
     }
 
@@ -178,7 +185,10 @@ struct Compaction: ClientCommand {
         guard let revision = Int64(text) else {
             throw CommandFailure(.failed, "\(text.debugDescription) is no revision")
         }
-        let request: Etcdserverpb_CompactionRequest = .with { ($0.revision, $0.physical) = (revision, physical) }
+        let request: Etcdserverpb_CompactionRequest = .with {
+            $0.revision = revision
+            $0.physical = physical
+        }
         let _: Etcdserverpb_CompactionResponse = try await session.call("KV/Compact", request, as: .change)
         Terminal.print("compacted revision \(revision)")
     }

@@ -14,7 +14,7 @@ extension KubernetesCommands {
         /// How the wait before the server's start ends.
         private enum Turn {
             case start(Start)
-            case changed(PodRelease.Wish)
+            case changed(PodRelease.DesiredState)
         }
 
         static let configuration: CommandConfiguration = .init(
@@ -57,7 +57,7 @@ extension KubernetesCommands {
             let start: Start
             switch try await untilSignal({ try await awaitTurn(pod, release, session) }) {
             case .start(let found): start = found
-            case .changed(let wish): try beginAgain(for: wish)
+            case .changed(let desired): try beginAgain(for: desired)
             }
             PodVolume(directory: dataDir).recordOwner(pod)
             let promotion: [String] =
@@ -71,14 +71,15 @@ extension KubernetesCommands {
 
         /// A pod may wait for long: for its release to name it, or for other pods that a smaller release no longer has.
         private func awaitTurn(_ pod: StatefulSetPod, _ release: PodRelease, _ session: Session) async throws -> Turn {
-            let wish: PodRelease.Wish? = release.wish
-            if let wish, !release.isOwn(wish.set) {
-                Terminal.note("The release runs \(wish.set). This pod serves nothing until it is named; its data stay.")
-                return .changed(try await release.awaitChange(from: wish))
+            let desired: PodRelease.DesiredState? = release.desired
+            if let desired, !release.isOwn(desired.set) {
+                Terminal.note(
+                    "The release runs \(desired.set). This pod serves nothing until it is named; its data stay.")
+                return .changed(try await release.awaitChange(from: desired))
             }
             return try await withThrowingTaskGroup(of: Turn.self) { group in
                 group.addTask { .start(try await awaitStart(pod, session)) }
-                group.addTask { .changed(try await release.awaitChange(from: wish)) }
+                group.addTask { .changed(try await release.awaitChange(from: desired)) }
                 defer { group.cancelAll() }
                 guard let first = try await group.next() else { throw CancellationError() }
                 return first
@@ -86,9 +87,9 @@ extension KubernetesCommands {
         }
 
         /// In this process, because the kubelet delays the restart of a container by up to five minutes.
-        private func beginAgain(for wish: PodRelease.Wish) throws -> Never {
+        private func beginAgain(for desired: PodRelease.DesiredState) throws -> Never {
             var words: [[UInt8]] = Terminal.words
-            if let replicas = wish.replicas, let end = words.firstIndex(of: Array("--".utf8)) {
+            if let replicas = desired.replicas, let end = words.firstIndex(of: Array("--".utf8)) {
                 // Of a flag that is given twice, the last counts.
                 words.insert(Array("--replicas=\(replicas)".utf8), at: end)
             }
@@ -120,20 +121,20 @@ extension KubernetesCommands {
                 try volume.requireOwner(pod, of: stored)
                 if stored.isNewClusterOfOne {
                     // It is a quorum by itself, and so would serve beside a cluster of the other pods.
-                    try await repeating("to start a restored cluster") { () -> Void? in
+                    try await retrying("to start a restored cluster") { () -> Void? in
                         try await Self.requireBlank(others: pod)
                     }
                 }
                 if volume.hasAppliedRemoval(of: stored) {
                     // The server would exit again and again, which Helm 4 takes for a failed step. The data stay until
                     // the others serve: were they all blank, these would be the last.
-                    try await repeating("for the cluster that has removed this member") { () -> Void? in
+                    try await retrying("for the cluster that has removed this member") { () -> Void? in
                         if try await session.isRemoved(stored, from: pod) { return () }
                         throw ClientError(
                             .unavailable, "no other pod has a leader; if none has data, restore or recover")
                     }
                 } else if try await !session.isRemoved(stored, from: pod) {
-                    return (stored.member, try volume.foundingToken().map(pod.foundingFlags) ?? [])
+                    return (stored.member, try volume.bootstrapToken().map(pod.foundingFlags) ?? [])
                 }
                 try await awaitEndOfShrink(pod)
                 try volume.setAside(stored)
@@ -157,12 +158,12 @@ extension KubernetesCommands {
 
         private func enter(_ pod: StatefulSetPod, _ volume: PodVolume, _ session: Session) async throws -> Start {
             let client: EtcdClient? = try session.client(of: pod, pod.others)
-            let objection: String? = joinOnly ? "--join-only is set" : PodRelease(of: pod).objectionToFounding
+            let objection: String? = joinOnly ? "--join-only is set" : PodRelease(of: pod).objectionToBootstrap
             if pod.ordinal == 0, let objection { Terminal.note("This pod founds no cluster: \(objection).") }
-            return try await repeating("to enter the cluster") {
+            return try await retrying("to enter the cluster") {
                 if pod.ordinal == 0, objection == nil, (try? await Self.requireBlank(others: pod)) != nil {
                     Terminal.note("No pod has data. Founding a cluster.")
-                    return (nil, pod.foundingFlags(token: try volume.makeFoundingToken()))
+                    return (nil, pod.foundingFlags(token: try volume.makeBootstrapToken()))
                 }
                 guard let client else { throw ClientError(.unavailable, "there are no data, and no other pods") }
                 switch pod.step(among: try await client.members()) {
@@ -191,7 +192,7 @@ extension KubernetesCommands {
 
         private func awaitVote(_ id: UInt64, _ pod: StatefulSetPod, _ session: Session) async throws {
             guard let client = try session.client(of: pod, pod.others) else { return }
-            try await repeating("to see this member vote") { () -> Void? in
+            try await retrying("to see this member vote") { () -> Void? in
                 guard try await client.members().contains(where: { $0.id == id && $0.isLearner }) else { return () }
                 try await client.promoteMember(id)
                 return Terminal.note("This member has caught up, and votes.")

@@ -15,7 +15,7 @@ extension KubernetesCommands {
             case rollback
 
             /// How long a cluster has to show a quorum.
-            func patience(isShrinking: Bool) -> Duration {
+            func quorumTimeout(isShrinking: Bool) -> Duration {
                 switch self {
                 case .beforeUpgrade, .rollback: .seconds(isShrinking ? 30 : 5)
                 // The pods may only be starting, on the volumes of a larger cluster.
@@ -47,7 +47,7 @@ extension KubernetesCommands {
             let ordinals: [Int] = Array(0..<max(size, pod.replicas))
             guard let client = try session.client(of: pod, ordinals) else { return }
             try await untilSignal {
-                switch try await Self.members(client, within: occasion.patience(isShrinking: isShrinking)) {
+                switch try await Self.members(client, within: occasion.quorumTimeout(isShrinking: isShrinking)) {
                 case .success(let members):
                     if !pod.surplus(among: members).isEmpty { try await Self.removeSurplus(of: pod, client) }
                 case .failure(let error):
@@ -71,9 +71,9 @@ extension KubernetesCommands {
         }
 
         /// The members, or the last error once the login is refused or the time is over.
-        private static func members(_ client: EtcdClient, within patience: Duration) async throws -> Listing {
-            let end: ContinuousClock.Instant = .now + patience
-            return try await repeating("for the list of members") { () -> Listing? in
+        private static func members(_ client: EtcdClient, within timeout: Duration) async throws -> Listing {
+            let end: ContinuousClock.Instant = .now + timeout
+            return try await retrying("for the list of members") { () -> Listing? in
                 do { return .success(try await client.members()) } catch let error as ClientError {
                     guard error.code == .unauthenticated || ContinuousClock.now >= end else { throw error }
                     return .failure(error)
@@ -82,7 +82,7 @@ extension KubernetesCommands {
         }
 
         private static func removeSurplus(of pod: StatefulSetPod, _ client: EtcdClient) async throws {
-            try await repeating("to remove members") { () -> Void? in
+            try await retrying("to remove members") { () -> Void? in
                 let surplus: [Member] = pod.surplus(among: try await client.members())
                 // The cluster may spare one that is down, but not one that is up.
                 for member in surplus {

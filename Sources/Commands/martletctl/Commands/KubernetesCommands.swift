@@ -41,7 +41,7 @@ struct KubernetesCommands: ParsableCommand {
 
 /// Takes steps until one has a result, and says why it waits. Each step follows from the cluster's members, so a call
 /// whose outcome is unknown does no harm.
-func repeating<Result>(_ purpose: String, _ step: () async throws -> Result?) async throws -> Result {
+func retrying<Result>(_ purpose: String, _ step: () async throws -> Result?) async throws -> Result {
     var last: (text: String, time: ContinuousClock.Instant) = ("", .now)
     while true {
         do { if let result = try await step() { return result } } catch let error as ClientError {

@@ -63,7 +63,11 @@ struct LeaseCommands: ParsableCommand {
             let id: Int64 = try hexadecimal(
                 operands.only("lease timetolive command needs lease ID as argument"), of: "lease")
             let lease: Etcdserverpb_LeaseTimeToLiveResponse = try await session.call(
-                "Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { ($0.id, $0.keys) = (id, keys) },
+                "Lease/LeaseTimeToLive",
+                Etcdserverpb_LeaseTimeToLiveRequest.with {
+                    $0.id = id
+                    $0.keys = keys
+                },
                 as: .repeatable,
                 failure: .noConnection)
             try session.printer.show(

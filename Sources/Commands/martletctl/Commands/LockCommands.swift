@@ -25,8 +25,8 @@ struct Lock: ClientCommand {
         let program: [Bytes] = Array(operands.dropFirst())
         // A signal that ended a script would leave its children at work without the lock.
         let isRunning: Shared<Bool> = Shared(false)
-        let isDeaf: @Sendable () -> Bool = { isRunning.value }
-        let status: Int32 = try await untilSignal(unless: isDeaf) {
+        let ignoresSignals: @Sendable () -> Bool = { isRunning.value }
+        let status: Int32 = try await untilSignal(unless: ignoresSignals) {
             try await client.withLock(ByteString(bytes: operands[0].bytes), timeToLive: .seconds(ttl > 0 ? ttl : 60)) {
                 lock in
                 let response: Etcdserverpb_RangeResponse = try await session.read(lock.key)
@@ -79,12 +79,12 @@ struct Elect: ClientCommand {
                     response.count = 0
                     response.kvs = [
                         .with {
-                            ($0.key, $0.value, $0.lease) = (
-                                leader.key.data, leader.value.data, leader.lease?.rawValue ?? 0
-                            )
-                            ($0.createRevision, $0.modRevision, $0.version) = (
-                                leader.createRevision, leader.modRevision, leader.version
-                            )
+                            $0.key = leader.key.data
+                            $0.value = leader.value.data
+                            $0.lease = leader.lease?.rawValue ?? 0
+                            $0.createRevision = leader.createRevision
+                            $0.modRevision = leader.modRevision
+                            $0.version = leader.version
                         }
                     ]
                     try session.printer.show(response)

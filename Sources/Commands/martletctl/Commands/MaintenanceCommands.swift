@@ -64,7 +64,9 @@ struct AlarmCommands: ParsableCommand {
             var ended: Etcdserverpb_AlarmResponse = Etcdserverpb_AlarmResponse()
             for alarm in raised.alarms {
                 let request: Etcdserverpb_AlarmRequest = .with {
-                    ($0.action, $0.memberID, $0.alarm) = (.deactivate, alarm.memberID, alarm.alarm)
+                    $0.action = .deactivate
+                    $0.memberID = alarm.memberID
+                    $0.alarm = alarm.alarm
                 }
                 ended.alarms +=
                     (try await session.call("Maintenance/Alarm", request, as: .change) as Etcdserverpb_AlarmResponse)
@@ -130,7 +132,11 @@ struct DowngradeCommands: ParsableCommand {
             throw CommandFailure(.arguments, "target version not provided")
         }
         let response: Etcdserverpb_DowngradeResponse = try await session.call(
-            "Maintenance/Downgrade", Etcdserverpb_DowngradeRequest.with { ($0.action, $0.version) = (action, version) },
+            "Maintenance/Downgrade",
+            Etcdserverpb_DowngradeRequest.with {
+                $0.action = action
+                $0.version = version
+            },
             as: .change)
         try session.printer.confirm(
             response, nil, "Downgrade \(String(describing: action)) success, cluster version \(response.version)")
@@ -161,7 +167,8 @@ struct SnapshotCommands: ParsableCommand {
             guard path != "-" || !OutputFile.output.isTerminal else {
                 throw CommandFailure(.arguments, "a snapshot is no text for a terminal; use a pipe")
             }
-            let (version, digest): (Shared<String>, Shared<SnapshotDigest>) = (Shared(""), Shared(SnapshotDigest()))
+            let version = Shared("")
+            let digest = Shared(SnapshotDigest())
             do {
                 let file: SnapshotWriter? = path == "-" ? nil : try SnapshotWriter(path)
                 defer { file?.discard() }

@@ -46,9 +46,8 @@ struct MakeMirror: ClientCommand {
             if error.code == .timedOut { Terminal.note("waiting for the destination; check its address: \(error)") }
         }
         let source: EtcdClient = try session.client
-        let (old, new): (Data, Data) = (
-            prefix.data, noDestPrefix || !destPrefix.bytes.isEmpty ? destPrefix.data : prefix.data
-        )
+        let old = prefix.data
+        let new = noDestPrefix || !destPrefix.bytes.isEmpty ? destPrefix.data : prefix.data
         func moved(_ key: ByteString) -> ByteString { ByteString(bytes: new + key.data.dropFirst(old.count)) }
         let total: Shared<Int> = Shared(0)
         Task { while (try? await Task.sleep(for: .seconds(30))) != nil { Terminal.print("\(total.value)") } }

@@ -64,7 +64,10 @@ struct MemberCommands: ParsableCommand {
             let urls: [String] = try split(peerUrls)
             let response: Etcdserverpb_MemberAddResponse = try await session.call(
                 "Cluster/MemberAdd",
-                Etcdserverpb_MemberAddRequest.with { ($0.peerUrls, $0.isLearner) = (urls, learner) }, as: .change)
+                Etcdserverpb_MemberAddRequest.with {
+                    $0.peerUrls = urls
+                    $0.isLearner = learner
+                }, as: .change)
             let pairs: [String] = response.members.flatMap { member in
                 member.peerUrls.map { "\(member.id == response.member.id ? name : member.name)=\($0)" }
             }
@@ -104,9 +107,14 @@ struct MemberCommands: ParsableCommand {
         @Option(help: "Where the other members reach it.") var peerUrls: String = ""
 
         func run(_ session: Session) async throws {
-            let (id, urls): (UInt64, [String]) = (try member(operands), try split(peerUrls))
+            let id = try member(operands)
+            let urls = try split(peerUrls)
             let response: Etcdserverpb_MemberUpdateResponse = try await session.call(
-                "Cluster/MemberUpdate", Etcdserverpb_MemberUpdateRequest.with { ($0.id, $0.peerUrls) = (id, urls) },
+                "Cluster/MemberUpdate",
+                Etcdserverpb_MemberUpdateRequest.with {
+                    $0.id = id
+                    $0.peerUrls = urls
+                },
                 as: .change)
             try session.confirm(response, said(of: id, "updated in", response.header))
         }

@@ -48,9 +48,8 @@ struct PutBackOptions: ParsableArguments {
 
     private func describe(_ steps: [Undo.Step], _ title: String) -> String {
         var lines: [String] = [title]
-        let (overwritten, others): ([Undo.Step], [Undo.Step]) = (
-            steps.filter(\.overwrites), steps.filter { !$0.overwrites }
-        )
+        let overwritten = steps.filter(\.overwrites)
+        let others = steps.filter { !$0.overwrites }
         for action in Undo.Action.allCases {
             let own: [Undo.Step] = others.filter { $0.action == action }
             let isHarmless: Bool = action.isChange || action == .unchanged

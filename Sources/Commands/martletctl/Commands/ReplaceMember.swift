@@ -17,7 +17,7 @@ extension MemberCommands {
             With -w json it prints a line after the addition, and one after the promotion.
             """)
         /// For the removal and the addition.
-        private static let patience: Duration = .seconds(30)
+        private static let exchangeTimeout: Duration = .seconds(30)
 
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private) var operands: [String] = []
@@ -54,7 +54,7 @@ extension MemberCommands {
             settings.endpoints += plan.voters.flatMap(\.clientURLs)
             let client: EtcdClient = try session.start(settings)
             do {
-                let added: Member = try await plan.exchange(at: client, until: .now + Self.patience)
+                let added: Member = try await plan.exchange(at: client, until: .now + Self.exchangeTimeout)
                 if added.isLearner { announce(added, plan, learner: learner, asJSON: isJSON) }
                 if learner { return }
                 try await plan.promote(added.id, at: client, until: .now + min(wait.duration, .seconds(1 << 30)))
@@ -96,7 +96,8 @@ extension MemberCommands {
             func text(_ name: String, _ urls: [String]) -> String {
                 "\(SafeText.word(name.utf8)) at \(SafeText.word(urls.joined(separator: ",").utf8))"
             }
-            let (id, new): (String, String) = (String(plan.oldID, radix: 16), text(plan.name, plan.peerURLs))
+            let id = String(plan.oldID, radix: 16)
+            let new = text(plan.name, plan.peerURLs)
             guard let old = plan.old else {
                 return "Member \(id) is gone." + (learner ? "" : " Promote \(new) when it has caught up.")
             }

@@ -98,7 +98,8 @@ struct RoleCommands: ParsableCommand {
                 throw CommandFailure(.arguments, "invalid permission type; use read, write or readwrite")
             }
             var request: Etcdserverpb_AuthRoleGrantPermissionRequest = .with {
-                ($0.name, $0.perm.permType) = (operands[0].argument, type)
+                $0.name = operands[0].argument
+                $0.perm.permType = type
             }
             (request.perm.key, request.perm.rangeEnd) = try keys.bounds(of: operands[2...])
             let response: Etcdserverpb_AuthRoleGrantPermissionResponse
@@ -169,7 +170,8 @@ struct RoleCommands: ParsableCommand {
                 output.print("KV \(title):")
                 if name == "root", role.perm.isEmpty { output.print("\t[, <open ended>") }
                 for permission in role.perm where permission.permType != other {
-                    let (key, end): (Data, Data) = (permission.key, permission.rangeEnd)
+                    let key = permission.key
+                    let end = permission.rangeEnd
                     let isPrefix: Bool = !key.isEmpty && KeyRange.prefix(ByteString(bytes: key)).bounds().end == end
                     output.print(isPrefix ? "\t\(text(key, end)) (prefix \(key))" : "\t\(text(key, end))")
                 }

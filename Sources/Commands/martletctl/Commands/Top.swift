@@ -82,10 +82,13 @@ struct Top: ClientCommand {
 
     private func screen(_ reports: [Report]) -> String {
         // Members cover different times, so each one's counts are scaled to 100 seconds.
-        var (sum, members, milliseconds): (Activity, Int, Int) = (Activity(), 0, 0)
+        var sum = Activity()
+        var members = 0
+        var milliseconds = 0
         for case (_, .success(let activity)) in reports {
             sum.add(activity.scaled(toMilliseconds: 100_000))
-            (members, milliseconds) = (members + 1, max(milliseconds, activity.milliseconds))
+            members += 1
+            milliseconds = max(milliseconds, activity.milliseconds)
         }
         func rate(_ calls: Int) -> String {
             calls == 0 || calls >= 1000 ? "\(calls / 100)" : "\(Double(calls / 10) / 10)"
@@ -94,7 +97,8 @@ struct Top: ClientCommand {
             [rate(load.reads), rate(load.writes)]
                 + [load.requestBytes, load.responseBytes].map { ByteCount.text(Int64($0 / 100)) }
         }
-        let (header, total): ([String], [String]) = (["Reads/s", "Writes/s", "In/s", "Out/s"], cells(sum.total))
+        let header: [String] = ["Reads/s", "Writes/s", "In/s", "Out/s"]
+        let total = cells(sum.total)
         let clients: [[String]] = Activity.busiest(connections ? sum.connections : sum.clients, limit: Int(limit)).map {
             let user: String = $0.key.user.isEmpty ? "" : " " + SafeText.word($0.key.user.utf8)
             return cells($0.value) + [SafeText.word($0.key.address.utf8) + user]

@@ -84,14 +84,27 @@ struct Txn: ClientCommand {
         guard let key = GoString.unquote(&rest), take(until: GoString.isSpace) == ")",
             let relation = relations[take(until: GoString.isSpace)], let value = GoString.unquote(&rest)
         else { throw malformed }
-        var compare: Etcdserverpb_Compare = .with { ($0.key, $0.result) = (Data(key), relation) }
+        var compare: Etcdserverpb_Compare = .with {
+            $0.key = Data(key)
+            $0.result = relation
+        }
         let text: String = String(decoding: value, as: UTF8.self)
         switch (target, Int64(text, radix: target == "lease" ? 16 : 10)) {
-        case ("val", _), ("value", _): (compare.target, compare.value) = (.value, Data(value))
-        case ("ver", let number?), ("version", let number?): (compare.target, compare.version) = (.version, number)
-        case ("c", let number?), ("create", let number?): (compare.target, compare.createRevision) = (.create, number)
-        case ("m", let number?), ("mod", let number?): (compare.target, compare.modRevision) = (.mod, number)
-        case ("lease", let number?): (compare.target, compare.lease) = (.lease, number)
+        case ("val", _), ("value", _):
+            compare.target = .value
+            compare.value = Data(value)
+        case ("ver", let number?), ("version", let number?):
+            compare.target = .version
+            compare.version = number
+        case ("c", let number?), ("create", let number?):
+            compare.target = .create
+            compare.createRevision = number
+        case ("m", let number?), ("mod", let number?):
+            compare.target = .mod
+            compare.modRevision = number
+        case ("lease", let number?):
+            compare.target = .lease
+            compare.lease = number
         default: throw malformed
         }
         return compare

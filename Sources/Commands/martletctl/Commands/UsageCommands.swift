@@ -44,8 +44,8 @@ struct Du: ClientCommand {
         It counts keys and their current values, not their history. Martlet adds them up itself; etcd sends them all.
         """)
     /// For a member to read all values, unless `--command-timeout` is given; plus a second for each `slowBytes`.
-    private static let patience: Duration = .seconds(120)
-    private static let slowBytes: Int64 = 16 << 20
+    private static let baseTimeout: Duration = .seconds(120)
+    private static let slowBytesPerSecond: Int64 = 16 << 20
 
     @OptionGroup(visibility: .hidden) var globals: Globals
     @Argument(help: .private) var operands: [Bytes] = []
@@ -57,8 +57,10 @@ struct Du: ClientCommand {
         try operands.require(0...1, "du takes one prefix at most")
         try session.requireFormat(.simple, .table, .json)
         var query: KeyUsage.Query = KeyUsage.Query()
-        (query.prefix, query.separator) = (operands.first?.bytes ?? [], try separatorByte(separator))
-        (query.depth, query.limit) = (Int(depth), Int(limit))
+        query.prefix = operands.first?.bytes ?? []
+        query.separator = try separatorByte(separator)
+        query.depth = Int(depth)
+        query.limit = Int(limit)
         guard KeyUsage.Query.depths.contains(query.depth), KeyUsage.Query.limits.contains(query.limit) else {
             throw CommandFailure(.arguments, "--depth must be from 1 to 64, and --limit from 1 to 1000")
         }
@@ -85,17 +87,17 @@ struct Du: ClientCommand {
         let inspector: Inspector = try session.inspector()
         let endpoints: [(endpoint: String, client: EtcdClient)] = try session.client.eachEndpoint
         for (endpoint, client) in endpoints {
-            var patience: Duration = Self.patience
+            var scaledTimeout: Duration = Self.baseTimeout
             // A member that is down or paused must not get all that time.
-            do { patience += .seconds(try await client.status().databaseBytes / Self.slowBytes) } catch let error
-                as ClientError where error.isPassing
-            {
+            do {
+                scaledTimeout += .seconds(try await client.status().databaseBytes / Self.slowBytesPerSecond)
+            } catch let error as ClientError where error.isPassing {
                 if endpoints.count == 1 { throw error }
                 continue
             } catch {
                 // It answers, though it refuses this user its status.
             }
-            let timeout: Duration = session.hasCommandTimeout ? globals.commandTimeout.duration : patience
+            let timeout: Duration = session.hasCommandTimeout ? globals.commandTimeout.duration : scaledTimeout
             do { return try await inspector.usage(query, at: endpoint, within: timeout) } catch {
                 // Reading the keys would load a busy member still more.
                 if (error as? ClientError)?.answer == .tooManyRequests { throw error }

@@ -31,7 +31,10 @@ struct AuthCommands: ParsableCommand {
                     "Auth/RoleAdd", Etcdserverpb_AuthRoleAddRequest.with { $0.name = "root" }, as: .change)
                 let _: Etcdserverpb_AuthUserGrantRoleResponse = try await client.call(
                     "Auth/UserGrantRole",
-                    Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = ("root", "root") }, as: .change)
+                    Etcdserverpb_AuthUserGrantRoleRequest.with {
+                        $0.user = "root"
+                        $0.role = "root"
+                    }, as: .change)
                 try await enable()
             }
             Terminal.print("Authentication Enabled")
@@ -97,7 +100,8 @@ struct UserCommands: ParsableCommand {
                 guard given != "" else {
                     throw CommandFailure(.arguments, "empty password; use --no-password for a user without one")
                 }
-                (request.name, request.password) = (name, try given ?? newPassword(of: name, asking: interactive.isOn))
+                request.name = name
+                request.password = try given ?? newPassword(of: name, asking: interactive.isOn)
             } else if !noPassword {
                 request.password = newUserPassword
             }
@@ -170,7 +174,10 @@ struct UserCommands: ParsableCommand {
             let password: String = try newPassword(of: name, asking: interactive.isOn)
             let response: Etcdserverpb_AuthUserChangePasswordResponse = try await session.call(
                 "Auth/UserChangePassword",
-                Etcdserverpb_AuthUserChangePasswordRequest.with { ($0.name, $0.password) = (name, password) },
+                Etcdserverpb_AuthUserChangePasswordRequest.with {
+                    $0.name = name
+                    $0.password = password
+                },
                 as: .change)
             try session.printer.confirm(response, response.header, "Password updated")
         }
@@ -186,7 +193,10 @@ struct UserCommands: ParsableCommand {
             try operands.require(2...2, "user grant command requires user name and role name as its argument")
             let response: Etcdserverpb_AuthUserGrantRoleResponse = try await session.call(
                 "Auth/UserGrantRole",
-                Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = (operands[0], operands[1]) },
+                Etcdserverpb_AuthUserGrantRoleRequest.with {
+                    $0.user = operands[0]
+                    $0.role = operands[1]
+                },
                 as: .change)
             try session.printer.confirm(
                 response, response.header, "Role \(operands[1]) is granted to user \(operands[0])")
@@ -204,7 +214,10 @@ struct UserCommands: ParsableCommand {
             try operands.require(2...2, "user revoke-role requires user name and role name as its argument")
             let response: Etcdserverpb_AuthUserRevokeRoleResponse = try await session.call(
                 "Auth/UserRevokeRole",
-                Etcdserverpb_AuthUserRevokeRoleRequest.with { ($0.name, $0.role) = (operands[0], operands[1]) },
+                Etcdserverpb_AuthUserRevokeRoleRequest.with {
+                    $0.name = operands[0]
+                    $0.role = operands[1]
+                },
                 as: .change)
             try session.printer.confirm(
                 response, response.header, "Role \(operands[1]) is revoked from user \(operands[0])")

@@ -49,7 +49,9 @@ struct Watch: ClientCommand {
         try keys.require(1...2, "bad number of arguments; a program follows `--`")
         var request: Etcdserverpb_WatchCreateRequest = Etcdserverpb_WatchCreateRequest()
         (request.key, request.rangeEnd) = try bounds(keys[...], prefix: prefix, fromKey: false)
-        (request.startRevision, request.prevKv, request.progressNotify) = (rev, prevKv, progressNotify)
+        request.startRevision = rev
+        request.prevKv = prevKv
+        request.progressNotify = progressNotify
         return (request, program)
     }
 

@@ -37,7 +37,8 @@ func bounds(_ operands: ArraySlice<Bytes>, prefix: Bool, fromKey: Bool) throws -
     guard !(prefix && fromKey) else {
         throw CommandFailure(.arguments, "`--prefix` and `--from-key` cannot be set at the same time, choose one")
     }
-    let (key, end): (Data, Data?) = (operands.first?.data ?? Data(), operands.dropFirst().first?.data)
+    let key = operands.first?.data ?? Data()
+    let end = operands.dropFirst().first?.data
     guard prefix || fromKey else { return (key, end ?? Data()) }
     guard end == nil else {
         throw CommandFailure(

@@ -5,14 +5,15 @@ internal import MartletCommandSupport
 
 /// Runs `body`, and cancels it at `SIGINT` or `SIGTERM`.
 func untilSignal<Result: Sendable>(
-    unless isDeaf: @escaping @Sendable () -> Bool = { false }, _ body: @escaping @Sendable () async throws -> Result
+    unless ignoresSignals: @escaping @Sendable () -> Bool = { false },
+    _ body: @escaping @Sendable () async throws -> Result
 ) async throws -> Result {
     let numbers: [Int32] = [SIGINT, SIGTERM]
     for number in numbers { signal(number, SIG_IGN) }
     let task: Task<Result, any Error> = Task { try await body() }
     let sources: [any DispatchSourceSignal] = numbers.map { number in
         let source: any DispatchSourceSignal = DispatchSource.makeSignalSource(signal: number)
-        source.setEventHandler { if !isDeaf() { task.cancel() } }
+        source.setEventHandler { if !ignoresSignals() { task.cancel() } }
         source.resume()
         return source
     }
@@ -81,7 +82,8 @@ private func spawn(_ words: [[UInt8]], _ environment: [[UInt8]]) throws -> pid_t
         $0.map { strdup($0.map(CChar.init(truncatingIfNeeded:)) + [0]) } + [nil]
     }
     defer { for string in lists.joined() { free(string) } }
-    var (attributes, actions): (posix_spawnattr_t, posix_spawn_file_actions_t) = (.init(), .init())
+    var attributes = posix_spawnattr_t()
+    var actions = posix_spawn_file_actions_t()
     posix_spawnattr_init(&attributes)
     posix_spawn_file_actions_init(&actions)
     defer {
@@ -89,7 +91,8 @@ private func spawn(_ words: [[UInt8]], _ environment: [[UInt8]]) throws -> pid_t
         posix_spawn_file_actions_destroy(&actions)
     }
     // Signals that this process ignores, or this thread blocks, would stay so.
-    var (all, none): (sigset_t, sigset_t) = (.init(), .init())
+    var all = sigset_t()
+    var none = sigset_t()
     sigfillset(&all)
     posix_spawnattr_setsigdefault(&attributes, &all)
     posix_spawnattr_setsigmask(&attributes, &none)

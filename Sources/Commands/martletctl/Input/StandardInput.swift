@@ -9,7 +9,8 @@ enum StandardInput {
         let failure: CommandFailure = CommandFailure(
             .arguments, "cannot read standard input; give the value as an argument")
         guard let stream else { throw failure }
-        var (bytes, block): ([UInt8], [UInt8]) = ([], Array(repeating: 0, count: 1 << 16))
+        var bytes: [UInt8] = []
+        var block: [UInt8] = Array(repeating: 0, count: 1 << 16)
         while case let count = fread(&block, 1, block.count, stream), count > 0 { bytes += block[..<count] }
         guard ferror(stream) == 0 else { throw failure }
         return bytes

@@ -70,7 +70,8 @@ extension Printer {
 
     func show(_ response: Etcdserverpb_WatchResponse) throws {
         var kept: Etcdserverpb_WatchResponse = response
-        (kept.watchID, kept.cancelReason) = (0, "")
+        kept.watchID = 0
+        kept.cancelReason = ""
         try show(
             kept,
             json: GoJSON.object([

@@ -126,8 +126,8 @@ public final class Database: Sendable {
     ///   unknown, `.closed`.
     public func beginWrite() throws(BoltError) -> WriteTransaction {
         guard !options.readOnly, !options.isSecondLook else { throw .readOnly(file: path) }
-        let (meta, space, coming) = try state.withLock {
-            (state) throws(BoltError) -> (Meta, WriterSpace, ComingSpace) in
+        let (meta, space, reclaimable) = try state.withLock {
+            (state) throws(BoltError) -> (Meta, WriterSpace, ReclaimableSpace) in
             guard !state.isClosed else { throw .closed }
             if let failure = state.failure { throw .failed(file: path, reason: failure) }
             guard !state.isWriting else { throw .writerActive }
@@ -140,11 +140,11 @@ public final class Database: Sendable {
             precondition(oldest <= current || oldest == .max, "a reader's version was never committed")
             if current > 0 { state.space.release(through: min(oldest, current - 1)) }
             let free = state.space.free
-            let coming = ComingSpace(
+            let reclaimable = ReclaimableSpace(
                 pages: free.pendingCount - free.pendingCount(after: oldest), canCut: state.canCut(pageSize: pageSize))
-            return (state.meta, state.space, coming)
+            return (state.meta, state.space, reclaimable)
         }
-        return WriteTransaction(database: self, meta: meta, space: space, coming: coming)
+        return WriteTransaction(database: self, meta: meta, space: space, reclaimable: reclaimable)
     }
 
     /// Makes the opened version durable. After a commit whose last sync failed, its meta page may exist only in the

@@ -27,7 +27,8 @@ extension Database {
     /// - Returns: its newest version.
     package static func verify(_ file: any DiskFile, reader: any OpeningReader) throws(BoltError) -> ReadTransaction {
         var options: Options = Options()
-        (options.readOnly, options.mapCapacity) = (true, 0)
+        options.readOnly = true
+        options.mapCapacity = 0
         return try open(file, options: options, reader).beginRead()
     }
 
@@ -43,7 +44,8 @@ extension Database {
         precondition(mapping.capacity >= Int(meta.pageCount) * meta.pageSize, "the mapping has room for all pages")
         let source = PageSource(path: options.finalPath ?? file.path, pageSize: meta.pageSize, mapping: mapping)
         var reachable = Reachability(of: DatabaseVersion(source: source, meta: meta))
-        (reachable.reader, reachable.requestsPages) = (reader, size > options.cacheBytes)
+        reachable.reader = reader
+        reachable.requestsPages = size > options.cacheBytes
         let (free, isChecksummed) =
             options.isSecondLook
             ? (Freelist(), false) : try freePages(&reachable, source, meta: meta, older: older, fileSize: size)

@@ -34,11 +34,12 @@ package struct FoundValues {
             span = try page.childSpan(index, in: span)
             if index > 0 { first = page.key(try page.branchElement(index)) }
             if index + 1 < page.count { beyond = page.key(try page.branchElement(index + 1)) }
-            (page, index) = (child, 0)
+            page = child
+            index = 0
         }
     }
 
-    private static let group: Int = 32
+    private static let batchSize: Int = 32
 
     /// Keeps the pages.
     private let bucket: Bucket
@@ -70,14 +71,14 @@ package struct FoundValues {
     /// Adds the values of keys that have `width` bytes each.
     /// - Returns: false at the first key that has none.
     package mutating func find(_ keys: [UInt8], width: Int) throws(BoltError) -> Bool {
-        let (root, version, total): (Page, DatabaseVersion, Int) = (
-            try bucket.root(), bucket.transaction.version, keys.count / width
-        )
+        let root = try bucket.root()
+        let version = bucket.transaction.version
+        let total = keys.count / width
         defer { count = values.count }
         var leaves: InlineArray<32, (id: UInt64, span: KeySpan?)> = InlineArray(repeating: (0, nil))
         return try withBytes(keys) { (keys) throws(BoltError) -> Bool in
-            for start in stride(from: 0, to: total, by: Self.group) {
-                let count: Int = min(Self.group, total - start)
+            for start in stride(from: 0, to: total, by: Self.batchSize) {
+                let count: Int = min(Self.batchSize, total - start)
                 for number in 0..<count where !root.isLeaf {
                     leaves[number] = try leaf(for: keys.slice((start + number) * width, width), below: root, version)
                 }

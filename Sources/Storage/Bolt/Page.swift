@@ -89,7 +89,9 @@ struct Page {
             if order == 0 { return (middle, true) }
             if order < 0 { low = middle &+ 1 } else { high = middle }
         }
-        assert(parts(at: low, key) { (index) throws(BoltError) in self.key(try leafElement(index)) }, "wrong bound")
+        assert(
+            isPartitioned(at: low, key) { (index) throws(BoltError) in self.key(try leafElement(index)) }, "wrong bound"
+        )
         return (low, false)
     }
 
@@ -102,13 +104,15 @@ struct Page {
             let middle = (low &+ high) / 2
             if self.key(try branchElement(middle)).compare(key) <= 0 { low = middle &+ 1 } else { high = middle }
         }
-        assert(parts(at: low, key) { (index) throws(BoltError) in self.key(try branchElement(index)) }, "wrong bound")
+        assert(
+            isPartitioned(at: low, key) { (index) throws(BoltError) in self.key(try branchElement(index)) },
+            "wrong bound")
         return max(0, low &- 1)
     }
 
     /// Whether the element before `index` is not above `key` and that at `index` is above it; for assertions. It holds
     /// after a search even if a damaged page has its keys out of order. An element that cannot be read passes.
-    private func parts(at index: Int, _ key: PageBytes, _ keyAt: (Int) throws(BoltError) -> PageBytes) -> Bool {
+    private func isPartitioned(at index: Int, _ key: PageBytes, _ keyAt: (Int) throws(BoltError) -> PageBytes) -> Bool {
         let before = index > 0 ? (try? keyAt(index - 1))?.compare(key) ?? -1 : -1
         let after = index < count ? (try? keyAt(index))?.compare(key) ?? 1 : 1
         return before <= 0 && after > 0

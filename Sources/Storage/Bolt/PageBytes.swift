@@ -242,7 +242,8 @@ final class VerifiedPages: @unchecked Sendable {
 
     /// Makes room for the pages below `pageCount`. Only the database's one writer calls it.
     func cover(_ pageCount: UInt64) {
-        let (start, end): (Int, Int) = (covered.load(ordering: .relaxed), min(capacity, Int(pageCount / 64) + 1))
+        let start = covered.load(ordering: .relaxed)
+        let end = min(capacity, Int(pageCount / 64) + 1)
         guard start < end else { return }
         for index in start..<end { (words + index).initialize(to: Atomic(0)) }
         covered.store(end, ordering: .releasing)

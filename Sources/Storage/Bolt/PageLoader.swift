@@ -9,7 +9,8 @@ struct PageLoader {
     /// The verified bytes of page `id` with its overflow.
     /// - Throws: `.corrupted`, also for an I/O error.
     func load(_ id: UInt64) throws(BoltError) -> [UInt8] {
-        let (source, pageCount): (PageSource, UInt64) = (version.source, version.meta.pageCount)
+        let source = version.source
+        let pageCount = version.meta.pageCount
         var bytes: [UInt8] = try unverified(id, pages: 1)
         let length: Int = try withBytes(bytes) { (header) throws(BoltError) in
             try source.length(of: id, header: header, pageCount: pageCount)

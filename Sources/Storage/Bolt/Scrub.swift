@@ -33,7 +33,8 @@ package struct Scrub: Sendable {
                 return false
             }
             let following: [UInt8]? = try transaction.bucketNames().first { bucket.lexicographicallyPrecedes($0) }
-            (bucket, key) = (following ?? [], [])
+            bucket = following ?? []
+            key = []
             if following == nil { return true }
         }
         return false

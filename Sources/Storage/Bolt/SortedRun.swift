@@ -45,7 +45,9 @@ public import Base
             precondition(item.keyStart >= 0 && item.keyStart + Int(item.keyCount) <= keys.count)
             precondition(item.valueStart >= 0 && item.valueStart + Int(item.valueCount) <= values.count)
         }
-        (bytes, gathered, self.items) = (keys, values, items)
+        bytes = keys
+        gathered = values
+        self.items = items
     }
 
     public var count: Int { items.count }

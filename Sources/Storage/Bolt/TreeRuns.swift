@@ -14,7 +14,8 @@ struct RunView {
 
     /// Calls `body` with a value in one piece.
     @inline(__always) func withValue(_ index: Int, _ body: (PageBytes) throws(BoltError) -> Void) throws(BoltError) {
-        let (start, count): (Int, Int) = (items[index].valueStart, Int(items[index].valueCount))
+        let start = items[index].valueStart
+        let count = Int(items[index].valueCount)
         guard let gathered = source.gathered else { return try body(bytes.slice(start, count)) }
         var joined: [UInt8] = []
         try gathered.withSpan(of: start..<start + count, joinedIn: &joined) { value throws(BoltError) in
@@ -28,7 +29,8 @@ struct RunView {
         var data: Int = Layout.pageHeader + Layout.element * range.count
         var element: Int = Layout.pageHeader
         for index in range {
-            let (start, count): (Int, Int) = (items[index].valueStart, Int(items[index].valueCount))
+            let start = items[index].valueStart
+            let count = Int(items[index].valueCount)
             let key: PageBytes = key(index)
             assert(index == range.lowerBound || key.compare(self.key(index - 1)) > 0, "the run was not validated")
             writer.leafElement(at: element, isBucket: false, data: data, key: key.count, value: count)
@@ -158,7 +160,7 @@ extension Tree {
                 return
             }
             let size: Int = (start..<end).reduce(Layout.pageHeader) { $0 + run.size($1) }
-            branch.append(run.key(start), .page(try pages.allocate(pageNumber(size), run: number, items: start..<end)))
+            branch.append(run.key(start), .page(try pages.allocate(pagesNeeded(size), run: number, items: start..<end)))
         }
     }
 
@@ -166,10 +168,10 @@ extension Tree {
     /// empty page gets at least one item; two large items share overflow pages if that saves one.
     @inline(__always)
     func pageEnd(from start: Int, count: Int, size: Int, isEmpty: Bool, _ itemSize: (Int) -> Int) -> Int {
-        let room = pages.pageRoom
+        let capacity = pages.usablePageBytes
         var size = size
         var end = start
-        while end < count, size &+ itemSize(end) <= room {
+        while end < count, size &+ itemSize(end) <= capacity {
             size &+= itemSize(end)
             end &+= 1
         }
@@ -178,11 +180,11 @@ extension Tree {
         guard start + 1 < count else { return start + 1 }
         let other = Layout.pageHeader + itemSize(start + 1)
         let both = one + itemSize(start + 1)
-        return pageNumber(both) < pageNumber(one) + pageNumber(other) ? start + 2 : start + 1
+        return pagesNeeded(both) < pagesNeeded(one) + pagesNeeded(other) ? start + 2 : start + 1
     }
 
     /// Pages for `size` bytes and the checksum.
-    func pageNumber(_ size: Int) -> Int { pages.pageNumber(size) }
+    func pagesNeeded(_ size: Int) -> Int { pages.pagesNeeded(size) }
 }
 
 extension PageWriter {

@@ -1,5 +1,5 @@
 /// The part of a sweep that one commit does: its limits and its progress.
-struct Sweep {
+struct VacuumStep {
     /// Pages from here on are moved.
     let cutoff: UInt64
     private let byteLimit: Int
@@ -24,9 +24,9 @@ struct Sweep {
     }
 
     /// Whether a limit is reached.
-    var isSpent: Bool { bytes >= byteLimit || visits >= visitLimit }
+    var isAtLimit: Bool { bytes >= byteLimit || visits >= visitLimit }
     /// Whether the walk returns before the next leaf.
-    fileprivate var pauses: Bool { isSpent || !buckets.isEmpty }
+    fileprivate var pauses: Bool { isAtLimit || !buckets.isEmpty }
 }
 
 extension Tree {
@@ -35,76 +35,76 @@ extension Tree {
 
     /// Continues a sweep in this tree at the leaf of `start`, and returns the key at which to resume; nil at the end of
     /// the tree. At least one leaf is visited.
-    func sweep(from start: [UInt8], _ sweep: inout Sweep) throws(BoltError) -> [UInt8]? {
-        sweep.resumeKey = nil
-        sweep.buckets = []
-        root = try withBytes(start) { (start) throws(BoltError) in try swept(root, from: start, &sweep, depth: 0) }
-        return sweep.resumeKey
+    func vacuum(from start: [UInt8], _ step: inout VacuumStep) throws(BoltError) -> [UInt8]? {
+        step.resumeKey = nil
+        step.buckets = []
+        root = try withBytes(start) { (start) throws(BoltError) in try vacuumed(root, from: start, &step, depth: 0) }
+        return step.resumeKey
     }
 
-    private func swept(
-        _ child: Child, from start: PageBytes?, _ sweep: inout Sweep, depth: Int
+    private func vacuumed(
+        _ child: Child, from start: PageBytes?, _ step: inout VacuumStep, depth: Int
     ) throws(BoltError) -> Child {
         switch child {
         case .branch(let branch):
-            _ = try sweepBranch(BranchView(branch), from: start, &sweep, depth: depth)
+            _ = try vacuumBranch(BranchView(branch), from: start, &step, depth: depth)
             return child
         case .leaf(let leaf):
-            sweep.visits += 1
-            try noteBuckets(in: LeafView(leaf), &sweep)
+            step.visits += 1
+            try noteBuckets(in: LeafView(leaf), &step)
             return child
         case .page(let id):
             guard depth < Layout.maxDepth else { throw deeper(than: id) }
             let page = try pages.page(id)
-            sweep.visits += 1
+            step.visits += 1
             if page.isLeaf {
-                try noteBuckets(in: LeafView(page), &sweep)
-                return id >= sweep.cutoff ? try moved(page, &sweep) : child
+                try noteBuckets(in: LeafView(page), &step)
+                return id >= step.cutoff ? try moved(page, &step) : child
             }
-            var branch = try sweepBranch(BranchView(page), from: start, &sweep, depth: depth)
+            var branch = try vacuumBranch(BranchView(page), from: start, &step, depth: depth)
             // The commit writes a node to new pages, the lowest free ones.
-            if id >= sweep.cutoff, branch.node == nil, pages.space.free.hasPage(below: id) {
-                sweep.bytes += pages.pageSize
-                sweep.pagesMoved += 1
+            if id >= step.cutoff, branch.node == nil, pages.space.free.hasPage(below: id) {
+                step.bytes += pages.pageSize
+                step.pagesMoved += 1
                 return .branch(try branch.makeNode(in: self))
             }
             return branch.node.map { .branch($0) } ?? child
         }
     }
 
-    private func sweepBranch(
-        _ branch: BranchView, from start: PageBytes?, _ sweep: inout Sweep, depth: Int
+    private func vacuumBranch(
+        _ branch: BranchView, from start: PageBytes?, _ step: inout VacuumStep, depth: Int
     ) throws(BoltError) -> BranchView {
         var branch = branch
         var start = start
         var index = try start.map { (key) throws(BoltError) in try branch.index(for: key) } ?? 0
         while index < branch.count {
-            if start == nil, sweep.pauses {
-                sweep.resumeKey = try branch.key(index).array
+            if start == nil, step.pauses {
+                step.resumeKey = try branch.key(index).array
                 break
             }
-            try joinLeaves(&branch, at: index, &sweep)
+            try joinLeaves(&branch, at: index, &step)
             let old = try branch.child(index)
-            let new = try swept(old, from: start, &sweep, depth: depth + 1)
+            let new = try vacuumed(old, from: start, &step, depth: depth + 1)
             start = nil
             if new != old { try branch.makeNode(in: self).setChild(new, at: index) }
-            if sweep.resumeKey != nil { break }
+            if step.resumeKey != nil { break }
             index += 1
         }
         return branch
     }
 
     /// Collects the buckets that have pages of their own.
-    private func noteBuckets(in leaf: LeafView, _ sweep: inout Sweep) throws(BoltError) {
+    private func noteBuckets(in leaf: LeafView, _ step: inout VacuumStep) throws(BoltError) {
         for index in 0..<leaf.count {
             let item = try leaf.item(index)
             guard item.isBucket, item.value.count >= Layout.bucketHeader, item.value.u64(at: 0) != 0 else { continue }
-            sweep.buckets.append(item.key.array)
+            step.buckets.append(item.key.array)
         }
     }
 
     /// Copies a leaf page to the lowest free pages before it, if there are any.
-    private func moved(_ page: Page, _ sweep: inout Sweep) throws(BoltError) -> Child {
+    private func moved(_ page: Page, _ step: inout VacuumStep) throws(BoltError) -> Child {
         let count = page.overflow + 1
         guard pages.space.free.hasPage(below: page.id) else { return .page(page.id) }
         // A page without a checksum is rewritten through a node, to get one. Damage must not get a valid checksum.
@@ -115,15 +115,15 @@ extension Tree {
         writer.put(id, at: 0)
         writer.writeChecksum()
         pages.free(page.id, count: count)
-        sweep.bytes += count * pages.pageSize
-        sweep.pagesMoved += count
+        step.bytes += count * pages.pageSize
+        step.pagesMoved += count
         return .page(id)
     }
 
     // MARK: Half-empty leaves
 
     /// Joins up to eight leaves from `index` on into one node if that saves a quarter of their pages.
-    private func joinLeaves(_ branch: inout BranchView, at index: Int, _ sweep: inout Sweep) throws(BoltError) {
+    private func joinLeaves(_ branch: inout BranchView, at index: Int, _ step: inout VacuumStep) throws(BoltError) {
         var count = 0
         var bytes = 0
         while count < Tree.joinedLeaves, index + count < branch.count,
@@ -132,8 +132,8 @@ extension Tree {
             bytes += size
             count += 1
         }
-        let room = pages.pageRoom - Layout.pageHeader
-        let needed = max(1, (bytes + room * 9 / 10 - 1) / (room * 9 / 10))
+        let capacity = pages.usablePageBytes - Layout.pageHeader
+        let needed = max(1, (bytes + capacity * 9 / 10 - 1) / (capacity * 9 / 10))
         guard count > 1, needed * 4 <= count * 3 else { return }
         let branch = try branch.makeNode(in: self)
         let joined = try node(branch.items[index].child)
@@ -144,16 +144,16 @@ extension Tree {
             left.absorb(right)
             branch.remove(at: index + 1)
         }
-        sweep.visits += count
-        sweep.bytes += needed * pages.pageSize
-        sweep.pagesMoved += needed
+        step.visits += count
+        step.bytes += needed * pages.pageSize
+        step.pagesMoved += needed
     }
 
     /// Bytes of a leaf's items; nil for a branch, and for a leaf with overflow pages, which is never half empty.
     private func leafSize(_ child: Child) throws(BoltError) -> Int? {
         switch child {
         case .branch: return nil
-        case .leaf(let leaf): return leaf.size <= pages.pageRoom ? leaf.size - Layout.pageHeader : nil
+        case .leaf(let leaf): return leaf.size <= pages.usablePageBytes ? leaf.size - Layout.pageHeader : nil
         case .page(let id):
             let page = try pages.page(id)
             guard page.isLeaf, page.overflow == 0 else { return nil }

@@ -25,7 +25,7 @@ extension Tree {
             // Only the root of an empty bucket has no items.
             return parent.append(.empty, .page(try writePage(leaf, 0..<0)))
         }
-        if leaf.isShrunk { pages.unusedLeafBytes += max(0, pages.pageRoom - leaf.size) }
+        if leaf.isShrunk { pages.unusedLeafBytes += max(0, pages.usablePageBytes - leaf.size) }
         var start = 0
         var rest = leaf.size - Layout.pageHeader
         while start < leaf.count {
@@ -41,11 +41,11 @@ extension Tree {
     /// remaining `rest` bytes.
     @inline(__always)
     private func cut(from start: Int, count: Int, rest: Int, isLast: Bool, _ itemSize: (Int) -> Int) -> Int {
-        let room = pages.pageRoom - Layout.pageHeader
-        if rest <= room { return count }
+        let capacity = pages.usablePageBytes - Layout.pageHeader
+        if rest <= capacity { return count }
         let full = pageEnd(from: start, count: count, size: Layout.pageHeader, isEmpty: true, itemSize)
         if isLast { return full }
-        let share = rest / ((rest + room - 1) / room)
+        let share = rest / ((rest + capacity - 1) / capacity)
         var end = start
         var size = 0
         while end < full, end == start || size < share {
@@ -90,7 +90,7 @@ extension Tree {
     private func writePage(_ leaf: Leaf, _ range: Range<Int>) throws(BoltError) -> UInt64 {
         var size = Layout.pageHeader
         for index in range { size += leaf.items[index].size }
-        let (id, writer) = try pages.allocate(pageNumber(size))
+        let (id, writer) = try pages.allocate(pagesNeeded(size))
         let end = leaf.write(range, to: writer, id: id, pageSize: pages.pageSize)
         precondition(end == size, "the page was planned for another number of bytes")
         writer.finish(from: end)
@@ -100,7 +100,7 @@ extension Tree {
     private func writePage(_ branch: Branch, _ range: Range<Int>) throws(BoltError) -> UInt64 {
         var size = Layout.pageHeader
         for index in range { size += branch.items[index].size }
-        let (id, writer) = try pages.allocate(pageNumber(size))
+        let (id, writer) = try pages.allocate(pagesNeeded(size))
         writer.header(id, flags: Layout.branchFlag, count: range.count, pageSize: pages.pageSize)
         var data = Layout.pageHeader + Layout.element * range.count
         var element = Layout.pageHeader

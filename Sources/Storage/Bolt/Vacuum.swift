@@ -18,13 +18,13 @@ struct Vacuum: Sendable {
     /// Bytes that deletes have left unused in leaves since the last sweep began.
     private var looseBytes = 0
     /// Free pages that stay in the file. Those that it gives up count as freed.
-    var room: Int = 0 {
-        didSet { releasedPages += max(0, oldValue - room) }
+    var headroom: Int = 0 {
+        didSet { releasedPages += max(0, oldValue - headroom) }
     }
     /// Commits until all pages that the sweep freed can be cut off.
-    private var settling = 0
+    private var commitsToSettle = 0
     /// Whether a sweep has ended and its pages are not yet free.
-    var isSettling: Bool { settling > 0 }
+    var isSettling: Bool { commitsToSettle > 0 }
     /// Cutting has failed; the file keeps its length until it is opened again.
     var isCutRefused = false
 
@@ -36,29 +36,29 @@ struct Vacuum: Sendable {
     static let worthCutting = 32
 
     /// By how much the limits of a commit grow with the file, so that a large one also shrinks within minutes.
-    static func pace(fileSize: Int64) -> Int { Int(min(max(fileSize >> 27, 1), 128)) }
+    static func limitScale(fileSize: Int64) -> Int { Int(min(max(fileSize >> 27, 1), 128)) }
 
     mutating func released(_ pages: Int) { releasedPages += pages }
     mutating func loosened(_ bytes: Int) { looseBytes += bytes }
-    mutating func commitEnded() { settling = max(0, settling - 1) }
+    mutating func commitEnded() { commitsToSettle = max(0, commitsToSettle - 1) }
 
     // MARK: The sweep
 
-    private func goal(_ pagesInUse: Int) -> Int { pagesInUse + pagesInUse / 32 + Vacuum.slack + room }
+    private func goal(_ pagesInUse: Int) -> Int { pagesInUse + pagesInUse / 32 + Vacuum.slack + headroom }
 
     /// - Parameter coming: pages that the next commits free, because no reader pins them.
-    func isDue(pagesInUse: Int, pageCount: UInt64, pageSize: Int, coming: Int = 0) -> Bool {
+    func isDue(pagesInUse: Int, pageCount: UInt64, pageSize: Int, reclaimable: Int = 0) -> Bool {
         precondition(pagesInUse <= pageCount, "more pages are in use than there are")
         let goal = self.goal(pagesInUse)
         let isLong =
-            Int(pageCount) > goal + goal / 10 && releasedPages + coming >= Vacuum.slack + pagesInUse / 16
+            Int(pageCount) > goal + goal / 10 && releasedPages + reclaimable >= Vacuum.slack + pagesInUse / 16
         let isLoose = looseBytes > max(Vacuum.slack, pagesInUse / 8) * pageSize
         return isLong || isLoose
     }
 
-    func hasWork(pagesInUse: Int, pageCount: UInt64, pageSize: Int, coming: Int) -> Bool {
-        position != nil || settling > 0
-            || isDue(pagesInUse: pagesInUse, pageCount: pageCount, pageSize: pageSize, coming: coming)
+    func hasWork(pagesInUse: Int, pageCount: UInt64, pageSize: Int, reclaimable: Int) -> Bool {
+        position != nil || commitsToSettle > 0
+            || isDue(pagesInUse: pagesInUse, pageCount: pageCount, pageSize: pageSize, reclaimable: reclaimable)
     }
 
     /// Begins a sweep, unless one runs.
@@ -81,7 +81,7 @@ struct Vacuum: Sendable {
         self.position = position
         releasedPages -= moved
         // The pages that the last step freed are released one commit later, and cut off by the commit after that.
-        if position == nil { settling = 4 }
+        if position == nil { commitsToSettle = 4 }
     }
 
     // MARK: The file's length
@@ -96,10 +96,10 @@ struct Vacuum: Sendable {
     /// The length to which the file should be cut now; nil if the gain is too small.
     /// - Parameter shortest: bytes that a reader or a meta page still refers to.
     func cutLength(fileSize: Int64, shortest: Int64, pageSize: Int) -> Int64? {
-        let room = Vacuum.growth(shortest, pageSize: pageSize)
-        guard !isCutRefused, fileSize > shortest + room + room / 2 else { return nil }
-        let step: Int64 = Vacuum.cutStep * Int64(min(Vacuum.pace(fileSize: fileSize), 32))
-        let length = max(shortest + room / 2 / Int64(pageSize) * Int64(pageSize), fileSize - step)
+        let growth = Vacuum.growth(shortest, pageSize: pageSize)
+        guard !isCutRefused, fileSize > shortest + growth + growth / 2 else { return nil }
+        let step: Int64 = Vacuum.cutStep * Int64(min(Vacuum.limitScale(fileSize: fileSize), 32))
+        let length = max(shortest + growth / 2 / Int64(pageSize) * Int64(pageSize), fileSize - step)
         precondition(length >= shortest, "a version that may be read would lose pages")
         precondition(length < fileSize, "a cut makes the file shorter")
         return length

@@ -232,36 +232,37 @@ public final class WritableBucket {
 
     /// Continues a sweep at `position` (`Vacuum.position`) in this bucket and those inside it.
     /// - Returns: the position at which to resume; nil at the end.
-    func sweep(from position: ArraySlice<[UInt8]>, _ sweep: inout Sweep, depth: Int = 0) throws(BoltError) -> [[UInt8]]?
+    func vacuum(from position: ArraySlice<[UInt8]>, _ step: inout VacuumStep, depth: Int = 0) throws(BoltError)
+        -> [[UInt8]]?
     {
         guard depth < Layout.maxDepth else { return nil }
         var start = position.first ?? []
         if position.count > 1 {
-            if let rest = try sweepBucket(start, from: position.dropFirst(), &sweep, depth: depth) { return rest }
+            if let rest = try vacuumBucket(start, from: position.dropFirst(), &step, depth: depth) { return rest }
             start += [0]
         }
         while true {
-            let next = try tree.sweep(from: start, &sweep)
-            for name in sweep.buckets where !name.lexicographicallyPrecedes(start) {
-                if sweep.isSpent { return [name, []] }
-                if let rest = try sweepBucket(name, from: [], &sweep, depth: depth) { return rest }
+            let next = try tree.vacuum(from: start, &step)
+            for name in step.buckets where !name.lexicographicallyPrecedes(start) {
+                if step.isAtLimit { return [name, []] }
+                if let rest = try vacuumBucket(name, from: [], &step, depth: depth) { return rest }
             }
             guard let next else { return nil }
-            if sweep.isSpent { return [next] }
+            if step.isAtLimit { return [next] }
             start = next
         }
     }
 
-    private func sweepBucket(
-        _ name: [UInt8], from position: ArraySlice<[UInt8]>, _ sweep: inout Sweep, depth: Int
+    private func vacuumBucket(
+        _ name: [UInt8], from position: ArraySlice<[UInt8]>, _ step: inout VacuumStep, depth: Int
     ) throws(BoltError) -> [[UInt8]]? {
         // The bucket may have been deleted since the last commit, or replaced by a value.
         let kind = try withBytes(name) { (name) throws(BoltError) in
             try tree.find(name) { (_, isBucket) throws(BoltError) in isBucket }
         }
         guard kind == true, let child = try bucket(name) else { return nil }
-        sweep.visits += 1
-        return try child.sweep(from: position, &sweep, depth: depth + 1).map { [name] + $0 }
+        step.visits += 1
+        return try child.vacuum(from: position, &step, depth: depth + 1).map { [name] + $0 }
     }
 
     /// Writes all changes into pages, and returns the bucket's value for its parent, or nil if nothing changed.

@@ -52,18 +52,18 @@ final class WritePages {
 
     var pageSize: Int { source.pageSize }
     /// Bytes of a page for header, elements, keys and values; the checksum takes the rest.
-    var pageRoom: Int { source.pageSize - PageChecksum.byteCount }
+    var usablePageBytes: Int { source.pageSize - PageChecksum.byteCount }
     /// Pages for `size` bytes and the checksum.
-    func pageNumber(_ size: Int) -> Int { (size + PageChecksum.byteCount + pageSize - 1) / pageSize }
+    func pagesNeeded(_ size: Int) -> Int { (size + PageChecksum.byteCount + pageSize - 1) / pageSize }
     /// Pages that this version uses: the meta pages, and all that were not freed.
     var pagesInUse: UInt64 {
         pageCount - UInt64(space.free.freeCount + space.free.pendingCount + freedCount)
     }
 
     /// Whether a sweep should begin once `coming` more pages are free.
-    func isVacuumDue(coming: Int) -> Bool {
+    func isVacuumDue(reclaimable: Int) -> Bool {
         space.vacuum.isDue(
-            pagesInUse: Int(pagesInUse), pageCount: pageCount, pageSize: pageSize, coming: coming)
+            pagesInUse: Int(pagesInUse), pageCount: pageCount, pageSize: pageSize, reclaimable: reclaimable)
     }
 
     /// - Throws: `.transactionEnded`, or the error of a change that failed halfway.
@@ -81,7 +81,8 @@ final class WritePages {
     /// The page `id` as this transaction sees it. Whoever copies or frees it verifies it first.
     func page(_ id: UInt64) throws(BoltError) -> Page {
         guard let index = slotOfPage[id] else { return try base.unverifiedPage(id) }
-        let (slot, length): (Slot, Int) = (slots[index], slots[index].pages * pageSize)
+        let slot = slots[index]
+        let length = slot.pages * pageSize
         precondition(slot.isLive && slot.page == id, "the memory of a freed page would be read")
         switch slot.content {
         case .laidOut(let chunk, let offset):
@@ -154,7 +155,8 @@ final class WritePages {
             chunks.append(takeChunk(length))
             chunkUsed = 0
         }
-        let (chunk, offset): (Int, Int) = (chunks.count - 1, chunkUsed)
+        let chunk = chunks.count - 1
+        let offset = chunkUsed
         chunkUsed += length
         return (.laidOut(chunk: chunk, offset: offset), chunks[chunk].writer(at: offset, count: length))
     }
@@ -185,7 +187,7 @@ final class WritePages {
     /// Lowers the high-water mark below the free pages at the end, as far as the file keeps its room. Does nothing for
     /// fewer than `minimum` of them.
     func cutFreeTail(minimum: Int) -> Bool {
-        let tail = min(space.free.freeTail(of: pageCount), space.free.freeCount - space.vacuum.room)
+        let tail = min(space.free.freeTail(of: pageCount), space.free.freeCount - space.vacuum.headroom)
         guard tail >= max(1, minimum) else { return false }
         pageCount -= UInt64(tail)
         precondition(pageCount > Layout.firstPage, "the root page is in use")
@@ -203,7 +205,8 @@ final class WritePages {
         var index = 0
         while index < live.count {
             let first: Slot = live[index]
-            let (start, position): (Int, Int64) = (index, Int64(first.page) * Int64(pageSize))
+            let start = index
+            let position = Int64(first.page) * Int64(pageSize)
             var length: Int = first.pages * pageSize
             index += 1
             while index < live.count, continues(live[index], first, after: length) {

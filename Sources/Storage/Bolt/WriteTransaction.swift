@@ -13,19 +13,19 @@ public final class WriteTransaction {
     /// A large commit syncs after this many bytes: one large sync would delay those of other files, such as the WAL.
     private static let syncStep = 1 << 20
     /// Commits grow when the disk falls behind. Their pieces then grow too, or slow syncs would limit the throughput.
-    private static let mostPieces: Int = 8
+    private static let maxSyncPieces: Int = 8
 
     private let database: Database
     private let pages: WritePages
-    private let coming: ComingSpace
+    private let reclaimable: ReclaimableSpace
     /// Bytes written since the last sync.
     private var unsyncedBytes = 0
     /// The bucket that contains all others; it has no values itself.
     public let rootBucket: WritableBucket
 
-    init(database: Database, meta: Meta, space: WriterSpace, coming: ComingSpace) {
+    init(database: Database, meta: Meta, space: WriterSpace, reclaimable: ReclaimableSpace) {
         self.database = database
-        self.coming = coming
+        self.reclaimable = reclaimable
         pages = WritePages(base: DatabaseVersion(source: database.source, meta: meta), space: space)
         rootBucket = WritableBucket(root: pages)
     }
@@ -88,7 +88,7 @@ public final class WriteTransaction {
     // MARK: End
 
     /// From this commit on, the file does not shrink below its pages in use and `bytes` of free ones.
-    package func keepRoom(_ bytes: Int) { pages.space.vacuum.room = bytes / pages.pageSize }
+    package func keepRoom(_ bytes: Int) { pages.space.vacuum.headroom = bytes / pages.pageSize }
 
     /// Discards all changes. Does nothing after the transaction has ended.
     public func rollback() {
@@ -151,16 +151,16 @@ public final class WriteTransaction {
     private func vacuum(_ statistics: inout CommitStatistics) throws(BoltError) {
         // A sweep would come to the damaged page, and fail this commit.
         guard database.options.vacuumBytes > 0, database.damage == nil else { return }
-        if pages.isVacuumDue(coming: 0) { pages.space.vacuum.begin(pagesInUse: Int(pages.pagesInUse)) }
+        if pages.isVacuumDue(reclaimable: 0) { pages.space.vacuum.begin(pagesInUse: Int(pages.pagesInUse)) }
         guard let position = pages.space.vacuum.position else { return }
-        let pace: Int = Vacuum.pace(fileSize: pages.space.fileSize)
-        var sweep = Sweep(
-            cutoff: pages.space.vacuum.cutoff, byteLimit: database.options.vacuumBytes * pace,
-            visitLimit: database.options.vacuumVisits * pace)
-        let next = try rootBucket.sweep(from: position[...], &sweep)
-        precondition(sweep.visits > 0, "a sweep without progress never ends")
-        pages.space.vacuum.advance(to: next, moved: sweep.pagesMoved)
-        statistics.pagesMoved = sweep.pagesMoved
+        let limitScale: Int = Vacuum.limitScale(fileSize: pages.space.fileSize)
+        var step = VacuumStep(
+            cutoff: pages.space.vacuum.cutoff, byteLimit: database.options.vacuumBytes * limitScale,
+            visitLimit: database.options.vacuumVisits * limitScale)
+        let next = try rootBucket.vacuum(from: position[...], &step)
+        precondition(step.visits > 0, "a sweep without progress never ends")
+        pages.space.vacuum.advance(to: next, moved: step.pagesMoved)
+        statistics.pagesMoved = step.pagesMoved
     }
 
     /// Lays out all changed pages and returns the new version's meta page, or nil if nothing changed.
@@ -188,9 +188,9 @@ public final class WriteTransaction {
     /// be cut once neither meta page refers to a longer version.
     private var isWorthAVersion: Bool {
         let vacuum = pages.space.vacuum
-        if coming.canCut { return true }
-        guard coming.pages > 0 else { return false }
-        return vacuum.isSettling || vacuum.position == nil && pages.isVacuumDue(coming: coming.pages)
+        if reclaimable.canCut { return true }
+        guard reclaimable.pages > 0 else { return false }
+        return vacuum.isSettling || vacuum.position == nil && pages.isVacuumDue(reclaimable: reclaimable.pages)
     }
 
     /// Extends the file if needed and writes the new pages, neighbours in one call. The next sync makes them and the
@@ -208,7 +208,7 @@ public final class WriteTransaction {
         }
         var calls = 0
         var bytes = 0
-        let step: Int = max(Self.syncStep, pages.laidOutPages * pages.pageSize / Self.mostPieces)
+        let step: Int = max(Self.syncStep, pages.laidOutPages * pages.pageSize / Self.maxSyncPieces)
         try pages.forEachStretch { (chunk, offset, count, position) throws(BoltError) in
             precondition(position >= Int64(Layout.firstPage) * Int64(pages.pageSize), "the meta pages are written last")
             precondition(position + Int64(count) <= needed, "a page lies behind the high-water mark")
@@ -271,7 +271,7 @@ extension WritePages {
     func writeFreelist() throws(BoltError) -> UInt64 {
         // The allocation can only shorten the list, so this length is enough.
         let most = space.free.freeCount + space.free.pendingCount + freedCount
-        let (id, writer) = try allocate(pageNumber(Layout.pageHeader + 8 + 8 * most))
+        let (id, writer) = try allocate(pagesNeeded(Layout.pageHeader + 8 + 8 * most))
         var list = space.free.allPages
         for run in freed { list.insert(run) }
         precondition(list.count <= most, "the freelist does not fit in its page")

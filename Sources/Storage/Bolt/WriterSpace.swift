@@ -24,8 +24,8 @@ struct WriterSpace: Sendable {
     /// Whether the next commits have pages to move, or free pages to wait for.
     func hasVacuumWork(pageCount: UInt64, pageSize: Int, oldestReader: UInt64) -> Bool {
         let inUse = Int(pageCount) - free.freeCount - free.pendingCount
-        let coming = free.pendingCount - free.pendingCount(after: oldestReader)
-        return vacuum.hasWork(pagesInUse: inUse, pageCount: pageCount, pageSize: pageSize, coming: coming)
+        let reclaimable = free.pendingCount - free.pendingCount(after: oldestReader)
+        return vacuum.hasWork(pagesInUse: inUse, pageCount: pageCount, pageSize: pageSize, reclaimable: reclaimable)
     }
 
     /// Bytes of a chunk; a larger page gets its own chunk.
@@ -35,7 +35,7 @@ struct WriterSpace: Sendable {
 }
 
 /// Space that a commit releases even if it changes nothing.
-struct ComingSpace {
+struct ReclaimableSpace {
     /// Pages that the next commits can use.
     var pages: Int
     /// Whether the file can be cut once the older meta page is replaced.

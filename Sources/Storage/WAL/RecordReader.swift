@@ -52,7 +52,7 @@ package struct RecordReader {
     /// The unit that a disk writes atomically, in bytes.
     private static let sector: Int64 = 512
     /// The most bytes of a frame before its data.
-    private static let longestHead: Int64 = 32
+    private static let maxHeadBytes: Int64 = 32
 
     /// - Parameters:
     ///   - segments: in ascending order.
@@ -184,7 +184,7 @@ package struct RecordReader {
     /// Whether the frame at `offset` is complete and continues the checksum, if its length is taken from the record's
     /// fields. The checksum does not cover the length word, and a wrong one must not pass for the end of the log.
     private mutating func isRecordIntact() throws(WALError) -> Bool {
-        let available = min(RecordReader.longestHead, size - offset)
+        let available = min(RecordReader.maxHeadBytes, size - offset)
         try load(available)
         let start = Int(offset - bufferOffset)
         var cursor = WireCursor((start + 8)..<(start + Int(available)))

@@ -23,7 +23,7 @@ public final class SegmentPipeline: Sendable {
     private let state = Mutex(State())
     /// Apart from the state, whose lock is held during an allocation.
     private let overdue = Atomic<Bool>(false)
-    private let isRoomWanted = Atomic<Bool>(false)
+    private let isSpaceRequested = Atomic<Bool>(false)
 
     init(disk: any Disk, directory: String, size: Int64, keepsAllSegments: Bool) {
         precondition(size > 0, "segments of \(size) bytes")
@@ -78,12 +78,12 @@ public final class SegmentPipeline: Sendable {
             else { return false }
             return (try? WriteAheadLog.purge(on: disk, directory: directory, keeping: count - 1))?.isEmpty == false
         }
-        if isFreed { markOverdue() } else { isRoomWanted.store(true, ordering: .relaxed) }
+        if isFreed { markOverdue() } else { isSpaceRequested.store(true, ordering: .relaxed) }
         return isFreed
     }
 
-    func takeRequestForRoom() -> Bool {
-        isRoomWanted.load(ordering: .relaxed) && isRoomWanted.exchange(false, ordering: .relaxed)
+    func takeSpaceRequest() -> Bool {
+        isSpaceRequested.load(ordering: .relaxed) && isSpaceRequested.exchange(false, ordering: .relaxed)
     }
 
     /// The prepared segment, or a new one if there is none.

@@ -32,11 +32,12 @@ extension WriteAheadLog {
         let path: String = join(directory, name.description)
         let file: any DiskFile = try onDisk { () throws(DiskError) in try disk.open(path, .read) }
         let segment: SegmentFile = SegmentFile(name: name, path: path, file: file)
-        var saves: Saves = Saves(newest: name.index == .zero ? .zero : name.index.previous())
+        var saves: SaveTracker = SaveTracker(newest: name.index == .zero ? .zero : name.index.previous())
         var reader: RecordReader = try RecordReader([segment])
         if let error = try saves.read(&reader), !error.isRepairable { return nil }
-        let (end, last): (Int64, LogIndex) = (reader.offset, saves.newest)
-        for _ in 0..<mostHoles {
+        let end = reader.offset
+        let last = saves.newest
+        for _ in 0..<maxHoles {
             guard let frame = try nextFrame(in: file, from: reader.offset) else { break }
             reader = try RecordReader(segment, at: frame.end, crc: frame.crc)
             _ = try saves.read(&reader)
@@ -46,9 +47,9 @@ extension WriteAheadLog {
     }
 
     /// The search for records gives up after this many zeros, so that a start does not read all the reserved space.
-    private static let longestHole: Int = 1 << 20
+    private static let maxHoleBytes: Int = 1 << 20
     /// Each costs a read, and a value may be full of bytes that look like records.
-    private static let mostHoles: Int = 64
+    private static let maxHoles: Int = 64
     /// The length word, and the tags and values of type and checksum.
     private static let headBytes: Int = 16
 
@@ -57,15 +58,17 @@ extension WriteAheadLog {
         end: Int64, crc: UInt32
     )? {
         let size: Int64 = try onDisk { () throws(DiskError) in try file.size() }
-        var (offset, zeros): (Int64, Int) = (start, 0)
-        while zeros <= longestHole {
+        var offset = start
+        var zeros = 0
+        while zeros <= maxHoleBytes {
             let base: Int64 = offset
             let bytes: [UInt8] = try onDisk { () throws(DiskError) in try file.read(at: base, count: 64 << 10) }
             guard bytes.count >= headBytes else { return nil }
             let raw: RawSpan = bytes.span.bytes
             var at: Int = -8
             while at + 8 + headBytes <= raw.byteCount {
-                (at, offset) = (at + 8, offset + 8)
+                at += 8
+                offset += 8
                 // SAFETY: any eight bytes are a number, and the load checks its bounds.
                 let word: UInt64 = raw.unsafeLoadUnaligned(fromByteOffset: at, as: UInt64.self).littleEndian
                 zeros = word == 0 ? zeros + 8 : 0
@@ -85,7 +88,7 @@ extension WriteAheadLog {
 }
 
 /// What a sequence of records shows about the saves that wrote them.
-private struct Saves {
+private struct SaveTracker {
     /// The highest index that the log has had.
     private(set) var newest: LogIndex
     /// The same as of the last hard state.

@@ -36,34 +36,34 @@ extension WriteAheadLog {
             throw .missingSegment(file: b.description, expected: a.sequence + 1, found: b.sequence)
         }
         var segments = try lock(names, on: disk, directory)
-        var reading = Reading(start: snapshot)
+        var replay = ReplayState(start: snapshot)
         var reader = try RecordReader(segments)
-        while let record = try reader.next() { try reading.take(record, from: reader) }
+        while let record = try reader.next() { try replay.take(record, from: reader) }
         guard reader.offset > 0 else { throw .emptySegment(file: reader.fileName) }
-        if !reading.foundStart {
+        if !replay.foundStart {
             // Locked, too: a purge must leave the record to the next start.
             let first = try position(ofRecordOf: snapshot, in: all[...start], on: disk, directory)
             segments = try lock(all[first..<start], on: disk, directory) + segments
         }
-        guard let data = reading.metadata else { throw .metadataMissing(directory: directory) }
+        guard let data = replay.metadata else { throw .metadataMissing(directory: directory) }
         let metadata: WALMetadata
         do throws(WireError) {
             metadata = try WALMetadata(decoding: data)
         } catch {
             throw .malformed(file: names[start].description, offset: 0, reason: error)
         }
-        let lastIndex = max(reading.lastIndex, snapshot.index)
+        let lastIndex = max(replay.lastIndex, snapshot.index)
         guard lastIndex.rawValue <= highestNumber else {
             throw .entryGap(
                 file: reader.fileName, offset: reader.offset, expected: LogIndex(highestNumber), found: lastIndex)
         }
-        let contents = WALContents(metadata: metadata, hardState: reading.hardState, entries: reading.entries)
+        let contents = WALContents(metadata: metadata, hardState: replay.hardState, entries: replay.entries)
         let tail = segments[segments.count - 1].file
         let end = reader.offset
         SegmentPipeline.removeLeftovers(on: disk, directory: directory)
         var reserved: Int64 = end
         try onDisk { () throws(DiskError) in
-            if options.renewsTail { try rewrite(tail, upTo: end) }
+            if options.rewritesTail { try rewrite(tail, upTo: end) }
             reserved = try clearTail(tail, from: end)
             guard options.syncs else { return }
             // Before new records are written: a crash must not mix their sectors with the old ones.
@@ -79,7 +79,7 @@ extension WriteAheadLog {
             disk: disk, clock: clock, directory: directory, options: options,
             opened: Opened(
                 segments: segments, offset: end, reserved: reserved, crc: reader.crc.value, metadata: data,
-                hardState: reading.hardState, lastIndex: lastIndex))
+                hardState: replay.hardState, lastIndex: lastIndex))
         return (log, contents)
     }
 
@@ -231,7 +231,7 @@ extension WriteAheadLog {
 }
 
 /// The state of a log that is being opened, as of the last record read.
-private struct Reading {
+private struct ReplayState {
     let start: WALSnapshot
     var metadata: [UInt8]?
     var hardState = HardState()

@@ -30,7 +30,7 @@ public final class WriteAheadLog {
         public init() {}
 
         /// Whether the last segment is rewritten when the log is opened.
-        var renewsTail: Bool {
+        var rewritesTail: Bool {
             #if DEBUG
                 syncs && !trustsPageCache
             #else
@@ -204,11 +204,11 @@ public final class WriteAheadLog {
         let next: PreparedSegment?
         let directSince: Instant?
         do throws(DiskError) {
-            if pipeline.takeRequestForRoom() { try giveUpRoom(behind: offset + Int64(statistics.bytes)) }
+            if pipeline.takeSpaceRequest() { try releasePreallocation(after: offset + Int64(statistics.bytes)) }
             if statistics.bytes == 0 { return statistics }
             try reserve(upTo: offset + Int64(statistics.bytes))
             unwrittenState = nil
-            try repeatLostWrites()
+            try retryLostWrites()
             directSince = try append(encoder.frames)
             next = offset + Int64(statistics.bytes) >= options.segmentSize ? try takeNextSegment() : nil
         } catch {
@@ -262,7 +262,7 @@ public final class WriteAheadLog {
     }
 
     /// Frees the unwritten part of the last segment, but for a margin for the entries that make room.
-    private func giveUpRoom(behind end: Int64) throws(DiskError) {
+    private func releasePreallocation(after end: Int64) throws(DiskError) {
         let margin = options.segmentSize / 16
         guard reserved > end + 2 * margin else { return }
         try tail.file.truncate(to: end + margin)
@@ -306,7 +306,8 @@ public final class WriteAheadLog {
         segments.append(try SegmentFile.openLocked(name, on: disk, at: path))
         appender = makeAppender()
         offset = Int64(headSize)
-        (reserved, reservesAhead) = (prepared.size, true)
+        reserved = prepared.size
+        reservesAhead = true
     }
 
     // MARK: Closing
@@ -340,12 +341,12 @@ public final class WriteAheadLog {
     private var tail: SegmentFile { segments[segments.count - 1] }
 
     private func syncTail() throws(DiskError) {
-        try repeatLostWrites()
+        try retryLostWrites()
         if options.syncs { try tail.file.syncData() }
         unsynced?.removeAll()
     }
 
-    private func repeatLostWrites() throws(DiskError) {
+    private func retryLostWrites() throws(DiskError) {
         if mayHaveLostUnsynced, let unsynced, !unsynced.isEmpty {
             try write(unsynced, to: tail.file, at: offset - Int64(unsynced.count))
         }

@@ -15,7 +15,9 @@ struct DeferredMessages: Sendable {
     mutating func appendSelf(id: MemberID, term: Term, index: LogIndex) {
         assert(index > .zero, "an acknowledgement of index zero would be lost")
         if isEmpty {
-            (loneID, loneTerm, loneIndex) = (id, term, index)
+            loneID = id
+            loneTerm = term
+            loneIndex = index
         } else {
             append(Message(type: .appendResponse, to: id, from: id, term: term, index: index))
         }

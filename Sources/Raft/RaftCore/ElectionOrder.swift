@@ -35,11 +35,11 @@ package struct ElectionOrder: Equatable {
     /// which the other voters grant nothing, and less than twice that, like a random timeout. Nil if the range is too
     /// small to give each voter a tick of its own.
     package func timeout(electionTicks: Int) -> Int? {
-        let room = electionTicks - 2
+        let availableTicks = electionTicks - 2
         let gaps = count - 1
-        guard room >= gaps, room >= 0 else { return nil }
-        let delay = gaps * Self.spacing <= room ? place * Self.spacing : place * room / gaps
-        assert(place >= count || delay <= room, "a voter campaigns later than with a random timeout")
+        guard availableTicks >= gaps, availableTicks >= 0 else { return nil }
+        let delay = gaps * Self.spacing <= availableTicks ? place * Self.spacing : place * availableTicks / gaps
+        assert(place >= count || delay <= availableTicks, "a voter campaigns later than with a random timeout")
         return electionTicks + 1 + delay
     }
 }
@@ -88,8 +88,8 @@ extension Raft {
             }
         }
         // The first responses need a whole round trip, for which the election has had up to two timeouts.
-        let patience: Int = config.electionTicks + (hasHeardQuorum ? graceTicks : config.electionTicks)
-        if tracker.quorumResponded(within: patience) { return }
+        let timeout: Int = config.electionTicks + (hasHeardQuorum ? graceTicks : config.electionTicks)
+        if tracker.quorumResponded(within: timeout) { return }
         warn("\(id) stepped down to follower since quorum is not active")
         if let mostUpToDateVoter {
             info("\(id) sends MsgTimeoutNow to \(mostUpToDateVoter), which may still hear it")

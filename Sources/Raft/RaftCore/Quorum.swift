@@ -127,7 +127,8 @@ public struct JointConfig: Sendable, Hashable {
 
     /// Won if both sets grant; lost as soon as one cannot.
     public func voteResult(_ vote: (MemberID) -> Bool?) -> VoteResult {
-        let (a, b) = (incoming.voteResult(vote), outgoing.voteResult(vote))
+        let a = incoming.voteResult(vote)
+        let b = outgoing.voteResult(vote)
         if a == .lost || b == .lost { return .lost }
         return a == .won && b == .won ? .won : .pending
     }

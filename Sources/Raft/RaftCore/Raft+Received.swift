@@ -9,7 +9,9 @@ extension Raft {
         let last = log.last
         let index = last.term == term ? last.index : log.committed
         guard log.unstable.snapshot == nil, let term = log.term(at: index) else { return }
-        (response.index, response.logTerm, response.reject) = (index, term, hasRejectedAppend)
+        response.index = index
+        response.logTerm = term
+        response.reject = hasRejectedAppend
         response.commit = log.committed
         hasRejectedAppend = false
     }

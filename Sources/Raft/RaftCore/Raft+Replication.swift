@@ -258,7 +258,7 @@ extension Raft {
         tracker.progress[at: p].noteResponse()
         if handleReceived(m, p) { return confirmReads(m) }
         if config.repeatsProbesEmpty && tracker.progress[at: p].state == .probe && tracker.progress[at: p].isPaused {
-            repeatProbe(p)
+            retryProbe(p)
             return confirmReads(m)
         }
         tracker.progress[at: p].flowPaused = false
@@ -270,7 +270,7 @@ extension Raft {
 
     /// Repeats the last probe without its entries, which may still be in transit. If they were lost, the response to
     /// this message moves the peer to replication.
-    private mutating func repeatProbe(_ p: Int) {
+    private mutating func retryProbe(_ p: Int) {
         let previous = tracker.progress[at: p].next.previous()
         guard let previousTerm = log.term(at: previous) else {
             tracker.progress[at: p].flowPaused = false

@@ -163,12 +163,12 @@ public struct ReadState: Sendable, Hashable {
         precondition(message.type.waitsForAppend, "\(message.type.name) does not depend on durable state")
         assert(message.term >= term, "\(message.type.name) names the past term \(message.term)")
         trace(.sent(message))
-        if message.to != id && leavesTooEarly(message.type) { return messages.append(message) }
+        if message.to != id && isSentTooEarly(message.type) { return messages.append(message) }
         afterAppend.append(message)
     }
 
     /// Whether a seeded fault sends this type of message before the state it depends on is durable.
-    private func leavesTooEarly(_ type: MessageType) -> Bool {
+    private func isSentTooEarly(_ type: MessageType) -> Bool {
         switch type {
         case .vote: has(.requestVotesBeforeDurable)
         case .voteResponse: has(.voteBeforeDurable)

@@ -29,7 +29,7 @@ struct EntryID: Sendable, Hashable {
     /// The size of `recent` in encoded bytes.
     private var recentSize: UInt64 = 0
     /// The largest stale `recent` whose memory is kept, in encoded bytes.
-    private static var mostKept: UInt64 { 1 << 16 }
+    private static var maxKeptSize: UInt64 { 1 << 16 }
     // Last, so that the offsets of the other fields do not depend on the type of the storage.
     var storage: S
 
@@ -127,7 +127,7 @@ struct EntryID: Sendable, Hashable {
     private mutating func forgetRecent() {
         isRecentStale = true
         // Emptying a shared array would allocate another one.
-        if recentSize > Self.mostKept { recent = [] }
+        if recentSize > Self.maxKeptSize { recent = [] }
     }
 
     /// The entries in `from..<to`, a prefix of at most `maxSize` bytes and one entry at least.

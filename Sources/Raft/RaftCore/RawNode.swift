@@ -90,7 +90,7 @@ public struct RawNode<S: Storage>: Sendable {
     public mutating func propose(_ data: [UInt8]) throws(ProposalError) {
         defer { raft.checkInvariants() }
         if raft.role == .leader { return try raft.propose(data) }
-        try raft.proposeElsewhere([Entry(term: .zero, index: .zero, data: data)])
+        try raft.proposeAsNonLeader([Entry(term: .zero, index: .zero, data: data)])
     }
 
     /// Proposes one entry for each element: all or none of them, in one message to each peer.
@@ -113,7 +113,7 @@ public struct RawNode<S: Storage>: Sendable {
     private mutating func propose(entries: [Entry]) throws(ProposalError) {
         defer { raft.checkInvariants() }
         if entries.isEmpty { throw .empty }
-        if raft.role != .leader { return try raft.proposeElsewhere(entries) }
+        if raft.role != .leader { return try raft.proposeAsNonLeader(entries) }
         var entries = entries
         try raft.propose(&entries)
     }
@@ -463,7 +463,7 @@ public struct RawNode<S: Storage>: Sendable {
 
 extension Raft {
     /// Forwards a proposal to the leader, from a node that is not the leader.
-    mutating func proposeElsewhere(_ entries: [Entry]) throws(ProposalError) {
+    mutating func proposeAsNonLeader(_ entries: [Entry]) throws(ProposalError) {
         guard role == .follower else {
             info("\(id) no leader at term \(term); dropping proposal")
             throw .noLeader(term: term)

@@ -98,8 +98,8 @@ extension Applier {
         try check(ClusterAttributeUpdate(request))
     }
 
-    private func check(_ news: ClusterAttributeUpdate?) throws(EntryRefusal) {
-        switch news {
+    private func check(_ update: ClusterAttributeUpdate?) throws(EntryRefusal) {
+        switch update {
         case nil: throw EntryRefusal("unreadable news of the cluster")
         case .version(let text): try checkVersion(text)
         case .attributes(let member, _, _):

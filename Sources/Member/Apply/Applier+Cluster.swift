@@ -25,9 +25,9 @@ extension Applier {
     }
 
     /// Applies an update of the cluster's attributes.
-    func take(_ news: ClusterAttributeUpdate) throws(StoreError) {
+    func applyUpdate(_ update: ClusterAttributeUpdate) throws(StoreError) {
         do throws(MembershipError) {
-            switch news {
+            switch update {
             case .version(let text): cluster.setVersion(try SemanticVersion(parsing: text), storingIn: backend)
             case .attributes(let member, let name, let urls):
                 try cluster.updateAttributes(of: member, name: name, clientURLs: urls, storingIn: backend)
@@ -54,6 +54,6 @@ extension Applier {
     /// tree ignored them.
     func apply(_ request: V2Request, at index: LogIndex) {
         v2.note(request, at: index)
-        if let news = ClusterAttributeUpdate(request) { try? take(news) }
+        if let update = ClusterAttributeUpdate(request) { try? applyUpdate(update) }
     }
 }

@@ -152,7 +152,8 @@ public final class Applier {
             case .malformed(let error):
                 applied.outcome = .failure(EtcdError(.internal, "malformed request: \(error)"))
             case .backend(.damaged) where !store.isInsideTransaction && !store.isWriting:
-                (applied.outcome, applied.isSkipped) = (.failure(.damagedPage), true)
+                applied.outcome = .failure(.damagedPage)
+                applied.isSkipped = true
             case .backend(let error): throw .backend(index: entry.index, error)
             }
         }
@@ -248,10 +249,11 @@ public final class Applier {
         case .alarm: try changeAlarms(bytes, at: range, header: header, into: &out)
         case .clusterVersionSet:
             let former = cluster.version
-            try take(decoding { () throws(WireError) in try ClusterAttributeUpdate(version: bytes, at: range) })
+            try applyUpdate(decoding { () throws(WireError) in try ClusterAttributeUpdate(version: bytes, at: range) })
             if let former, let version = cluster.version, version < former { applied.loweredClusterVersion = former }
         case .clusterMemberAttributesSet:
-            try take(decoding { () throws(WireError) in try ClusterAttributeUpdate(attributes: bytes, at: range) })
+            try applyUpdate(
+                decoding { () throws(WireError) in try ClusterAttributeUpdate(attributes: bytes, at: range) })
         case .downgradeInfoSet: try setDowngrade(bytes, at: range)
         case .authenticate, .authEnable, .authDisable, .authUserAdd, .authUserDelete, .authUserChangePassword,
             .authUserGrantRole, .authUserRevokeRole, .authRoleAdd, .authRoleDelete, .authRoleGrantPermission,

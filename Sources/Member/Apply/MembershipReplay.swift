@@ -22,7 +22,7 @@ public struct MembershipReplay {
     /// Applies an entry. Changes that were refused or are malformed have no effect.
     public mutating func apply(_ entry: Entry) {
         switch entry.type {
-        case .normal: if !entry.data.isEmpty { take(news(of: entry)) }
+        case .normal: if !entry.data.isEmpty { applyUpdate(attributeUpdate(in: entry)) }
         case .confChange:
             guard let change = try? ConfChange(decoding: entry.data), let wanted = try? MembershipChange(change),
                 (try? cluster.validate(wanted, learnerLimit: learnerLimit)) != nil
@@ -32,7 +32,7 @@ public struct MembershipReplay {
         }
     }
 
-    private mutating func news(of entry: Entry) -> ClusterAttributeUpdate? {
+    private mutating func attributeUpdate(in entry: Entry) -> ClusterAttributeUpdate? {
         guard let request = try? InternalRequest(entry.data) else {
             legacyRequests += 1
             return (try? V2Request(entry.data, at: entry.data.indices)).flatMap(ClusterAttributeUpdate.init)
@@ -48,8 +48,8 @@ public struct MembershipReplay {
         }
     }
 
-    private mutating func take(_ news: ClusterAttributeUpdate?) {
-        switch news {
+    private mutating func applyUpdate(_ update: ClusterAttributeUpdate?) {
+        switch update {
         case .attributes(let member, let name, let urls):
             _ = try? cluster.updateAttributes(of: member, name: name, clientURLs: urls)
         case .version(let text):

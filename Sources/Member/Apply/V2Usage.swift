@@ -27,7 +27,8 @@ package struct V2Usage: Sendable {
     mutating func note(_ request: V2Request, at index: LogIndex) {
         lastEntry = index
         if ["PUT", "POST"].contains(request.method), !request.path.hasPrefix("/0/"), hasKeys || !request.needsKey {
-            (hasKeys, hasNewKeys) = (true, true)
+            hasKeys = true
+            hasNewKeys = true
         }
     }
 }

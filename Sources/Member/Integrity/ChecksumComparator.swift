@@ -21,7 +21,7 @@ public struct PeerChecksums: Sendable, Equatable {
 /// not run Martlet or has no complete window, is never compared. docs/internals/member.md.
 package struct ChecksumComparator: Sendable {
     /// The last checksums received from each member, ordered by member.
-    private var heard: [(member: MemberID, account: PeerChecksums)] = []
+    private var latest: [(member: MemberID, report: PeerChecksums)] = []
     /// See `PeerChecksums`.
     private(set) var origin = LogIndex.zero
     /// The last entry up to which each member was found to agree, ordered by member.
@@ -29,36 +29,36 @@ package struct ChecksumComparator: Sendable {
     /// The number of comparisons between two members' windows.
     package private(set) var comparisons: UInt64 = 0
     /// The last own window and the quarantine state that were sent to the others.
-    private var told: (window: LogIndex?, isQuarantined: Bool) = (nil, false)
+    private var lastSent: (window: LogIndex?, isQuarantined: Bool) = (nil, false)
     /// Whether the others must still be notified that this member's state was replaced.
     private var hasStartedOver = false
-    private var hasNews = false
+    private var hasUncomparedReports = false
 
     /// The other members in quarantine, ordered.
-    package var quarantined: [MemberID] { heard.filter(\.account.isQuarantined).map(\.member) }
+    package var quarantined: [MemberID] { latest.filter(\.report.isQuarantined).map(\.member) }
 
     /// Whether a member has copied another one's data since its last checksums.
-    func hasBegunAnew(_ account: PeerChecksums, of member: MemberID) -> Bool {
-        guard let former = heard.first(where: { $0.member == member }) else { return false }
-        return account.origin > former.account.origin
+    func hasReplacedData(_ report: PeerChecksums, of member: MemberID) -> Bool {
+        guard let former = latest.first(where: { $0.member == member }) else { return false }
+        return report.origin > former.report.origin
     }
 
     /// Checksums have arrived. They replace the member's former windows, even if they contain none.
-    mutating func hear(_ account: PeerChecksums, of member: MemberID) {
-        heard.removeAll { $0.member == member }
-        var account = account
-        account.windows = account.windows.suffix(ApplyChecksum.remembered)
-        heard.insert((member, account), at: heard.firstIndex { $0.member > member } ?? heard.endIndex)
-        assert(heard.count { $0.member == member } == 1, "two records of member \(member)")
-        assert(zip(heard, heard.dropFirst()).allSatisfy { $0.member < $1.member }, "records out of order")
-        hasNews = true
+    mutating func record(_ report: PeerChecksums, of member: MemberID) {
+        latest.removeAll { $0.member == member }
+        var report = report
+        report.windows = report.windows.suffix(ApplyChecksum.remembered)
+        latest.insert((member, report), at: latest.firstIndex { $0.member > member } ?? latest.endIndex)
+        assert(latest.count { $0.member == member } == 1, "two records of member \(member)")
+        assert(zip(latest, latest.dropFirst()).allSatisfy { $0.member < $1.member }, "records out of order")
+        hasUncomparedReports = true
     }
 
     /// Discards the windows received from a member.
     mutating func forget(_ member: MemberID) {
-        if let i = heard.firstIndex(where: { $0.member == member }) { heard[i].account.windows = [] }
+        if let i = latest.firstIndex(where: { $0.member == member }) { latest[i].report.windows = [] }
         agreed.removeAll { $0.member == member }
-        assert(heard.allSatisfy { $0.member != member || $0.account.windows.isEmpty }, "\(member) is not forgotten")
+        assert(latest.allSatisfy { $0.member != member || $0.report.windows.isEmpty }, "\(member) is not forgotten")
     }
 
     /// This member's state was replaced by that of the entry at `origin`: earlier agreement with others is void.
@@ -70,11 +70,11 @@ package struct ChecksumComparator: Sendable {
 
     /// Whether ``update(_:isQuarantined:)`` has anything to send or to compare. O(1).
     func needsUpdate(_ own: [ApplyChecksum.Window], isQuarantined: Bool) -> Bool {
-        hasNews || isNew(own, isQuarantined: isQuarantined)
+        hasUncomparedReports || isNew(own, isQuarantined: isQuarantined)
     }
 
     private func isNew(_ own: [ApplyChecksum.Window], isQuarantined: Bool) -> Bool {
-        hasStartedOver || (own.last?.index, isQuarantined) != told
+        hasStartedOver || (own.last?.index, isQuarantined) != lastSent
     }
 
     /// Compares the windows if any have changed.
@@ -86,12 +86,12 @@ package struct ChecksumComparator: Sendable {
         _ own: [ApplyChecksum.Window], isQuarantined: Bool
     ) -> (isNew: Bool, divergences: [Divergence]) {
         let isNew = isNew(own, isQuarantined: isQuarantined)
-        guard isNew || hasNews else { return (false, []) }
+        guard isNew || hasUncomparedReports else { return (false, []) }
         assert(zip(own, own.dropFirst()).allSatisfy { $0.index < $1.index }, "own windows out of order")
-        told = (own.last?.index, isQuarantined)
+        lastSent = (own.last?.index, isQuarantined)
         hasStartedOver = false
-        hasNews = false
-        return (isNew, heard.compactMap { compare(own, $0.account.windows, of: $0.member) })
+        hasUncomparedReports = false
+        return (isNew, latest.compactMap { compare(own, $0.report.windows, of: $0.member) })
     }
 
     private mutating func compare(
@@ -126,20 +126,20 @@ package struct ChecksumComparator: Sendable {
     func vote(
         at index: LogIndex, own: PeerChecksums, localID: MemberID, memberCount: Int
     ) -> (majority: [MemberID], minority: [MemberID])? {
-        assert(heard.allSatisfy { $0.member != localID }, "this member is among its peers")
-        func hash(_ account: PeerChecksums) -> UInt32? { account.windows.first { $0.index == index }?.hash }
+        assert(latest.allSatisfy { $0.member != localID }, "this member is among its peers")
+        func hash(_ report: PeerChecksums) -> UInt32? { report.windows.first { $0.index == index }?.hash }
         func agree(_ a: PeerChecksums, _ b: PeerChecksums) -> Bool {
             if case .agree = ApplyChecksum.compare(a.windows, b.windows) { true } else { false }
         }
-        let known = (heard + [(member: localID, account: own)]).filter { hash($0.account) != nil }
-        let witnesses = known.filter { !$0.account.isQuarantined }
+        let known = (latest + [(member: localID, report: own)]).filter { hash($0.report) != nil }
+        let witnesses = known.filter { !$0.report.isQuarantined }
         for first in witnesses {
             var majority = [first]
             for other in witnesses where other.member != first.member {
-                if majority.allSatisfy({ agree($0.account, other.account) }) { majority.append(other) }
+                if majority.allSatisfy({ agree($0.report, other.report) }) { majority.append(other) }
             }
             guard majority.count * 2 > memberCount else { continue }
-            let minority = known.filter { hash($0.account) != hash(first.account) }
+            let minority = known.filter { hash($0.report) != hash(first.report) }
             return (majority.map(\.member).sorted(), minority.map(\.member).sorted())
         }
         return nil

@@ -14,19 +14,19 @@ extension DataIntegrity {
         // A damaged member that serves is no healthy peer either.
         let isQuarantined = step.quarantine != nil || damage != nil
         let update = checksums.update(own, isQuarantined: isQuarantined)
-        let account: PeerChecksums = PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, windows: own)
-        if update.isNew { step.decide(.sendChecksums(account)) }
+        let report = PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, windows: own)
+        if update.isNew { step.decide(.sendChecksums(report)) }
         for found in update.divergences {
             noteDivergence(found, &step)
-            findSuspects(at: found.index, account, &step)
+            findSuspects(at: found.index, report, &step)
         }
     }
 
     /// Another member of the cluster has sent its checksums.
-    package mutating func received(_ account: PeerChecksums, from member: MemberID, _ step: inout IntegrityStep) {
+    package mutating func received(_ report: PeerChecksums, from member: MemberID, _ step: inout IntegrityStep) {
         assert(member != step.localID, "a member is not its own peer")
-        if checksums.hasBegunAnew(account, of: member) { settleDivergence(with: member, &step) }
-        checksums.hear(account, of: member)
+        if checksums.hasReplacedData(report, of: member) { settleDivergence(with: member, &step) }
+        checksums.record(report, of: member)
     }
 
     private mutating func findSuspects(at index: LogIndex, _ own: PeerChecksums, _ step: inout IntegrityStep) {

@@ -85,7 +85,7 @@ extension DataIntegrity {
         guard var round = schedule.round else { return }
         assert(round.stage == .hashing || round.stage == .hashingAgain, "a hash that was not requested")
         let own = CorruptionCheck.Own(step.localID, hash, applied: round.applied)
-        if round.stage == .hashingAgain { return judge(round, later: own, &step) }
+        if round.stage == .hashingAgain { return evaluate(round, later: own, &step) }
         round.own = own
         ask(round, &step)
     }
@@ -121,8 +121,8 @@ extension DataIntegrity {
             round.deadline = step.requestLimit
             schedule.round = round
             step.decide(.confirmLeadership)
-        case .compaction(let older): judge(round, own, older, &step)
-        case .own: judgeSelf(round, own, &step)
+        case .compaction(let older): evaluate(round, own, older, &step)
+        case .own: evaluateSelfCheck(round, own, &step)
         }
     }
 
@@ -146,7 +146,7 @@ extension DataIntegrity {
 
     // MARK: Verdicts
 
-    private mutating func judge(
+    private mutating func evaluate(
         _ round: ComparisonSchedule.Round, later: CorruptionCheck.Own, _ step: inout IntegrityStep
     ) {
         schedule.round = nil
@@ -177,7 +177,7 @@ extension DataIntegrity {
         ask(round, &step)
     }
 
-    private mutating func judge(
+    private mutating func evaluate(
         _ round: ComparisonSchedule.Round, _ own: CorruptionCheck.Own, _ older: [KeyValueHash],
         _ step: inout IntegrityStep
     ) {
@@ -196,7 +196,7 @@ extension DataIntegrity {
         }
     }
 
-    private mutating func judgeSelf(
+    private mutating func evaluateSelfCheck(
         _ round: ComparisonSchedule.Round, _ own: CorruptionCheck.Own, _ step: inout IntegrityStep
     ) {
         assert(own.member == step.localID, "a member judges itself by its own hash")

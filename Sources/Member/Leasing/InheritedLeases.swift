@@ -20,7 +20,10 @@ struct InheritedLeases: Sendable {
     /// The earliest end of the next lease. Many leases must not all be revoked at the same time.
     private var earliest: Instant = Instant(nanoseconds: 0)
 
-    init(_ leases: [LeaseID: LeaseRecord]) { (self.leases, unsorted) = (leases, leases.startIndex) }
+    init(_ leases: [LeaseID: LeaseRecord]) {
+        self.leases = leases
+        unsorted = leases.startIndex
+    }
 
     var isEmpty: Bool { unsorted == leases.endIndex && sorted.isEmpty }
 

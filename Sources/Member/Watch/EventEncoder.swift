@@ -24,7 +24,8 @@ struct EventEncoder {
     mutating func append(at position: Int, of batch: EventBatch) {
         let event: EventBatch.Event = batch.events[position]
         let size: Int = WatchResponse.size(of: event, withPrevious: subject.hasPrevious)
-        (count, byteCount) = (count + 1, byteCount + size)
+        count += 1
+        byteCount += size
         if rest.isEmpty, byteCount <= limits.unsentBytes, limits.fits(size, behind: first.count, of: subject) {
             WatchResponse.append(event, of: batch, withPrevious: subject.hasPrevious, to: &first)
         } else if let last = rest.indices.last, rest[last].batch.last == batch.last {

@@ -68,7 +68,8 @@ struct EventLog {
     /// The position of the run that covers a revision; nil if a watcher must read it from the store. O(log n).
     func position(of revision: Int64, for subject: WatchSubject) -> Int? {
         guard revision >= first, revision <= last else { return nil }
-        var (low, high) = (0, runs.count)
+        var low = 0
+        var high = runs.count
         while low < high {
             let middle = (low + high) / 2
             if runs[middle].last < revision { low = middle + 1 } else { high = middle }

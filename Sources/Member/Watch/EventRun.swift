@@ -36,7 +36,8 @@ struct EventRun: Sendable {
         eventCount += batch.events.count
         bytes += batch.bytes.count + MemoryLayout<EventBatch>.stride
         bytes += batch.events.count * (MemoryLayout<EventBatch.Event>.stride + MemoryLayout<Place>.stride)
-        (scans, byKey) = (0, [])
+        scans = 0
+        byKey = []
     }
 
     /// Appends the events that match `subject`, from `cursor` on, and moves that behind them. Ends with the revision
@@ -64,7 +65,8 @@ struct EventRun: Sendable {
         for place in candidates.sorted() {
             if place.batch != current {
                 current = place.batch
-                let (former, isFull): (Int64, Bool) = (cursor, encoder.byteCount >= limit)
+                let former = cursor
+                let isFull = encoder.byteCount >= limit
                 cursor = max(cursor, batches[Int(current) - 1].last + 1)
                 if isFull, cursor > former { return work + 4 * candidates.count }
             }
@@ -117,7 +119,8 @@ struct EventRun: Sendable {
 
     /// The first place whose key is not before `bound`.
     private func position(of bound: [UInt8]) -> Int {
-        var (low, high): (Int, Int) = (0, byKey.count)
+        var low = 0
+        var high = byKey.count
         while low < high {
             let middle: Int = (low + high) / 2
             let key: ArraySlice<UInt8> = key(at: byKey[middle])

@@ -29,8 +29,12 @@ struct LongResponse: Sendable {
 
     /// - Parameter first: the encoded events before `runs`.
     init(_ first: [UInt8], _ runs: [Run], of subject: WatchSubject, _ header: ResponseHeader, byteCount: Int) {
-        (pending, self.runs, self.subject, self.header) = (first[...], runs[...], subject, header)
-        (range, self.byteCount) = (subject.range, byteCount)
+        pending = first[...]
+        self.runs = runs[...]
+        self.subject = subject
+        self.header = header
+        range = subject.range
+        self.byteCount = byteCount
     }
 
     var isFinished: Bool { left == 0 && runs.isEmpty }
@@ -66,7 +70,8 @@ struct LongResponse: Sendable {
 
     /// Finds the length of the next message, which gRPC sends before it.
     private mutating func beginMessage(_ limits: WatchLimits) {
-        var (ahead, hasMore): (ArraySlice<Run>, Bool) = (runs, false)
+        var ahead = runs
+        var hasMore = false
         left = pending.count
         while !hasMore, let (event, _) = Self.takeEvent(from: &ahead, subject, range) {
             let size: Int = WatchResponse.size(of: event, withPrevious: subject.hasPrevious)

@@ -14,7 +14,7 @@ public struct QuietSinks: Sendable {
         /// Nil for all keys.
         var ranges: Set<KeyRange>? = []
         var held: [FeedMessage] = []
-        var isConcerned: Bool = false
+        var hasMatch: Bool = false
     }
 
     /// By number.
@@ -46,10 +46,10 @@ public struct QuietSinks: Sendable {
             batch.bytes.count < Self.largeBatch
         else { return subscribers }
         let index: RangeIndex = index
-        for event in batch.events { index.forEachGroup(of: batch.key(of: event)) { sinks[$0].isConcerned = true } }
+        for event in batch.events { index.forEachGroup(of: batch.key(of: event)) { sinks[$0].hasMatch = true } }
         return subscribers.filter { sink in
-            defer { sinks[sink].isConcerned = false }
-            if sinks[sink].isConcerned || sinks[sink].ranges == nil { return true }
+            defer { sinks[sink].hasMatch = false }
+            if sinks[sink].hasMatch || sinks[sink].ranges == nil { return true }
             sinks[sink].held.append(message)
             return false
         }

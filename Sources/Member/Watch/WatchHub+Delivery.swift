@@ -4,7 +4,7 @@ internal import MartletMVCC
 // Delivers changes to the watches.
 extension WatchHub {
     /// The windows that the copies of one long response may take.
-    private static let windowsAtOnce: Int = 64
+    private static let streamBuffersAtOnce: Int = 64
     /// Bytes of a response that count as much work as one examined event.
     private static let bytesPerEvent: Int = 4 << 10
     /// The slices after which a read of the store for few watches is answered, even if it has found few changes.
@@ -64,8 +64,11 @@ extension WatchHub {
         groups[group].matches.removeAll(keepingCapacity: true)
         var header = header
         header.revision = batch.last
-        let (count, bytes) = (encoder.count, encoder.byteCount)
-        if bytes > limits.responseBytes, bytes * groups[group].synced.count > Self.windowsAtOnce * limits.unsentBytes {
+        let count = encoder.count
+        let bytes = encoder.byteCount
+        if bytes > limits.responseBytes,
+            bytes * groups[group].synced.count > Self.streamBuffersAtOnce * limits.unsentBytes
+        {
             // A copy for each would take the memory of many readers, so they get it in parts, from the log.
             return unsync(groups[group].synced, from: cursor)
         }
@@ -81,9 +84,9 @@ extension WatchHub {
         if !blocked.isEmpty { unsync(blocked, from: cursor) }
     }
 
-    private mutating func hasRoom(_ bytes: Int, _ stream: Int, _ reserve: Reserve) -> Bool {
+    private mutating func reserveMemory(_ bytes: Int, _ stream: Int, _ reserve: Reserve) -> Bool {
         if reserve(bytes, stream) { return true }
-        streams[stream]?.awaitsRoom = true
+        streams[stream]?.awaitsMemory = true
         return false
     }
 
@@ -93,7 +96,7 @@ extension WatchHub {
     {
         switch response {
         case .short(let bytes):
-            guard hasRoom(bytes.count, watcher.stream, reserve) else { return false }
+            guard reserveMemory(bytes.count, watcher.stream, reserve) else { return false }
             let isFirst = streams[watcher.stream]?.append { out in
                 // Without room for the ID, a large response would be copied once more.
                 if out.isEmpty { out.reserveCapacity(bytes.count + WatchResponse.idBytes) }
@@ -102,13 +105,16 @@ extension WatchHub {
             }
             if isFirst ?? false { streamsWithOutput.append(watcher.stream) }
         case .long(var long):
-            let (batches, users): ([EventBatch], Int) = (long.batches, groups[watcher.group].users)
+            let batches = long.batches
+            let users = groups[watcher.group].users
             let added: Int = held.addedBytes(of: batches)
             // Pieces keep their batch in memory, which pays only if a copy for each watch would take more.
             long.isInPieces = streams[watcher.stream]?.takesPieces == true && added / users < long.byteCount * 3 / 4
             long.watchID = watcher.id
             let output: Int = long.outputBytes(limits)
-            guard hasRoom(output + (output < long.byteCount ? added : 0), watcher.stream, reserve) else { return false }
+            guard reserveMemory(output + (output < long.byteCount ? added : 0), watcher.stream, reserve) else {
+                return false
+            }
             held.hold(batches, for: watcher.stream)
             streams[watcher.stream]?.begin(long)
             appendNextPart(of: watcher.stream)
@@ -230,11 +236,11 @@ extension WatchHub {
         readingFrom = cursor
         let scale: Int = min(1 + waiting.count / Self.watchesPerReadSize, Self.largestReadScale)
         // Events beyond the windows of the streams would be dropped, and read again when those have drained.
-        let windows: Int = min(scale, Set(waiting.lazy.map(\.stream)).count)
+        let buffers: Int = min(scale, Set(waiting.lazy.map(\.stream)).count)
         let read: HistoryRead = HistoryRead(
             first: cursor, keys: KeyRangeSet(subjects.map(\.range)),
             withPrevious: KeyRangeSet(subjects.filter(\.hasPrevious).map(\.range)),
-            bytes: windows * limits.unsentBytes, slices: scale * Self.slicesPerRead)
+            bytes: buffers * limits.unsentBytes, slices: scale * Self.slicesPerRead)
         feedRequests.append(.changes(read))
     }
 

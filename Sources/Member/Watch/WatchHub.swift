@@ -86,7 +86,8 @@ public struct WatchHub: Sendable {
 
     /// Sets how many bytes each stream may have in memory. The owner lowers that when memory is scarce.
     public mutating func setWindow(_ bytes: Int) {
-        (limits.unsentBytes, limits.responseBytes) = (bytes, bytes / 4)
+        limits.unsentBytes = bytes
+        limits.responseBytes = bytes / 4
     }
 
     // MARK: Streams
@@ -141,7 +142,7 @@ public struct WatchHub: Sendable {
 
     /// Reports that there is room for the response that was refused.
     public mutating func resume(_ stream: Int) {
-        streams[stream]?.awaitsRoom = false
+        streams[stream]?.awaitsMemory = false
         for watcher in streams[stream]?.parked.removeAll() ?? [] { place(watcher) }
     }
 

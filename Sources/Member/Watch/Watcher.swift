@@ -94,7 +94,7 @@ struct WatchStream: Sendable {
     /// Its client has lost its access, and it is about to be ended. It has no watches, and gets no more responses.
     var isRevoked: Bool = false
     /// The owner has had no room for a response.
-    var awaitsRoom = false
+    var awaitsMemory = false
     /// The owner can send a message in pieces.
     var takesPieces: Bool = false
     /// The revision at which a requested progress notification for the whole stream is sent.
@@ -107,7 +107,7 @@ struct WatchStream: Sendable {
     private var nextID: Int64 = 0
 
     func isBlocked(_ limits: WatchLimits) -> Bool {
-        awaitsRoom || unsentBytes > limits.unsentBytes || unfinished != nil
+        awaitsMemory || unsentBytes > limits.unsentBytes || unfinished != nil
     }
 
     var longResponse: LongResponse? { unfinished?.response }
@@ -158,7 +158,10 @@ struct WatchStream: Sendable {
     }
 
     mutating func takeOutput() -> WatchOutput {
-        defer { (bytes, messages) = ([], []) }
+        defer {
+            bytes = []
+            messages = []
+        }
         return WatchOutput(bytes: bytes, messages: messages, left: unfinished?.response.left ?? 0)
     }
 }
@@ -242,17 +245,17 @@ struct WatcherQueue: Sendable {
     mutating func popFirst() -> Int? {
         guard let watcher = first else { return nil }
         head += 1
-        passRemoved()
+        skipRemoved()
         return watcher
     }
 
     mutating func remove(position: Int) {
         precondition(items[position - dropped] != Self.removed, "no watch at position \(position)")
         items[position - dropped] = Self.removed
-        passRemoved()
+        skipRemoved()
     }
 
-    private mutating func passRemoved() {
+    private mutating func skipRemoved() {
         while head < items.count, items[head] == Self.removed { head += 1 }
         if head > 64, head * 2 > items.count {
             items.removeFirst(head)
@@ -265,7 +268,8 @@ struct WatcherQueue: Sendable {
     mutating func removeAll() -> [Int] {
         defer {
             dropped = endPosition
-            (items, head) = ([], 0)
+            items = []
+            head = 0
         }
         return all
     }

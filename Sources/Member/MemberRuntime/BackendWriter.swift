@@ -67,7 +67,7 @@ package struct BackendWriter {
         waiting += batch
         // Their space may be what a commit waits for.
         _ = defragmenter.closeReplacedFiles()
-        var hasMadeRoom = false
+        var hasFreedSpace = false
         while let work = waiting.first {
             let lack: MemberError
             do {
@@ -86,11 +86,11 @@ package struct BackendWriter {
             }
             if installer.configuration.walDirectory == nil, pipeline.lendRoom() { continue }
             report(.failed(lack))
-            guard !hasMadeRoom, installer.configuration.walDirectory == nil, pipeline.makeRoom() else {
+            guard !hasFreedSpace, installer.configuration.walDirectory == nil, pipeline.makeRoom() else {
                 copyForClients(report)
                 return clock.now() + DiskSpace.retryInterval
             }
-            hasMadeRoom = true
+            hasFreedSpace = true
         }
         let isReplacedFileOpen = defragmenter.closeReplacedFiles()
         pipeline.removed.freeStep()

@@ -11,7 +11,7 @@ extension Bootstrapper {
     /// Adds changes that leave only this member in the configuration. They count as committed, without a quorum, and so
     /// do the entries behind the log's commit index: that is written late, and clients may have had their responses.
     /// Only a change of the membership among them ends the log, since it could remove this member.
-    mutating func leaveOthers(
+    mutating func removeOtherMembers(
         _ log: inout WriteAheadLog, _ contents: inout WALContents, _ hardState: inout HardState, _ applier: Applier
     ) throws(MemberError) {
         if let checkForcedStart {

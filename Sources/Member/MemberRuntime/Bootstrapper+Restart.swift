@@ -53,7 +53,7 @@ extension Bootstrapper {
         var hardState = try check(contents, start.snapshot, applier)
         let isBlank = contents.entries.isEmpty && start.snapshot.index == .zero && hardState.isEmpty
         if configuration.forcesNewCluster, !isBlank {
-            try leaveOthers(&log, &contents, &hardState, applier)
+            try removeOtherMembers(&log, &contents, &hardState, applier)
         } else if applier.cluster.isRemoved(applier.cluster.localID) {
             // Entry scripts wait for these words.
             throw MemberError(
@@ -62,7 +62,7 @@ extension Bootstrapper {
                     + "\(configuration.dataDirectory) before it is added again, which gives it a new ID")
         }
         let confState = applier.cluster.confState
-        let node = try isBlank ? refound(contents.metadata) : resume(applier, hardState, start, contents)
+        let node = try isBlank ? repeatBootstrap(contents.metadata) : resume(applier, hardState, start, contents)
         lines.append(
             LogLine(
                 .info, "restarting local member",
@@ -80,11 +80,11 @@ extension Bootstrapper {
     }
 
     /// The member stopped after it had created its log and before it had written its first entry.
-    private mutating func refound(_ log: WALMetadata) throws(MemberError) -> RawNode<MemoryStorage> {
+    private mutating func repeatBootstrap(_ log: WALMetadata) throws(MemberError) -> RawNode<MemoryStorage> {
         let members = configuration.foundingMembers()
         if members.contains(where: { $0.id == log.memberID }), ClusterID(foundedBy: members.map(\.id)) == log.clusterID
         {
-            return try bootstrap(try foundingCluster())
+            return try bootstrap(try initialCluster())
         }
         // The ID of a member that joins a running cluster also depends on the time. The cluster sends all data that it
         // needs.

@@ -21,7 +21,8 @@ extension Bootstrapper {
         guard !configuration.forcesNewCluster, contents.hardState.commit <= last,
             let backend = try? BufferedBackend(try file.read())
         else { return nil }
-        let (index, term): (LogIndex, Term) = (backend.consistentIndex, backend.consistentTerm)
+        let index = backend.consistentIndex
+        let term = backend.consistentTerm
         // etcd stores the term since 3.5, and 3.4 leaves an old one in place.
         let isShort: Bool = index > last && term >= max(Term(1), contents.entries.last?.term ?? start.snapshot.term)
         let isReplaced: Bool =

@@ -16,7 +16,7 @@ struct DirectoryVersion: Equatable {
     var cluster: SemanticVersion?
     /// The schema version of the backend file; nil if it cannot be determined.
     var storage: SemanticVersion?
-    var isFoundedByMartlet: Bool
+    var isBootstrappedByMartlet: Bool
 
     static let oldest = SemanticVersion(major: 3, minor: 4)
     static let modern = ServerVersion.withoutV2Requests
@@ -26,7 +26,7 @@ struct DirectoryVersion: Equatable {
         // A leader sets this while a founding member has not reported its version: it does not show the directory's
         // age.
         if cluster == ServerVersion.undecided { cluster = nil }
-        isFoundedByMartlet = schema.founder != nil
+        isBootstrappedByMartlet = schema.founder != nil
         if let text = schema.storageVersion {
             storage = try SemanticVersion(parsing: text)
         } else if schema.hasTerm {
@@ -40,7 +40,7 @@ struct DirectoryVersion: Equatable {
     /// use it again.
     var assumed: SemanticVersion {
         if let cluster { return cluster.majorMinor }
-        if isFoundedByMartlet { return ServerVersion.etcd.majorMinor }
+        if isBootstrappedByMartlet { return ServerVersion.etcd.majorMinor }
         return storage?.majorMinor ?? Self.oldest
     }
 

@@ -65,7 +65,7 @@ package struct Bootstrapper {
         let hasLog = try attempt("look for a log") { try WriteAheadLog.exists(on: disk, directory: walDirectory) }
         var member: RestoredMember
         let files: OpenFiles
-        do { (member, files) = try hasLog ? restart(existing) : found(existing) } catch {
+        do { (member, files) = try hasLog ? restart(existing) : create(existing) } catch {
             throw namingReplacedFiles(error)
         }
         // Only a restart proves that the file in place is the member's: etcd creates an empty one if it finds none.
@@ -166,8 +166,8 @@ package struct Bootstrapper {
 
     // MARK: A new member
 
-    private mutating func found(_ existing: ExistingBackend?) throws(MemberError) -> (RestoredMember, OpenFiles) {
-        let cluster = try foundingCluster()
+    private mutating func create(_ existing: ExistingBackend?) throws(MemberError) -> (RestoredMember, OpenFiles) {
+        let cluster = try initialCluster()
         let file: BackendFile
         if let existing { file = existing.file } else { file = try openBackendFile() }
         try prepare(file)
@@ -201,7 +201,7 @@ package struct Bootstrapper {
     }
 
     /// The cluster that `--initial-cluster` describes, without its members: these are added through the log.
-    func foundingCluster() throws(MemberError) -> RaftCluster {
+    func initialCluster() throws(MemberError) -> RaftCluster {
         if let joining = configuration.joining { return try joinedCluster(joining) }
         try configuration.validateInitialCluster(joins: false)
         let members = configuration.foundingMembers()

@@ -33,8 +33,11 @@ package struct DamagedMember {
         else { return nil }
         urls += configuration.initialCluster.map(\.peerURL).filter { !urls.contains($0) }
         peerURLs = urls.filter { !configuration.peerURLs.contains($0) }
-        (memberID, clusterID) = (owner.memberID, owner.clusterID)
-        (self.configuration, self.disk, self.database) = (configuration, disk, database)
+        memberID = owner.memberID
+        clusterID = owner.clusterID
+        self.configuration = configuration
+        self.disk = disk
+        self.database = database
     }
 
     /// Pages that etcd wrote have no checksum, so their damage shows only when the records are read.

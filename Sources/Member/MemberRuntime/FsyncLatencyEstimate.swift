@@ -16,19 +16,20 @@ package struct FsyncLatencyEstimate: Equatable, Sendable {
     private static let step = 1.0 / 8
 
     /// Seconds. Starts high, so that the disk counts as slow until the first syncs have shown otherwise.
-    private var middle = 1.0
+    private var medianSeconds = 1.0
 
     package init() {}
 
     /// Whether a usual sync takes less time than handing it to the WAL thread.
-    package var isQuick: Bool { middle < Self.quickSeconds }
+    package var isQuick: Bool { medianSeconds < Self.quickSeconds }
 
     /// Adds the duration of a sync. O(1).
     package mutating func note(_ seconds: Double) {
         if seconds >= Self.stallSeconds {
-            middle = max(middle, seconds)
+            medianSeconds = max(medianSeconds, seconds)
         } else {
-            middle = max(middle + middle * (seconds > middle ? Self.step : -Self.step), Self.shortestSeconds)
+            let change = medianSeconds * (seconds > medianSeconds ? Self.step : -Self.step)
+            medianSeconds = max(medianSeconds + change, Self.shortestSeconds)
         }
     }
 }

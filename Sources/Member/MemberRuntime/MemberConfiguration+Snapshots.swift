@@ -33,7 +33,7 @@ extension MemberConfiguration {
                 description: "the database holds the state of entry \(applied), not of \(index)")
         }
         let rows: RestoredRows? = reader.take()
-        _ = try openApplier(try file.read(named: "received"), rows: rows, surveys: false, passwords) { backend in
+        _ = try openApplier(try file.read(named: "received"), rows: rows, scansForQuota: false, passwords) { backend in
             try RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: backend)
         }
         received.keep(rows, of: try ReceivedIndex.Origin(file))

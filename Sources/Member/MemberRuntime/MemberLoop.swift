@@ -80,7 +80,7 @@ public final class MemberLoop: PeerHost {
     }
 
     /// How long to wait until another process releases the data directory, and the interval between attempts.
-    private static let lockPatience: Duration = .seconds(10)
+    private static let lockTimeout: Duration = .seconds(10)
     private static let lockRetryInterval: Duration = .milliseconds(50)
 
     /// Opens a data directory and reads the member's state; starts no threads.
@@ -99,7 +99,7 @@ public final class MemberLoop: PeerHost {
             configuration, disk: platform.disk, clock: platform.clock, seed: platform.entropy.random(),
             passwords: platform.passwords, raftLog: sink)
         opener.checkForcedStart = checkForcedStart
-        let deadline = platform.clock.now() + lockPatience
+        let deadline = platform.clock.now() + lockTimeout
         let parker = platform.threads.makeParker()
         var warned = false
         while true {

@@ -11,7 +11,8 @@ public final class ReceivedIndex: Sendable {
         let version: [UInt64]
 
         init(_ file: BackendFile) throws(BackendError) {
-            (applied, version) = (try file.schema().consistentIndex, try file.signature())
+            applied = try file.schema().consistentIndex
+            version = try file.signature()
         }
     }
 

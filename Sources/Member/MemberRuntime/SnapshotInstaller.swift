@@ -59,8 +59,8 @@ package struct SnapshotInstaller: Sendable {
     package func renameDatabase(of snapshot: Snapshot) throws(MemberError) {
         let action = "install the database of the snapshot at \(snapshot.metadata.index)"
         do { try database.replace(by: snapshots.databasePath(snapshot.metadata.index)) } catch {
-            let mayRepeat: Bool = error.keepsFormer && error.cause.reason == .noSpace
-            throw MemberError(mayRepeat ? .noSpace : .disk, "cannot \(action): \(error)")
+            let mayRetry: Bool = error.keepsFormer && error.cause.reason == .noSpace
+            throw MemberError(mayRetry ? .noSpace : .disk, "cannot \(action): \(error)")
         }
     }
 
@@ -135,7 +135,8 @@ package struct SnapshotInstaller: Sendable {
 extension SnapshotInstaller {
     /// Opens the database, which checks every page. The same pass builds the index, unless there is one for this file.
     private func open() throws -> (BackendFile, Applier) {
-        let (path, options) = (configuration.backendPath, configuration.backendFileOptions)
+        let path = configuration.backendPath
+        let options = configuration.backendFileOptions
         var rows: RestoredRows?
         let file: BackendFile
         if let kept = received.take() {
@@ -168,7 +169,7 @@ extension MemberConfiguration {
         return options
     }
 
-    /// What collects a file's rows for ``openApplier(_:rows:surveys:_:cluster:)`` while the file is opened.
+    /// What collects a file's rows for ``openApplier(_:rows:scansForQuota:_:cluster:)`` while the file is opened.
     func rowReader(for path: String, on disk: any Disk) -> IndexedRows {
         // The caller's own attempt reports a file that cannot be opened.
         guard reserveBytes > 0, let file = try? disk.open(path, .read) else { return IndexedRows() }
@@ -178,7 +179,7 @@ extension MemberConfiguration {
 
     /// Reads a member's state out of its backend file. O(rows).
     func openApplier(
-        _ version: StoredVersion, rows: RestoredRows? = nil, surveys: Bool = true, _ passwords: any Passwords,
+        _ version: StoredVersion, rows: RestoredRows? = nil, scansForQuota: Bool = true, _ passwords: any Passwords,
         cluster: (BufferedBackend) throws -> RaftCluster
     ) throws -> Applier {
         let backend = try BufferedBackend(version, limits: BackendLimits(batchOperations: backendBatchLimit))
@@ -193,7 +194,7 @@ extension MemberConfiguration {
             applier.fault = fault?.inApplier
         #endif
         if compactionHashCheckInterval != nil { applier.store.hashedCompactions = .max }
-        if surveys { try survey(applier.store, sizes: rows?.sizes) }
+        if scansForQuota { try survey(applier.store, sizes: rows?.sizes) }
         return applier
     }
 }

@@ -16,7 +16,8 @@ struct ForcedStart {
     private let disk: LinuxDisk = LinuxDisk()
 
     init(isForced: Bool, dataDirectory: String, logger: Logger) {
-        (self.isForced, self.logger) = (isForced, logger)
+        self.isForced = isForced
+        self.logger = logger
         marker = dataDirectory + "/member/forced-new-cluster"
     }
 

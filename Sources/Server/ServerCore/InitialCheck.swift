@@ -27,15 +27,15 @@ struct InitialCheck {
         let start: ContinuousClock.Instant = .now
         let own = try member.hash()
         // A peer that runs reads as much, between its clients' requests. One that hangs must not get that time.
-        let brief: ClusterDirectory = directory(settings.requestTimeout)
-        let patient: ClusterDirectory = directory(settings.requestTimeout + (.now - start) * 10)
+        let probing: ClusterDirectory = directory(settings.requestTimeout)
+        let hashing: ClusterDirectory = directory(settings.requestTimeout + (.now - start) * 10)
         let hashes: [PeerHash] = await withTaskGroup(of: [PeerHash].self) { [cluster = member.clusterID] group in
             for peer in member.otherMembers {
                 group.addTask {
-                    guard await brief.reaches(peer) else {
+                    guard await probing.reaches(peer) else {
                         return [PeerHash(member: peer.id, answer: .none("it does not respond"))]
                     }
-                    return await patient.hashes(of: [peer], atRevision: own.newestRevision, in: cluster)
+                    return await hashing.hashes(of: [peer], atRevision: own.newestRevision, in: cluster)
                 }
             }
             return await group.reduce([], +).sorted { $0.member < $1.member }

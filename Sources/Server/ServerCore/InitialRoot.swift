@@ -32,7 +32,9 @@ struct InitialRoot {
         guard !path.isEmpty, settings.joining == nil, try !disk.exists(Self.joinMarker(of: settings)),
             try !disk.exists(settings.authenticationMarkerPath)
         else { return nil }
-        (self.path, self.cost, self.logger) = (path, cost, logger)
+        self.path = path
+        self.cost = cost
+        self.logger = logger
         if try !settings.hasLog(on: disk) { hashedPassword = try hashPassword() }
     }
 
@@ -73,10 +75,11 @@ struct InitialRoot {
     /// Waits for a quorum, and for a file that holds a password, as long as it takes.
     /// - Returns: false if the member has ended first.
     mutating func enableAuthentication(at member: any MemberHandle, unless hasEnded: () -> Bool) async throws -> Bool {
-        var (lastWarning, pause): (ContinuousClock.Instant, Duration) = (.now, .milliseconds(20))
+        var lastWarning: ContinuousClock.Instant = .now
+        var pause: Duration = .milliseconds(20)
         while !hasEnded() {
             do {
-                if try await advance(member) { return true }
+                if try await performNextStep(member) { return true }
             } catch  where error is EtcdError || error is ValueError {
                 // Another member may have been quicker with a step: the next round sees that.
                 if lastWarning.duration(to: .now) > .seconds(5) {
@@ -95,7 +98,7 @@ struct InitialRoot {
 
     /// Takes the next step.
     /// - Returns: whether none is left.
-    private mutating func advance(_ member: any MemberHandle) async throws -> Bool {
+    private mutating func performNextStep(_ member: any MemberHandle) async throws -> Bool {
         // What the member knows by itself needs no quorum. Only a member that has joined can be a learner.
         let before: MemberStatistics = try await member.statistics()
         if before.hasSeenAuthentication || before.isLearner { return true }
@@ -121,7 +124,9 @@ struct InitialRoot {
             known.clusterVersion.hasPrefix("3.4.") ? String(decoding: try Self.password(in: path), as: UTF8.self) : ""
         guard hasRoot else {
             let addition = Etcdserverpb_AuthUserAddRequest.with {
-                ($0.name, $0.password, $0.hashedPassword) = ("root", clear, hash)
+                $0.name = "root"
+                $0.password = clear
+                $0.hashedPassword = hash
             }
             return (.authUserAdd, addition)
         }
@@ -131,7 +136,9 @@ struct InitialRoot {
         }
         guard hasSetPassword else {
             let change = Etcdserverpb_AuthUserChangePasswordRequest.with {
-                ($0.name, $0.password, $0.hashedPassword) = ("root", clear, hash)
+                $0.name = "root"
+                $0.password = clear
+                $0.hashedPassword = hash
             }
             return (.authUserChangePassword, change)
         }
@@ -141,7 +148,10 @@ struct InitialRoot {
         }
         let root: Etcdserverpb_AuthUserGetResponse = try await member.ask(.user(Array("root".utf8)))
         guard root.roles.contains("root") else {
-            let grant = Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = ("root", "root") }
+            let grant = Etcdserverpb_AuthUserGrantRoleRequest.with {
+                $0.user = "root"
+                $0.role = "root"
+            }
             return (.authUserGrantRole, grant)
         }
         return (.authEnable, Etcdserverpb_AuthEnableRequest())

@@ -197,7 +197,8 @@ package struct MemberServer: Sendable {
     private static func makeGroup(loops: Int) throws -> MultiThreadedEventLoopGroup {
         try makingGroup.withLock { _ in
             // Some are left for what other threads open meanwhile.
-            let (open, limit): (Int, Int) = (ProcessStatistics.current().openDescriptors, OpenFileLimit.current)
+            let open = ProcessStatistics.current().openDescriptors
+            let limit = OpenFileLimit.current
             let needed: Int = open + 3 * loops + 16
             guard needed <= limit else {
                 throw ValueError(
@@ -235,7 +236,9 @@ package struct MemberServer: Sendable {
         } catch {
             logger.warning("cannot stop the event loops", metadata: ["error": "\(error)"])
         }
-        (parts.server, parts.member, parts.tracer) = (nil, nil, nil)
+        parts.server = nil
+        parts.member = nil
+        parts.tracer = nil
         if hasRun, end != nil { logger.info("closed etcd server", metadata: log.identity) }
     }
 }

@@ -9,7 +9,7 @@ internal import MartletPeerTransport
 /// `--resync-corrupt-member` for a member whose database is too damaged to be opened: it takes another member's first.
 struct ResyncAtStart {
     /// The other members may be starting, too.
-    private static let patience: Duration = .seconds(30)
+    private static let timeout: Duration = .seconds(30)
 
     let member: DamagedMember
     let transport: RaftTransport
@@ -21,7 +21,7 @@ struct ResyncAtStart {
     func run(as identity: PeerIdentity, after damage: MemberError) async throws {
         guard !member.peerURLs.isEmpty else { throw damage }
         logger.error("the database file is damaged; fetching another member's", metadata: ["reason": "\(damage)"])
-        let deadline: ContinuousClock.Instant = .now + Self.patience
+        let deadline: ContinuousClock.Instant = .now + Self.timeout
         while let obstacle = await attempt(as: identity) {
             guard ContinuousClock.now < deadline else {
                 throw MemberError(.corruption, "cannot resynchronise: \(obstacle); \(damage)")

@@ -34,7 +34,8 @@ package struct DiscoveryConfiguration: Sendable, Equatable {
     package var credentials: (user: String, password: String)? {
         if !user.isEmpty && !password.isEmpty { return (user, password) }
         guard let colon = user.firstIndex(of: ":") else { return nil }
-        let (name, secret) = (user[..<colon], user[user.index(after: colon)...])
+        let name = user[..<colon]
+        let secret = user[user.index(after: colon)...]
         return name.isEmpty || secret.isEmpty ? nil : (String(name), String(secret))
     }
 

@@ -79,6 +79,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var listenMetricsURLs: [ServerURL] = []
     /// `extensive` adds how long calls take; anything else is `basic`, as in etcd.
     package var metricsSecurity: SecurityOptions = SecurityOptions()
+    /// `extensive` adds how long calls take; anything else is `basic`, as in etcd.
     package var metrics = "basic"
     package var peerGRPC = false
     package var clientMemoryBytes: UInt64 = 512 << 20

@@ -42,14 +42,14 @@ package struct ClusterDiscovery: Sendable {
     /// - Returns: the founding members in order of registration.
     /// - Throws: `DiscoveryFailure`, or what `sleep` throws.
     package func join(_ id: MemberID, as value: String) async throws -> [InitialCluster.Pair] {
-        _ = try await look(for: id)
+        _ = try await readCluster(for: id)
         let key = registry.memberKey(id)
         try await retrying("register member itself") { () throws(DiscoveryFailure) in
             try await service.put(key, value)
         }
         logger.info(
             "register member itself successfully", metadata: ["memberKey": "\(key)", "memberInfo": "\(value)"])
-        var cluster = try await look(for: id)
+        var cluster = try await readCluster(for: id)
         var interval = Self.pollInterval
         var reported = -1
         while cluster.members.count < cluster.size {
@@ -62,7 +62,7 @@ package struct ClusterDiscovery: Sendable {
             }
             try await sleep(interval)
             interval = min(interval * 2, Self.longestPollInterval)
-            cluster = try await look(for: id)
+            cluster = try await readCluster(for: id)
         }
         logger.info(
             "found all needed peers from discovery service",
@@ -71,7 +71,7 @@ package struct ClusterDiscovery: Sendable {
     }
 
     /// Reads the registered members and checks that the member is among the first ones or can still register.
-    private func look(for id: MemberID) async throws -> Cluster {
+    private func readCluster(for id: MemberID) async throws -> Cluster {
         try await retrying("cluster status check") { () throws(DiscoveryFailure) in
             let size = try registry.size(try await service.rows(registry.sizeKey, isPrefix: false).first?.value)
             let (members, strays) = registry.members(try await service.rows(registry.membersPrefix, isPrefix: true))

@@ -15,7 +15,7 @@ internal import NIOPosix
 struct ClusterEntry {
     /// Timeout for fetching the cluster's membership from one member.
     private static let joiningTimeout = Duration.seconds(10)
-    private static let foundingTimeout = Duration.seconds(1)
+    private static let bootstrapTimeout = Duration.seconds(1)
 
     let configuration: ServerConfiguration
     /// For members with `https` URLs.
@@ -53,7 +53,7 @@ struct ClusterEntry {
         if configuration.initialClusterState == "existing" {
             try await join(&settings)
         } else {
-            try await found(&settings)
+            try await bootstrap(&settings)
         }
     }
 
@@ -80,9 +80,9 @@ struct ClusterEntry {
         settings.joining = cluster
     }
 
-    // MARK: Founding
+    // MARK: Bootstrapping
 
-    private func found(_ settings: inout MemberConfiguration) async throws {
+    private func bootstrap(_ settings: inout MemberConfiguration) async throws {
         if !settings.advertisesAsListed {
             let listed = settings.initialCluster.filter { $0.name == settings.name }.map(\.peerURL)
             settings.resolvedURLs = try await lookups.resolve(
@@ -91,7 +91,7 @@ struct ClusterEntry {
         try settings.validateInitialCluster(joins: false)
         if !configuration.discovery.endpoints.isEmpty { return try await findByToken(&settings) }
         let directory = ClusterDirectory(
-            eventLoop: eventLoop, timeout: Self.foundingTimeout, tls: tls, source: try configuration.peerSource)
+            eventLoop: eventLoop, timeout: Self.bootstrapTimeout, tls: tls, source: try configuration.peerSource)
         guard let cluster = await directory.cluster(at: otherURLs(settings)) else { return }
         // Comparing only URLs is not enough: they may belong to a member of another cluster that this one replaces.
         let id = try settings.foundingID()

@@ -66,7 +66,7 @@ struct EtcdDiscoveryService: DiscoveryService {
                 return try await call(method, request, at: endpoint)
             } catch let status as GRPCStatus {
                 let reason = "\(endpoint): \(status.message)"
-                guard Self.passes(status) else { throw .refused(reason) }
+                guard Self.isTransient(status) else { throw .refused(reason) }
                 reasons.append(reason)
             } catch {
                 reasons.append("\(endpoint): \(NetworkErrorText.text(error))")
@@ -76,7 +76,7 @@ struct EtcdDiscoveryService: DiscoveryService {
     }
 
     /// Whether an error may be temporary. Errors of the request or of its user's permissions are not.
-    private static func passes(_ status: GRPCStatus) -> Bool {
+    private static func isTransient(_ status: GRPCStatus) -> Bool {
         let permissionDenied: UInt8 = 7
         return ![GRPCStatus.invalidArgument, permissionDenied, GRPCStatus.unimplemented].contains(status.code)
     }

@@ -52,7 +52,9 @@ package struct ServiceRecordDiscovery: Sendable {
         do throws(NameServiceError) {
             for url in advertised where !url.isUnixSocket { own["\(try address(url.host)) \(url.port)"] = url }
         } catch {
-            let findings = services.map { Finding(service: $0.service, scheme: $0.scheme, problem: $0.say("\(error)")) }
+            let findings = services.map {
+                Finding(service: $0.service, scheme: $0.scheme, problem: $0.errorText("\(error)"))
+            }
             return Outcome(findings: findings)
         }
         var number = 0
@@ -83,7 +85,7 @@ package struct ServiceRecordDiscovery: Sendable {
         var service: String
         var scheme: String
 
-        func say(_ problem: String) -> String { "error querying DNS SRV records for _\(service) \(problem)" }
+        func errorText(_ problem: String) -> String { "error querying DNS SRV records for _\(service) \(problem)" }
     }
 
     private var services: [Service] {
@@ -100,7 +102,7 @@ package struct ServiceRecordDiscovery: Sendable {
         do throws(NameServiceError) {
             found = try records("_\(service.service)._tcp.\(domain)")
         } catch {
-            finding.problem = service.say("\(error)")
+            finding.problem = service.errorText("\(error)")
             return finding
         }
         for record in found {
@@ -108,14 +110,14 @@ package struct ServiceRecordDiscovery: Sendable {
                 let mine = own["\(try address(record.target)) \(record.port)"]
                 let url = try ServerURL("\(service.scheme)://\(record.target):\(record.port)")
                 if let mine, mine.scheme != service.scheme {
-                    finding.problem = service.say(
+                    finding.problem = service.errorText(
                         "bootstrap at \(url) from DNS for \(service.service) has scheme mismatch with expected peer "
                             + mine.description)
                     continue
                 }
                 finding.pairs.append(InitialCluster.Pair(name: mine == nil ? nextName(&number) : name, url: url))
             } catch {
-                finding.problem = service.say("\(error)")
+                finding.problem = service.errorText("\(error)")
             }
         }
         return finding

@@ -51,7 +51,8 @@ extension EmbeddedMember.Configuration {
             settings.autoCompactionRetention = "\(max(1, Self.milliseconds(period)))ms"
         case .revisions(let count):
             guard count > 0 else { throw ValueError("history must keep at least one revision") }
-            (settings.autoCompactionMode, settings.autoCompactionRetention) = ("revision", "\(count)")
+            settings.autoCompactionMode = "revision"
+            settings.autoCompactionRetention = "\(count)"
         }
         settings.quotaBackendBytes = Int64(quotaBytes)
         settings.maxRequestBytes = UInt64(maxRequestBytes)

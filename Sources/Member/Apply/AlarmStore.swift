@@ -16,7 +16,7 @@ public struct AlarmKind: RawRepresentable, Sendable, Hashable {
     public static let corrupt = AlarmKind(rawValue: 2)
 }
 
-/// An alarm of a member.
+/// An alarm that one member has raised, identified by that member and its kind.
 public struct Alarm: Sendable, Hashable {
     public var member: MemberID
     public var kind: AlarmKind
@@ -42,9 +42,9 @@ public struct Alarm: Sendable, Hashable {
     }
 }
 
-/// The raised alarms, as stored in bucket `alarm`.
+/// The raised alarms, as stored in bucket `alarm`. The applier consults them to refuse requests.
 public struct AlarmStore: Sendable {
-    /// Ascending by kind, then by member.
+    /// The raised alarms, ordered by kind and then by member.
     public private(set) var all: [Alarm] = []
 
     /// Reads the alarms of a backend.
@@ -77,7 +77,8 @@ public struct AlarmStore: Sendable {
         backend.put(alarm.encoded, [], in: .alarm)
     }
 
-    /// - Returns: whether the alarm was raised before.
+    /// Removes an alarm, in memory and in the backend.
+    /// - Returns: whether the alarm had been raised.
     mutating func clear(_ alarm: Alarm, storingIn backend: BufferedBackend) -> Bool {
         guard let position = all.firstIndex(of: alarm) else { return false }
         all.remove(at: position)

@@ -16,22 +16,23 @@ public struct AppliedEntry {
         case none
     }
 
-    /// The request ID for which the proposer waits; 0 for none.
+    /// The ID of the request that the proposer waits for, or 0 if the entry has none.
     public var requestID: UInt64
     public var outcome: Outcome
-    /// Set if the response needs more reads than the budget allowed; running it produces the response.
+    /// The reads that remain when the response needs more than the budget allowed. Running them produces the response.
     public var reads: ReadRun?
-    /// The entry has had no visible effect yet and must be applied again.
+    /// Whether the entry has had no visible effect yet and must be applied again.
     public var isUnfinished = false
-    /// The entry has had no effect, because that depends on a damaged page. Other members may have applied it.
+    /// Whether this member skipped the entry because applying it needs a damaged page. Other members may have applied
+    /// it.
     package var isSkipped: Bool = false
-    /// The response must wait until the compaction has removed its rows.
+    /// Whether the response must wait until the compaction has removed its rows.
     public var waitsForCompaction = false
-    /// The write was applied although it exceeds this member's quota: the member must raise NOSPACE.
+    /// Whether the write was applied although it exceeds this member's quota. The member must then raise NOSPACE.
     public var exceedsQuota = false
     /// The former cluster version, if the entry lowered it.
     public var loweredClusterVersion: SemanticVersion?
-    /// The change of a lease, for the lessor.
+    /// The change that the entry made to leases, which the caller passes on to the lessor.
     public var leases = LeaseChange.none
 
     init(requestID: UInt64, outcome: Outcome) {
@@ -45,7 +46,7 @@ public struct AppliedEntry {
 /// The number of applied requests of one kind with the same result.
 public struct AppliedRequests: Sendable, Equatable {
     public let kind: InternalRequest.Kind
-    /// False for refused requests.
+    /// Whether these requests succeeded, as opposed to being refused.
     public let succeeded: Bool
     public internal(set) var count: UInt64
 }
@@ -61,9 +62,10 @@ public enum LeaseChange: Sendable, Equatable {
 /// Why an entry cannot be applied. The member must stop, because its state would diverge from the other members' state.
 public enum ApplyError: Error, Equatable, Sendable, CustomStringConvertible {
     case malformed(index: LogIndex, WireError)
-    /// A clear-text password, as members before 3.5 logged it, and no function to hash it.
+    /// The entry has a clear-text password, as members before 3.5 logged it, and the applier has no function to hash
+    /// it.
     case noPasswordHash(index: LogIndex)
-    /// A request of a newer version.
+    /// The entry has a kind of request that only a newer version knows.
     case unknownRequest(index: LogIndex, field: Int)
     case backend(index: LogIndex, BackendError)
 

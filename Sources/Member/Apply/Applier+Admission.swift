@@ -14,8 +14,9 @@ public struct EntryRefusal: Error, Equatable, CustomStringConvertible {
 // etcd, must be refused before it is appended. docs/internals/consensus.md
 extension Applier {
     /// Checks an entry that another member forwards as a proposal.
-    /// - Returns: the data to append instead of the entry's own if an older etcd could not decode those; otherwise nil.
-    /// - Complexity: O(its fields).
+    /// - Returns: the data to append in place of the entry's data if an older etcd could not decode the original;
+    ///   otherwise nil.
+    /// - Complexity: O(fields of the entry).
     public func checkProposal(_ entry: Entry) throws(EntryRefusal) -> [UInt8]? {
         switch entry.type {
         case .confChangeV2: throw EntryRefusal("a configuration change of the second form, which no member makes")
@@ -31,8 +32,8 @@ extension Applier {
         return nil
     }
 
-    /// Checks an entry that a leader has appended for content that only this member cannot apply. The leader cannot
-    /// remove it from its log, but this member can wait for another leader.
+    /// Refuses an entry from the leader that this member could not apply. The leader cannot remove the entry from its
+    /// own log, but this member can wait for another leader.
     /// - Complexity: O(fields of the envelope).
     public static func checkAppended(_ entry: Entry) throws(EntryRefusal) {
         switch entry.type {
@@ -60,7 +61,8 @@ extension Applier {
         return request
     }
 
-    /// - Returns: whether every version of etcd can decode it.
+    /// Checks the request in the data of a normal entry.
+    /// - Returns: whether every version of etcd can decode the request.
     private func checkRequest(_ data: [UInt8]) throws(EntryRefusal) -> Bool {
         let request: InternalRequest
         do throws(WireError) { request = try InternalRequest(data) } catch {
@@ -79,7 +81,7 @@ extension Applier {
             do throws(WireError) { isReadable = try RequestShape(kind).check(data, at: range) } catch {
                 throw EntryRefusal("no request of kind \(kind): \(error)")
             }
-            // etcd reads it from the header, and exits if it is missing.
+            // etcd reads the request ID from the header, and exits if the header is missing.
             guard request.id != 0 else { throw EntryRefusal("a request without an ID") }
             switch kind {
             case .clusterVersionSet: try check(try? ClusterAttributeUpdate(version: data, at: range))
@@ -115,7 +117,7 @@ extension Applier {
     }
 
     private func checkVersion(_ text: String) throws(EntryRefusal) {
-        // etcd requires all three numbers.
+        // etcd requires a version to have all three numbers: major, minor and patch.
         guard text.split(separator: ".").count == 3, (try? SemanticVersion(parsing: text)) != nil else {
             throw EntryRefusal("\"\(text)\" is no version")
         }
@@ -131,7 +133,8 @@ extension Applier {
         } catch { throw EntryRefusal("a bad configuration change: \(error)") }
     }
 
-    /// Go's decoder ignores the case of names, uses the last of several fields, and fails at a value of another type.
+    /// Accepts only JSON that etcd reads in the same way as Martlet. Go's decoder ignores the case of names, uses the
+    /// last of several fields with one name, and fails at a value of another type.
     private static func checkContext(_ context: [UInt8]) throws {
         guard let fields = try JSON.parse(context).members, Set(fields.map(\.name)).count == fields.count else {
             throw EntryRefusal("the context of a configuration change is no record")

@@ -5,7 +5,8 @@ internal import MartletMVCC
 internal import MartletMembership
 internal import RaftCore
 
-// Users, roles and permissions. An entry is checked against the permissions at its position in the log.
+// Applies requests for users, roles and permissions. An entry is checked against the permissions that hold at its
+// position in the log.
 extension Applier {
     /// Checks that the entry's user has the permissions that the request requires.
     func authorize(
@@ -66,7 +67,7 @@ extension Applier {
         }
     }
 
-    /// The rules of the current cluster version.
+    /// The rules for changes of users and roles under the current cluster version.
     private var authRules: AuthRules {
         guard let version = cluster.version else { return AuthRules() }
         return AuthRules(

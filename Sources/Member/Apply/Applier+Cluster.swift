@@ -3,7 +3,7 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 internal import MartletMembership
 
-// Alarms, and the attributes that members publish.
+// Applies requests that change alarms, the attributes of members, the cluster version and the downgrade state.
 extension Applier {
     func changeAlarms(
         _ bytes: [UInt8], at range: Range<Int>, header: ResponseHeader, into out: inout [UInt8]
@@ -44,7 +44,7 @@ extension Applier {
         cluster.setDowngrade(DowngradeInfo(isEnabled: enabled, targetText: target), storingIn: backend)
     }
 
-    /// `DowngradeInfoSetRequest`.
+    /// Decodes a `DowngradeInfoSetRequest`.
     static func downgrade(_ bytes: [UInt8], at range: Range<Int>) throws(WireError) -> (isEnabled: Bool, to: String) {
         let request = try WireMessage(bytes, in: range)
         return (try request.bool(1), try request.text(2))

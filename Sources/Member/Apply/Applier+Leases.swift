@@ -51,7 +51,8 @@ extension Applier {
                 LeaseCheckpoint(id: LeaseID(try checkpoint.signed(1)), remaining: try checkpoint.signed(2))
             }
         }
-        // Members up to 3.5 keep checkpoints in memory only, and the files of all members must be equal.
+        // Members up to 3.5 keep lease checkpoints only in memory. The files of all members must be equal, so by
+        // default lease checkpoints are stored only from cluster version 3.6 on.
         let persists =
             limits.persistsLeaseCheckpoints
             || cluster.version.map { $0 >= SemanticVersion(major: 3, minor: 6) } ?? false

@@ -11,7 +11,7 @@ public import RaftCore
 /// An entry's effects and its index reach the backend file in the same commit, so after a restart the entries up to the
 /// backend's consistent index are skipped.
 ///
-/// One thread owns it, together with its store. It does not apply configuration changes.
+/// One thread owns the applier and its store. The applier does not apply configuration changes.
 public final class Applier {
     public let store: KeyValueStore
     public var backend: BufferedBackend { store.backend }
@@ -19,14 +19,15 @@ public final class Applier {
     public var cluster: RaftCluster
     public internal(set) var alarms: AlarmStore
     public var auth: AuthStore
-    /// What a login's response shows. Members may differ in it: it is no part of the state.
+    /// The form of the simple tokens that logins return. It is not part of the replicated state, so members may differ
+    /// in it.
     public var tokenForm: SimpleTokens.Form = .ownIndex
     package var v2: V2Usage = V2Usage()
     public let limits: ApplyLimits
     let hashPassword: PasswordHash?
-    /// The requests that were applied since the owner emptied the list, one element for each kind and result.
+    /// The counts of the requests applied since the owner last emptied this list, one element for each kind and result.
     public var finished: [AppliedRequests] = []
-    /// The unfinished compares of an entry that need more than one call.
+    /// The progress of a transaction whose compares take more than one call of `apply`.
     private var comparing: (index: LogIndex, evaluation: CompareEvaluation)?
     /// The result so far of the entry whose write is unfinished.
     private var writing: AppliedEntry?
@@ -35,8 +36,8 @@ public final class Applier {
         package var fault: ApplyFault?
     #endif
 
-    /// - Parameter hashPassword: for the passwords in clear that members before 3.5 logged; without it such an entry
-    ///   cannot be applied.
+    /// - Parameter hashPassword: hashes the clear-text passwords that members before 3.5 logged. Without this function
+    ///   such an entry cannot be applied.
     public init(
         _ store: KeyValueStore, cluster: RaftCluster, limits: ApplyLimits = ApplyLimits(),
         hashPassword: PasswordHash? = nil
@@ -64,8 +65,9 @@ public final class Applier {
         return try apply(entry, header: header, &budget, isAwaited: { _ in true }, into: &out)
     }
 
-    /// Applies an entry of type `.normal` with a limited number of reads. If the budget is spent before the changes are
-    /// complete, call it again; if it is spent later, the result contains the remaining reads of the response.
+    /// Applies an entry of type `.normal` with a limited number of reads. If the budget runs out before the changes are
+    /// complete, call this method again with the same entry. If the budget runs out later, the result contains the
+    /// remaining reads of the response.
     /// - Parameter isAwaited: whether a client waits for the response to the request with this ID. If not, nothing is
     ///   read for the response.
     public func apply(
@@ -148,7 +150,7 @@ public final class Applier {
             out.removeSubrange(start...)
             switch error {
             case .rejected(let error): applied.outcome = .failure(error)
-            // The same bytes fail on every member, so the state stays the same without stopping.
+            // A malformed request fails alike on every member, so their states stay equal and none has to stop.
             case .malformed(let error):
                 applied.outcome = .failure(EtcdError(.internal, "malformed request: \(error)"))
             case .backend(.damaged) where !store.isInsideTransaction && !store.isWriting:
@@ -231,7 +233,8 @@ public final class Applier {
         return evaluation
     }
 
-    /// Executes any other request.
+    /// Executes the remaining kinds of request: compactions, lease grants and lease checkpoints, alarms, and cluster
+    /// attributes.
     /// - Returns: whether there is a response.
     private func dispatch(
         _ kind: InternalRequest.Kind, in bytes: [UInt8], at range: Range<Int>, header: ResponseHeader,
@@ -260,15 +263,15 @@ public final class Applier {
             .authRoleRevokePermission:
             preconditionFailure("a request of the Auth service")
         case .authStatus, .authUserGet, .authUserList, .authRoleList, .authRoleGet, .downgradeVersionTest:
-            // Reads by other members, and a probe without effect.
+            // These entries are reads by other members, or a downgrade probe. They change nothing.
             return false
         }
         return !kind.hasNoResponse
     }
 
-    /// etcd 3.4 to 3.6 interprets a present but empty `range_end` as "to the end", 3.7 as "this key". No etcd logs such
-    /// an entry, but older versions of Martlet did (docs/internals/compatibility.md). The cluster version,
-    /// which is the same on every member, determines the interpretation.
+    /// Gives a present but empty `range_end` the meaning that it has in the cluster version, which is the same on every
+    /// member. etcd 3.4 to 3.6 read it as "to the end", 3.7 as "this key". No etcd logs such an entry, but older
+    /// versions of Martlet did (docs/internals/compatibility.md).
     private func openingRangeEnds(_ form: WireForm, _ bytes: [UInt8], _ open: (Range<Int>) -> Void) -> [UInt8] {
         guard form != .canonical, let version = cluster.version, version < SemanticVersion(major: 3, minor: 7) else {
             return bytes
@@ -299,7 +302,7 @@ public final class Applier {
 }
 
 extension InternalRequest.Kind {
-    /// Whether a CORRUPT alarm refuses it.
+    /// Whether requests of this kind are refused while a CORRUPT alarm is raised.
     var isRefusedWhenCorrupt: Bool {
         switch self {
         case .range, .put, .deleteRange, .txn, .compaction, .leaseGrant, .leaseRevoke: true
@@ -326,9 +329,9 @@ extension InternalRequest.Kind {
 public struct ApplyLimits: Sendable {
     /// The largest file the backend may have, in bytes; 0 or less for no limit.
     public var quotaBytes: Int64
-    /// Minimum duration of a lease in seconds; shorter ones are extended to it.
+    /// The minimum TTL of a lease in seconds. A shorter TTL is raised to this value.
     public var minimumLeaseTTL: Int64
-    /// Lease checkpoints are also written to the file below cluster version 3.6.
+    /// Whether lease checkpoints are written to the backend even when the cluster version is below 3.6.
     public var persistsLeaseCheckpoints: Bool
 
     public init(quotaBytes: Int64 = 2 << 30, minimumLeaseTTL: Int64 = 2, persistsLeaseCheckpoints: Bool = false) {

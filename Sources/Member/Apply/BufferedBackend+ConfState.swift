@@ -15,8 +15,8 @@ extension BufferedBackend {
         put(MetaKey.confState, Array(JSON.object(fields).text.utf8), in: .meta)
     }
 
-    /// The stored configuration, each list ascending; nil if it is missing or malformed. It may be stale, because tools
-    /// and older versions do not update it: do not start a member from it.
+    /// The raft configuration stored in the backend, with each list sorted; nil if it is missing or malformed. It may
+    /// be stale, because tools and older versions do not update it, so do not start a member from it.
     public var storedConfState: ConfState? {
         guard let bytes = try? get(MetaKey.confState, in: .meta), let document = try? JSON.parse(bytes) else {
             return nil

@@ -11,12 +11,12 @@ enum ClusterAttributeUpdate: Equatable {
     /// The cluster version as text.
     case version(String)
 
-    /// `ClusterVersionSetRequest`.
+    /// Decodes a `ClusterVersionSetRequest`.
     init(version bytes: [UInt8], at range: Range<Int>) throws(WireError) {
         self = .version(try WireMessage(bytes, in: range).text(1))
     }
 
-    /// `ClusterMemberAttrSetRequest`.
+    /// Decodes a `ClusterMemberAttrSetRequest`.
     init(attributes bytes: [UInt8], at range: Range<Int>) throws(WireError) {
         let request = try WireMessage(bytes, in: range)
         let attributes = try request.message(2)
@@ -25,8 +25,9 @@ enum ClusterAttributeUpdate: Equatable {
             clientURLs: try attributes?.byteStrings(2).map { String(decoding: $0, as: UTF8.self) } ?? [])
     }
 
-    /// `PUT /0/members/<id>/attributes` or `PUT /0/version`; nil for every other request, because those concern only
-    /// the v2 tree, which is not stored, and for a malformed one, which had no effect on the tree either.
+    /// Decodes the v2 request `PUT /0/members/<id>/attributes` or `PUT /0/version`. Returns nil for any other request,
+    /// because it concerns only the v2 tree, which Martlet does not store. Also returns nil for a malformed request,
+    /// which had no effect on the tree either.
     init?(_ request: V2Request) {
         guard request.method == "PUT" else { return nil }
         let parts = request.path.split(separator: "/")

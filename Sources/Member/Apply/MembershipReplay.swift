@@ -8,7 +8,7 @@ public import RaftCore
 /// backend file has an unreliable membership (docs/internals/storage.md).
 public struct MembershipReplay {
     public private(set) var cluster: RaftCluster
-    /// Number of v2 API requests so far.
+    /// The number of v2 API requests among the entries replayed so far.
     public private(set) var legacyRequests = 0
 
     private let learnerLimit: Int

@@ -7,7 +7,7 @@ enum RequestShape {
     enum Value {
         case number
         case bytes
-        /// etcd since 3.7 requires valid UTF-8.
+        /// A string field. etcd since 3.7 requires it to be valid UTF-8.
         case text
         case message(RequestShape)
     }
@@ -41,7 +41,7 @@ enum RequestShape {
             }
     }
 
-    /// nil for a field that is unknown to etcd, too.
+    /// Returns the type of a field of this message, or nil if etcd does not know the field either.
     private func value(of field: Int) -> Value? {
         switch (self, field) {
         case (.range, 1...2), (.put, 1...2), (.deleteRange, 1...2), (.compare, 3), (.compare, 7), (.compare, 64),
@@ -68,11 +68,14 @@ enum RequestShape {
         }
     }
 
-    /// Maximum nesting depth of messages, two for each nested transaction. More than any member accepts.
+    /// The maximum nesting depth of messages. Each nested transaction adds two levels. No member accepts a request this
+    /// deep.
     private static let depthLimit = 300
 
-    /// - Returns: whether every version of etcd can decode it. False if a known field has another wire type: etcd 3.7
-    ///   treats such a field as unknown and proposes the request with it, and older versions exit.
+    /// Checks an encoded message against this shape.
+    /// - Returns: whether every version of etcd can decode the message. The result is false if a known field has the
+    ///   wrong wire type: etcd 3.7 treats such a field as unknown and proposes the request with it, and older versions
+    ///   exit.
     /// - Throws: if the bytes are not such a message.
     /// - Complexity: O(fields).
     func check(_ bytes: [UInt8], at range: Range<Int>, depth: Int = 0) throws(WireError) -> Bool {

@@ -2,18 +2,21 @@ package import Base
 internal import MartletEtcdProto
 package import RaftCore
 
-/// What members of etcd 3.4 and 3.5 have left of the v2 API in this member's last snapshot and in the log behind it.
+/// Tracks whether etcd 3.4 or 3.5 members have left v2 API data in this member's last snapshot or in the log after it.
+/// Martlet has no v2 store, so it uses this to decide whether it may serve in the cluster.
 package struct V2Usage: Sendable {
-    /// The last entry that is only a request of the v2 API; zero for none.
+    /// The index of the last entry that holds a v2 API request, or zero if there is none.
     package private(set) var lastEntry: LogIndex = .zero
-    /// Whether clients have stored v2 keys or users. The tree `/0` has only the membership.
+    /// Whether clients have stored v2 keys or users. The tree `/0` does not count, because it holds only the
+    /// membership.
     package private(set) var hasKeys: Bool
-    /// Whether there are some that this member has not served beside before. It then stops while its files are whole.
+    /// Whether v2 keys have appeared that did not exist while this member served earlier. Unless it may drop v2 keys,
+    /// the member then stops while its files are still intact.
     package var hasNewKeys: Bool = false
 
     /// - Parameters:
     ///   - hasKeys: whether the snapshot has v2 keys.
-    ///   - applied: the applied entries behind the snapshot.
+    ///   - applied: the applied entries after the snapshot.
     package init(hasKeys: Bool = false, applied: ArraySlice<Entry> = []) {
         self.hasKeys = hasKeys
         for entry in applied where entry.type == .normal {

@@ -3,11 +3,12 @@ public import MartletBackend
 
 /// The apply checksums that a member sends to the others.
 public struct PeerChecksums: Sendable, Equatable {
-    /// The entry as of which the member copied its data from another one; zero if it has not since its start.
+    /// The log index at which the member copied its data from another member, or zero if it has not done so since its
+    /// start.
     public var origin: LogIndex
-    /// Whether the member serves no clients, because its data differ, or has a damaged file.
+    /// Whether the member is in quarantine because its data differ, or has a damaged database file.
     public var isQuarantined: Bool
-    /// The complete windows of the log, ascending by index.
+    /// The member's completed checksums, each for one range of log entries, ordered by index.
     public var windows: [ApplyChecksum.Window]
 
     public init(origin: LogIndex = .zero, isQuarantined: Bool = false, windows: [ApplyChecksum.Window] = []) {
@@ -17,33 +18,34 @@ public struct PeerChecksums: Sendable, Equatable {
     }
 }
 
-/// Compares the apply checksums of the other members with this member's own. A member that sends none, because it does
-/// not run Martlet or has no complete window, is never compared. docs/internals/member.md.
+/// Compares the apply checksums of the other members with this member's own, to detect state divergence. A member that
+/// sends no checksums, because it does not run Martlet or has not completed one, is never compared. See
+/// docs/internals/member.md.
 package struct ChecksumComparator: Sendable {
     /// The last checksums received from each member, ordered by member.
     private var latest: [(member: MemberID, report: PeerChecksums)] = []
-    /// See `PeerChecksums`.
+    /// The log index at which this member copied its data from another member, or zero. See `PeerChecksums.origin`.
     private(set) var origin = LogIndex.zero
     /// The last entry up to which each member was found to agree, ordered by member.
     package private(set) var agreed: [(member: MemberID, through: LogIndex)] = []
-    /// The number of comparisons between two members' windows.
+    /// The number of times that this member's checksums were compared with a peer's.
     package private(set) var comparisons: UInt64 = 0
-    /// The last own window and the quarantine state that were sent to the others.
+    /// The index of the newest checksum, and the quarantine state, that this member last sent to the others.
     private var lastSent: (window: LogIndex?, isQuarantined: Bool) = (nil, false)
     /// Whether the others must still be notified that this member's state was replaced.
     private var hasStartedOver = false
     private var hasUncomparedReports = false
 
-    /// The other members in quarantine, ordered.
+    /// The other members that report being in quarantine, ordered by ID.
     package var quarantined: [MemberID] { latest.filter(\.report.isQuarantined).map(\.member) }
 
-    /// Whether a member has copied another one's data since its last checksums.
+    /// Returns whether `member` has copied another member's data since it last sent checksums.
     func hasReplacedData(_ report: PeerChecksums, of member: MemberID) -> Bool {
         guard let former = latest.first(where: { $0.member == member }) else { return false }
         return report.origin > former.report.origin
     }
 
-    /// Checksums have arrived. They replace the member's former windows, even if they contain none.
+    /// Records the checksums that a member has sent. They replace its earlier checksums, even if the new list is empty.
     mutating func record(_ report: PeerChecksums, of member: MemberID) {
         latest.removeAll { $0.member == member }
         var report = report
@@ -54,14 +56,15 @@ package struct ChecksumComparator: Sendable {
         hasUncomparedReports = true
     }
 
-    /// Discards the windows received from a member.
+    /// Discards the checksums received from a member, and the record of agreement with it.
     mutating func forget(_ member: MemberID) {
         if let i = latest.firstIndex(where: { $0.member == member }) { latest[i].report.windows = [] }
         agreed.removeAll { $0.member == member }
         assert(latest.allSatisfy { $0.member != member || $0.report.windows.isEmpty }, "\(member) is not forgotten")
     }
 
-    /// This member's state was replaced by that of the entry at `origin`: earlier agreement with others is void.
+    /// Forgets all agreement with other members, because this member's state was replaced by a copy as of index
+    /// `origin`.
     mutating func startOver(from origin: LogIndex) {
         agreed = []
         self.origin = origin
@@ -77,11 +80,12 @@ package struct ChecksumComparator: Sendable {
         hasStartedOver || (own.last?.index, isQuarantined) != lastSent
     }
 
-    /// Compares the windows if any have changed.
+    /// Compares this member's checksums with those of each peer, if either side has new ones.
     /// - Parameters:
-    ///   - own: this member's complete windows.
+    ///   - own: this member's completed checksums.
     ///   - isQuarantined: whether this member is in quarantine.
-    /// - Returns: whether either has changed and must be sent to the other members, and the members that differ, by ID.
+    /// - Returns: whether `own` or `isQuarantined` has changed and must be sent to the other members, and the
+    ///   divergences found, ordered by member.
     mutating func update(
         _ own: [ApplyChecksum.Window], isQuarantined: Bool
     ) -> (isNew: Bool, divergences: [Divergence]) {
@@ -117,11 +121,12 @@ package struct ChecksumComparator: Sendable {
         }
     }
 
-    /// For the window that ends at `index`: a majority of all members, and those known to have another hash, both
-    /// ordered by member. Nil while there is no majority.
+    /// Holds a vote on the checksum that ends at `index`. Returns a majority of all members that agree, and the members
+    /// known to have another checksum, both ordered by ID. Returns nil if there is no such majority yet.
     ///
-    /// Its members are not in quarantine, and agree in all windows. Windows are independent, so with a vote on one
-    /// alone each member could be outvoted in turn, until none serves.
+    /// The members of the majority are not in quarantine, and agree in all their checksums. Each checksum is
+    /// independent of the others, so if the vote looked at only one, each member could be outvoted in turn until none
+    /// serves.
     /// - Parameter memberCount: the number of members, this one included.
     func vote(
         at index: LogIndex, own: PeerChecksums, localID: MemberID, memberCount: Int

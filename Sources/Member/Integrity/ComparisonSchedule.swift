@@ -2,65 +2,68 @@ internal import Base
 internal import MartletMVCC
 internal import Platform
 
-/// When the members' data are compared next, and the comparison under way: at most one.
+/// Tracks when the members' data are compared next, and the comparison in flight. At most one comparison runs at a
+/// time.
 struct ComparisonSchedule: Sendable {
     struct Round: Sendable {
         enum Kind: Sendable {
             case periodic
-            /// Compares what a compaction recorded; if that is inconclusive, the older ones follow, the newest first.
+            /// The leader compares the hashes that a compaction recorded. If the result is inconclusive, it tries the
+            /// `older` compactions, newest first.
             case compaction(older: [KeyValueHash])
             /// This member compares itself with the others.
             case own
         }
 
         enum Stage: Equatable, Sendable {
-            /// The own hash is being computed.
+            /// This member is hashing its own store.
             case hashing
             /// The peers' hashes have been requested.
             case asking
-            /// The peers have responded; the read index below is about to be requested.
+            /// The peers have responded. A read index is about to be requested to confirm that this member still leads.
             case answered
             /// A read index with this ID confirms whether this member still leads.
             case confirming(UInt64)
-            /// It did at this index, which has to be applied.
+            /// Leadership was confirmed at this index. The round waits until this member has applied the index.
             case applying(LogIndex)
-            /// The own hash is being computed a second time.
+            /// This member is hashing its own store a second time.
             case hashingAgain
         }
 
         var number: UInt64
         var kind: Kind
         var stage: Stage
-        /// nil until it is known.
+        /// This member's own hash, or nil until it has been computed.
         var own: CorruptionCheck.Own?
         var answers: [PeerHash] = []
-        /// For the peers' responses, or the read index; a hash has no deadline.
+        /// The deadline for the peers' responses or for the read index. Hashing the local store has no deadline.
         var deadline: Instant
-        /// The last applied entry when the own hash was begun.
+        /// The last applied index when this member began to hash its store.
         var applied: LogIndex
     }
 
-    /// How often a member in quarantine checks whether it still differs; less often if a hash takes longer.
+    /// How often a member in quarantine checks whether its data still differ. It checks less often if hashing takes
+    /// longer than this.
     static let quarantineInterval: Duration = .seconds(10)
-    /// How often, and at which interval, a member that may differ queries its peers, which may be behind.
+    /// How many times a member that may differ queries its peers. It retries because the peers may be lagging.
     static let attempts = 4
     static let attemptInterval: Duration = .milliseconds(500)
 
     var round: Round?
     var lastNumber: UInt64 = 0
-    /// nil for never.
+    /// When the next periodic comparison is due, or nil if periodic comparisons are disabled.
     var nextPeriodic: Instant?
     var nextCompaction: Instant?
     /// When this member compares itself with the others; nil while there is no reason to.
     var nextOwn: Instant?
     var attemptsLeft = 0
-    /// Requests of members that wait for the result of that.
+    /// The numbers of the peers' requests that wait for the result of this member's self-check.
     var awaitingResult: [UInt64] = []
     /// Members that this one has asked to compare themselves, and that have not answered yet.
     var reported: [MemberID] = []
-    /// The last compaction in which all members agreed.
+    /// The revision of the last compaction for which all members had the same hash.
     var checkedCompaction: Int64 = .min
-    /// Whether the present CORRUPT alarm has led to a check.
+    /// Whether the CORRUPT alarm that is now raised has already triggered a self-check.
     var hasSeenAlarm = false
 
     init(_ configuration: IntegrityConfiguration, now: Instant) {

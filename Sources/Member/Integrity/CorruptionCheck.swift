@@ -1,14 +1,15 @@
 package import Base
 package import MartletMVCC
 
-/// Finds the members whose data differ, given their responses. Which responses are comparable is as in etcd:
-/// docs/formats/backend.md, "Hashes"; the consequences are in docs/operating/degraded-members.md.
+/// Decides from the members' hashes which of them have different data. Hashes are comparable under the same conditions
+/// as in etcd (docs/formats/backend.md, "Hashes"). The consequences of a finding are in
+/// docs/operating/degraded-members.md.
 package enum CorruptionCheck {
-    /// A member that differs.
+    /// A member whose data were found to differ, with the reason.
     package struct Finding: Sendable, Equatable {
-        /// `.none` when the differing member cannot be determined.
+        /// The member that differs, or `.none` if the hashes do not show which member is wrong.
         package var member: MemberID
-        /// Whether a quorum of all members has the same other hash; otherwise the member is only suspected.
+        /// Whether a quorum of all members agrees on a different hash. If not, the member is only suspected.
         package var isProven: Bool
         package var reason: String
 
@@ -23,7 +24,7 @@ package enum CorruptionCheck {
     package struct Own: Sendable, Equatable {
         package var member: MemberID
         package var hash: KeyValueHash
-        /// The applied index when the hash's revision was the newest.
+        /// The applied index at the time when the hashed revision was the store's newest.
         package var applied: LogIndex
 
         package init(_ member: MemberID, _ hash: KeyValueHash, applied: LogIndex) {
@@ -37,8 +38,8 @@ package enum CorruptionCheck {
 
     private static func quorum(of members: Int) -> Int { members / 2 + 1 }
 
-    /// Members grouped by their hash, restricted to those with the same compaction revision as this member, and without
-    /// the peers in quarantine. The members of a group, and the groups, are ordered by member.
+    /// Groups the members by their hash. Leaves out peers in quarantine, and peers whose compaction revision differs
+    /// from this member's. The groups, and the members in each, are ordered by member ID.
     private static func groups(_ own: Own, _ answers: [PeerHash]) -> [(hash: UInt32, members: [MemberID])] {
         var groups = [(hash: own.hash.hash, members: [own.member])]
         for answer in answers where !answer.isQuarantined {
@@ -52,7 +53,8 @@ package enum CorruptionCheck {
         return groups.map { ($0.hash, $0.members.sorted()) }.sorted { $0.members[0] < $1.members[0] }
     }
 
-    /// The group that contains a quorum, and the members outside of it; nil when there is no such group.
+    /// Returns the quorum of members that share one hash, and a finding for each member with another hash. Returns nil
+    /// if no quorum shares a hash.
     private static func vote(
         _ own: Own, _ answers: [PeerHash], members: Int
     ) -> (majority: [MemberID], minority: [Finding])? {
@@ -69,8 +71,8 @@ package enum CorruptionCheck {
         return (majority.members, minority.sorted { $0.member < $1.member })
     }
 
-    /// The check before a member serves clients: the peers whose data differ from its own. Only these prevent its
-    /// start.
+    /// Performs the initial corruption check, before a member serves clients. Returns the peers whose data differ from
+    /// the member's own. Only those peers prevent its start.
     package static func initial(_ own: MemberHash, _ answers: [PeerHash]) -> [MemberID] {
         answers.filter { answer in
             guard let hash = answer.hash, !answer.isQuarantined else { return false }
@@ -78,12 +80,12 @@ package enum CorruptionCheck {
         }.map(\.member)
     }
 
-    /// The leader's check of all members.
+    /// Performs the leader's periodic check of all members.
     /// - Parameters:
-    ///   - own: computed before the requests to the others, for the newest revision.
-    ///   - later: computed after their responses, and after this member was confirmed as the leader again.
+    ///   - own: the leader's hash at its newest revision, computed before it asked the others.
+    ///   - later: the leader's hash computed after their responses, and after its leadership was confirmed again.
     ///   - members: the number of members of the cluster, this one included.
-    /// - Returns: every member that a quorum proves wrong; without a quorum the first that is suspected.
+    /// - Returns: every member that a quorum proves wrong; without such proof, only the first suspected member.
     package static func periodic(
         _ own: Own, later: Own, _ answers: [PeerHash], members: Int
     ) -> [Finding] {
@@ -131,11 +133,11 @@ package enum CorruptionCheck {
         case agreed
         /// All comparable members have the same hash; an older compaction may give a complete result.
         case inconclusive
-        /// One finding with member `.none` if no quorum agrees.
+        /// The hashes differ. If no quorum agrees on one hash, there is a single finding with member `.none`.
         case differ([Finding])
     }
 
-    /// The leader's check of a recorded compaction.
+    /// Performs the leader's check of the hashes that the members recorded for one compaction.
     package static func compaction(
         _ own: Own, _ answers: [PeerHash], members: Int
     ) -> CompactionVerdict {
@@ -151,19 +153,21 @@ package enum CorruptionCheck {
 
     /// The result of a member's check of itself.
     package enum OwnVerdict: Sendable, Equatable {
-        /// A quorum, this member included, has the same hash. `healthy`: the others among them that can provide their
-        /// database.
+        /// A quorum, this member included, has the same hash. `healthy` lists the other members of that quorum that can
+        /// provide their database.
         case confirmed(healthy: [MemberID])
-        /// `healthy`: the other members with correct data that can provide their database.
+        /// A quorum has proven this member's data wrong. `healthy` lists the members with correct data that can provide
+        /// their database.
         case divergent(String, healthy: [MemberID])
         case unknown
     }
 
-    /// A member's check of itself, after another member has reported that it differs. One report is not enough: a
-    /// quorum of the others must agree on other data.
+    /// Performs a member's check of itself, after another member has reported that it differs. One report is not
+    /// enough: a quorum of the others must agree on different data.
     ///
-    /// Members in quarantine, this one included, help to confirm it only if no other member contradicts them. So two
-    /// with the same wrong data do not outvote the third, and a cluster whose members are all marked can serve again.
+    /// Members in quarantine, this one included, count towards confirming its data only if no healthy member has a
+    /// different hash. So two members with the same wrong data do not outvote the third, and a cluster whose members
+    /// are all in quarantine can serve again.
     package static func own(
         _ own: Own, _ answers: [PeerHash], members: Int, isQuarantined: Bool = false
     ) -> OwnVerdict {
@@ -179,7 +183,7 @@ package enum CorruptionCheck {
         {
             return .divergent(finding.reason, healthy: databaseSources(answers, among: vote.majority))
         }
-        // Members that have applied as many entries and have fewer revisions prove it, too.
+        // This member is also proven wrong if a quorum has applied at least as many entries but has a lower revision.
         let behind = answers.filter { answer in
             guard let state = answer.state, !state.isQuarantined else { return false }
             return state.applied >= own.applied && state.revision < own.revision

@@ -9,31 +9,31 @@ public enum SelfFinding: String, Sendable {
     case unknown
 }
 
-/// Requests to the other members when their data may differ.
+/// The network requests that a member makes of its peers to compare or repair its data.
 public enum CorruptionWork: Sendable, Equatable {
-    /// Requests the hash at a revision from all other members; `CorruptionReport.hashes` returns the responses with the
-    /// number. `reading` is the time that they get besides that of a request.
+    /// Requests the hash at a revision from all other members. Their responses arrive as `CorruptionReport.hashes` with
+    /// the same number. `reading` is added to the request timeout, so that the peers have time to read their stores.
     case askHashes(number: UInt64, revision: Int64, reading: Duration = .zero)
     /// Requests that a Martlet member compares itself with the others. The result comes as
     /// `CorruptionReport.divergenceReportAnswered`.
     case reportDivergence(MemberID, reading: Duration = .zero)
-    /// Fetches the database of the first of these members that provides it; `CorruptionReport.databaseFetched` returns
-    /// it.
+    /// Fetches the database from the first of these members that provides one. The result arrives as
+    /// `CorruptionReport.databaseFetched`.
     case fetchDatabase(from: [MemberID])
-    /// The response to `CorruptionReport.divergenceReported`.
+    /// Sends the result of this member's self-check to the peer that caused `CorruptionReport.divergenceReported`.
     case answerDivergenceReport(number: UInt64, SelfFinding)
 }
 
-/// The network's reports to a member about differing data.
+/// The events that the network delivers to a member during a comparison or repair of its data.
 public enum CorruptionReport: Sendable {
-    /// One response of each other member that has a peer URL, ordered by ID.
+    /// The responses to `CorruptionWork.askHashes`: one from each other member that has a peer URL, ordered by ID.
     case hashes(number: UInt64, [PeerHash])
     /// Another member reports that this one's data differ. The response has the same number.
     case divergenceReported(number: UInt64)
-    /// The result of the divergenceReported member; nil when it does not respond.
+    /// The result of the self-check that this member asked a peer to make; nil if the peer did not respond.
     case divergenceReportAnswered(MemberID, SelfFinding?)
-    /// Another member's database is on disk, at a path in the directory of raft's snapshots whose name begins with
-    /// `tmp`, so that a start removes it.
+    /// The download of another member's database has ended. The file is in raft's snapshot directory, and its name
+    /// begins with `tmp`, so that a restart removes it.
     case databaseFetched(Result<String, Failure>)
 
     public struct Failure: Error, CustomStringConvertible {

@@ -1,7 +1,7 @@
 package import Base
 package import MartletBackend
 
-// Checksums of what applied entries did, compared with those of the peers: docs/internals/member.md.
+// Compares this member's apply checksums with those of its peers. See docs/internals/member.md.
 extension DataIntegrity {
     /// Whether ``compareChecksums(_:_:)`` has anything to do. O(1): called in each iteration.
     package func needsComparison(of own: [ApplyChecksum.Window], isQuarantined: Bool) -> Bool {
@@ -9,9 +9,10 @@ extension DataIntegrity {
     }
 
     /// Sends new checksums to the peers, and compares when either side has new ones.
-    /// - Parameter own: this member's complete windows, ascending by index.
+    /// - Parameter own: this member's completed checksums, ordered by index.
     package mutating func compareChecksums(_ own: [ApplyChecksum.Window], _ step: inout IntegrityStep) {
-        // A damaged member that serves is no healthy peer either.
+        // A member with a damaged file reports itself as quarantined even while it serves, so that its peers do not
+        // rely on it.
         let isQuarantined = step.quarantine != nil || damage != nil
         let update = checksums.update(own, isQuarantined: isQuarantined)
         let report = PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, windows: own)
@@ -22,7 +23,7 @@ extension DataIntegrity {
         }
     }
 
-    /// Another member of the cluster has sent its checksums.
+    /// Records the checksums that another member of the cluster has sent.
     package mutating func received(_ report: PeerChecksums, from member: MemberID, _ step: inout IntegrityStep) {
         assert(member != step.localID, "a member is not its own peer")
         if checksums.hasReplacedData(report, of: member) { settleDivergence(with: member, &step) }
@@ -47,7 +48,8 @@ extension DataIntegrity {
         }
     }
 
-    /// A peer's state differs from this member's. Only the first finding about a peer counts until it is settled.
+    /// Records that a peer's state differs from this member's, and starts a self-check. Further findings about the same
+    /// peer are ignored until the first is settled.
     package mutating func noteDivergence(_ found: Divergence, _ step: inout IntegrityStep) {
         assert(found.member != step.localID, "a member cannot differ from itself")
         guard records.insert(found) else { return }
@@ -56,9 +58,9 @@ extension DataIntegrity {
         suspectSelf(step)
     }
 
-    /// A peer's difference is settled: it has another state now, or has left the cluster.
+    /// Clears the divergence from a peer whose state has been replaced, or that has left the cluster.
     package mutating func settleDivergence(with member: MemberID, _ step: inout IntegrityStep) {
-        // Its checksums were those of the former state.
+        // The checksums received from that peer describe its former state.
         checksums.forget(member)
         suspects.removeAll { $0 == member }
         guard records.remove(member) else { return }

@@ -2,7 +2,8 @@ package import Base
 package import MartletMVCC
 package import Platform
 
-// The checks are etcd's; what follows from them: docs/operating/degraded-members.md.
+// Schedules and runs the comparisons of the members' hashes. The checks are the same as etcd's. Their consequences are
+// in docs/operating/degraded-members.md.
 extension DataIntegrity {
     /// Whether ``update(_:)`` has anything to do. O(1): called in each iteration.
     package func needsUpdate(at now: Instant, isQuarantined: Bool, isAlarmRaised: Bool) -> Bool {
@@ -13,7 +14,7 @@ extension DataIntegrity {
         return isDue(schedule.nextOwn) || isDue(schedule.nextPeriodic) || isDue(schedule.nextCompaction)
     }
 
-    /// Starts what is due, and ends what got no response.
+    /// Starts a comparison that is due, or advances the one in flight, which ends if its responses have timed out.
     package mutating func update(_ step: inout IntegrityStep) {
         checkAlarms(step)
         clearOwnAlarm(&step)
@@ -61,7 +62,7 @@ extension DataIntegrity {
         step.decide(.clearAlarm)
     }
 
-    /// This member's data may differ: it compares itself with its peers.
+    /// Schedules an immediate comparison of this member with its peers, because its data may differ.
     package mutating func suspectSelf(_ step: IntegrityStep) {
         schedule.attemptsLeft = ComparisonSchedule.attempts
         if schedule.nextOwn.map({ $0 > step.now }) ?? true { schedule.nextOwn = step.now }
@@ -78,8 +79,8 @@ extension DataIntegrity {
         step.decide(.hashStore)
     }
 
-    /// The store has been hashed.
-    /// - Parameter hash: nil if that failed, or if the store was replaced meanwhile.
+    /// Continues the comparison in flight with the hash of this member's store.
+    /// - Parameter hash: nil if hashing failed, or if the store was replaced meanwhile.
     package mutating func hashed(_ hash: KeyValueHash?, _ step: inout IntegrityStep) {
         guard let hash else { return endRound(&step) }
         guard var round = schedule.round else { return }
@@ -94,12 +95,13 @@ extension DataIntegrity {
         guard let own = round.own else { preconditionFailure("comparison \(round.number) has no own hash") }
         schedule.round = round
         schedule.round?.stage = .asking
-        // Later than the requests' own end, so that one silent peer does not void the answers of the others.
+        // The round's deadline is later than the timeout of its requests, so that one silent peer does not void the
+        // answers of the others.
         schedule.round?.deadline = step.requestLimit + step.reading * 2
         step.decide(.send(.askHashes(number: round.number, revision: own.hash.revision, reading: step.reading)))
     }
 
-    /// The network has a report about the members' data.
+    /// Handles an event from the network about the members' data.
     package mutating func received(_ report: CorruptionReport, _ step: inout IntegrityStep) {
         switch report {
         case .hashes(let number, let answers): compare(answers, number, &step)
@@ -126,13 +128,14 @@ extension DataIntegrity {
         }
     }
 
-    /// A read index with this ID has been requested, to confirm that this member still leads.
+    /// Records the ID of the read index that was requested to confirm that this member still leads.
     package mutating func confirmLeadership(with id: UInt64) {
         assert(schedule.round?.stage == .answered, "no comparison needs read index \(id)")
         schedule.round?.stage = .confirming(id)
     }
 
-    /// This member led when `index` was committed: whatever a peer may have applied up to then is committed here.
+    /// Records that this member still led when `index` was committed. Whatever a peer may have applied until then is
+    /// therefore committed here too.
     package mutating func leadershipConfirmed(_ id: UInt64, at index: LogIndex) {
         guard schedule.round?.stage == .confirming(id) else { return }
         schedule.round?.stage = .applying(index)
@@ -230,8 +233,9 @@ extension DataIntegrity {
 
     // MARK: Consequences
 
-    /// A Martlet that differs is notified, and serves no clients once it has confirmed that. For another program, and
-    /// for a member that cannot confirm it, the leader raises etcd's alarm, which stops all members.
+    /// Acts on the leader's findings. A Martlet member that differs is notified, and stops serving clients once it has
+    /// confirmed the difference. For a member that runs etcd, or that cannot confirm the difference, the leader raises
+    /// etcd's CORRUPT alarm, which stops all members.
     private mutating func act(
         on findings: [CorruptionCheck.Finding], _ answers: [PeerHash], _ step: inout IntegrityStep
     ) {
@@ -243,7 +247,8 @@ extension DataIntegrity {
             } else if answers.contains(where: { $0.member == finding.member && $0.state != nil }) {
                 guard !schedule.reported.contains(finding.member) else { continue }
                 schedule.reported.append(finding.member)
-                // It may have to finish a comparison, and then hashes its store before its peers do.
+                // The peer needs extra time: it may have to finish another comparison, then hash its own store, and
+                // then wait for its peers to hash theirs.
                 step.decide(.send(.reportDivergence(finding.member, reading: step.reading * 4)))
             } else {
                 step.decide(.raiseAlarm(of: finding.member))

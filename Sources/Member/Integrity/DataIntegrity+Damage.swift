@@ -1,8 +1,9 @@
 package import Base
 
-// A member whose database file has a damaged page: docs/operating/degraded-members.md.
+// Handles a damaged page in this member's database file. See docs/operating/degraded-members.md.
 extension DataIntegrity {
-    /// The file is damaged, or was found so before the start. That holds until the file is replaced.
+    /// Records that the database file is damaged, whether that was found now or before the start. The record stays
+    /// until the file is replaced.
     package mutating func fileIsDamaged(_ reason: String, _ step: inout IntegrityStep) {
         guard damage == nil else { return }
         damage = reason
@@ -10,14 +11,14 @@ extension DataIntegrity {
         step.decide(.log(.damaged(reason: reason)))
     }
 
-    /// Every page of the file in use has been written anew from verified ones.
+    /// Clears the record of damage, because every page of the file now in use has been rewritten from verified pages.
     package mutating func fileReplaced(_ step: inout IntegrityStep) {
         guard damage.take() != nil else { return }
         step.decide(.recordDamage(false))
     }
 
-    /// Keeps a member with a damaged file in quarantine while another one can serve its clients, and only then: most of
-    /// the data are better than none.
+    /// Keeps a member with a damaged file in quarantine only while another member can serve its clients. Otherwise it
+    /// serves them itself, because most of the data are better than none.
     /// - Parameter voters: the other voters that are reachable.
     package mutating func considerDamage(among voters: [MemberID], _ step: inout IntegrityStep) {
         let healthy: [MemberID] = voters.filter { !checksums.quarantined.contains($0) }
@@ -31,13 +32,15 @@ extension DataIntegrity {
             abandonResync(&step)
             step.decide(.log(.quarantineForDamageEnds))
         case (_?, _?):
-            // It cannot hash its rows to learn who is right.
+            // A member with a damaged file cannot hash its rows to learn which peers are right, so it takes the
+            // reachable voters that are not in quarantine.
             step.quarantine?.healthy = healthy
         default: break
         }
     }
 
-    /// An entry has had no effect here, because that depends on a damaged page. The other members have applied it.
+    /// Puts this member in quarantine because a damaged page made it skip an entry that the other members have applied.
+    /// The only member of a cluster keeps serving.
     package func entrySkipped(_ index: LogIndex, _ step: inout IntegrityStep) {
         guard step.memberCount > 1 else { return }
         enterQuarantine("entry \(index) depends on a damaged page of its database", .rows, healthy: nil, &step)

@@ -7,8 +7,8 @@ package struct IntegrityConfiguration: Sendable {
     package var comparisonInterval: Duration?
     /// How often the leader compares the hashes that the members' compactions recorded; nil for never.
     package var compactionInterval: Duration?
-    /// Whether a member is put into quarantine when a majority has other apply checksums; if not, its rows are compared
-    /// then.
+    /// Whether a member enters quarantine as soon as a majority has different apply checksums. If false, it compares
+    /// the hash of its rows with its peers' instead.
     package var quarantinesByChecksums: Bool
     /// Whether a member whose data are proven to differ copies another member's database.
     package var resynchronises: Bool
@@ -29,31 +29,32 @@ package struct IntegrityConfiguration: Sendable {
     }
 }
 
-/// Whether a member's data are those of its peers, and what follows if they are not: a pure state machine with one
-/// method for each event. It compares hashes of the rows (`DataIntegrity+Comparisons.swift`) and checksums of what
-/// entries did (`DataIntegrity+Checksums.swift`), puts a member that differs into quarantine (`Quarantine.swift`) and
-/// gives it the right data (`Resync.swift`).
+/// Detects whether a member's data differ from those of its peers, and decides what to do about it. It is a pure state
+/// machine with one method for each event. It compares hashes of the rows (`DataIntegrity+Comparisons.swift`) and apply
+/// checksums (`DataIntegrity+Checksums.swift`), puts a member that differs into quarantine (`Quarantine.swift`) and
+/// replaces that member's database (`Resync.swift`).
 ///
-/// Invariants, checked after each event: (1) the comparison under way has the last number, and from the requests to the
-/// peers on its own hash; (2) there are 0 to 4 attempts left; (3) divergences and suspects are ordered by member, each
-/// once; (4) only a member in quarantine fetches a database.
+/// Invariants, checked after each event: (1) the comparison in flight has the newest number, and has this member's own
+/// hash once it has asked the peers; (2) there are 0 to 4 attempts left; (3) divergences and suspects are ordered by
+/// member, without duplicates; (4) only a member in quarantine fetches a database.
 package struct DataIntegrity: Sendable {
     let configuration: IntegrityConfiguration
     var schedule: ComparisonSchedule
     package internal(set) var resync: Resync
-    /// Another member's database was taken, and the data have not been confirmed since.
+    /// Whether this member has installed another member's database, and its peers have not yet confirmed the data.
     var hasResynchronised = false
     /// When a member in quarantine may hand over leadership again.
     var nextTransfer: Instant
-    /// Those to which it has tried that since it became the leader.
+    /// The members to which this member, while in quarantine, has tried to transfer leadership since it became the
+    /// leader.
     var triedSuccessors: [MemberID] = []
     package internal(set) var checksums = ChecksumComparator()
     var records = DivergenceRecords()
     /// What is wrong with the database file; nil if nothing has been found (`DataIntegrity+Damage.swift`).
     package internal(set) var damage: String?
-    /// Members that a majority contradicts, ordered by ID; each has been logged.
+    /// The members whose apply checksums a majority contradicts, ordered by ID. Each has been logged.
     package internal(set) var suspects: [MemberID] = []
-    /// Counts since the start of the process.
+    /// The number of divergences found since the start of the process.
     package internal(set) var divergencesFound: UInt64 = 0
     package internal(set) var comparisonsBegun: UInt64 = 0
 
@@ -67,8 +68,7 @@ package struct DataIntegrity: Sendable {
     /// The peers whose state differs from this member's, ordered by ID.
     package var divergences: [Divergence] { records.all }
 
-    /// The store has been replaced by that of another member as of the entry at `origin`: findings about the former one
-    /// are void.
+    /// Discards all findings about the former store, after another member's store as of index `origin` has replaced it.
     package mutating func storeReplaced(origin: LogIndex, _ step: inout IntegrityStep) {
         for divergence in records.all { settleDivergence(with: divergence.member, &step) }
         checksums.startOver(from: origin)
@@ -77,7 +77,8 @@ package struct DataIntegrity: Sendable {
         assert(records.all.isEmpty, "findings about the former store remain")
     }
 
-    /// - Parameter step: as the last event has left it.
+    /// Asserts the invariants of this type.
+    /// - Parameter step: the step of the event that has just been handled.
     package func checkInvariants(_ step: IntegrityStep) {
         if let round = schedule.round {
             assert(round.number == schedule.lastNumber, "comparison \(round.number) is not the last one")

@@ -5,9 +5,10 @@ public import MartletBackend
 public struct Divergence: Sendable, Equatable {
     /// The other member.
     public var member: MemberID
-    /// This member's window of the log in which they differ. The cause is in it or before it.
+    /// This member's checksum of the range of entries in which the two members differ. The cause is in that range or
+    /// before it.
     public var local: ApplyChecksum.Window
-    /// The other member's checksum of the same window.
+    /// The other member's checksum of the same range of entries.
     public var remote: ApplyChecksum.Window
     /// The last entry up to which the two members were found to agree; nil if there is none.
     public var agreedThrough: LogIndex?
@@ -22,19 +23,21 @@ public struct Divergence: Sendable, Equatable {
         self.agreedThrough = agreedThrough
     }
 
-    /// The last entry of the window in which the members differ.
+    /// The last index of the range of entries in which the members differ.
     public var index: LogIndex { local.index }
 }
 
 /// The members whose state diverged from this one's since its start, or since a leader last replaced its state. A
-/// record stays until the members' data are made equal: agreement in later windows proves nothing about older data.
+/// record stays until the members' data are made equal, because agreement in later checksums proves nothing about older
+/// data.
 struct DivergenceRecords: Sendable, Equatable {
-    /// At most one for each member, ordered by member.
+    /// The divergences, at most one for each member, ordered by member.
     private(set) var all: [Divergence] = []
 
     subscript(member: MemberID) -> Divergence? { all.first { $0.member == member } }
 
-    /// - Returns: false if there is a record of that member already; it is not changed.
+    /// Records a divergence.
+    /// - Returns: false if that member already has a record, which is left unchanged.
     mutating func insert(_ divergence: Divergence) -> Bool {
         guard self[divergence.member] == nil else { return false }
         all.insert(divergence, at: all.firstIndex { $0.member > divergence.member } ?? all.endIndex)
@@ -42,6 +45,7 @@ struct DivergenceRecords: Sendable, Equatable {
         return true
     }
 
+    /// Removes the record of a member.
     /// - Returns: whether there was a record.
     @discardableResult
     mutating func remove(_ member: MemberID) -> Bool {

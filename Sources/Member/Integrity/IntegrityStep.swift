@@ -2,11 +2,12 @@ package import Base
 package import MartletMVCC
 package import Platform
 
-/// One event of `DataIntegrity`: the facts about the member on which it decides, and its decisions.
+/// The input and output of one event of `DataIntegrity`. The caller fills in the facts about the member, passes the
+/// step to the event's method, and then carries out `decisions`.
 package struct IntegrityStep: Sendable {
     package let localID: MemberID
     package let now: Instant
-    /// When a request that is sent to a peer now ends without a response.
+    /// The deadline of a request that is sent to a peer now.
     package var requestLimit: Instant
     /// How much longer a peer may take if it has to read its whole store.
     package var reading: Duration = .zero
@@ -14,7 +15,7 @@ package struct IntegrityStep: Sendable {
     package var hasLeader = false
     /// The number of members of the cluster, this one included.
     package var memberCount = 0
-    /// The last entry that the store has applied.
+    /// The index of the last entry that the store has applied.
     package var storeIndex = LogIndex.zero
     /// The last entry that raft knows to be applied. It follows `storeIndex` in batches.
     package var applied = LogIndex.zero
@@ -23,9 +24,10 @@ package struct IntegrityStep: Sendable {
     /// Whether a CORRUPT alarm of any member is raised.
     package var isAlarmRaised = false
 
-    /// Why the member serves no clients; nil while it does. The caller takes it over when the event has been handled.
+    /// Why the member serves no clients, or nil while it serves them. The caller copies the value back after the event
+    /// has been handled.
     package var quarantine: Quarantine?
-    /// To be carried out in this order, before the next event.
+    /// The actions that the caller must carry out in this order, before the next event.
     package private(set) var decisions: [IntegrityDecision] = []
 
     package init(localID: MemberID, now: Instant, requestLimit: Instant, quarantine: Quarantine?) {
@@ -39,16 +41,16 @@ package struct IntegrityStep: Sendable {
     mutating func decide(_ decision: IntegrityDecision) { decisions.append(decision) }
 }
 
-/// What `DataIntegrity` has its member do.
+/// An action that `DataIntegrity` asks its member to carry out.
 package enum IntegrityDecision: Sendable, Equatable {
-    /// Hash the store as it is now; `DataIntegrity.hashed` gets the result.
+    /// Hash the store as it is now, and pass the result to `DataIntegrity.hashed`.
     case hashStore
-    /// Confirm by a read index that this member leads; `DataIntegrity.confirmLeadership` gets its ID.
+    /// Request a read index to confirm that this member leads, and pass its ID to `DataIntegrity.confirmLeadership`.
     case confirmLeadership
     case send(CorruptionWork)
     /// Send this member's apply checksums to all others.
     case sendChecksums(PeerChecksums)
-    /// Write the mark into the store.
+    /// Write the quarantine mark into the store, so that the quarantine survives a restart.
     case storeQuarantine(Quarantine)
     case removeQuarantineMark
     /// Create or remove the file which says that the database is damaged.
@@ -56,22 +58,22 @@ package enum IntegrityDecision: Sendable, Equatable {
     /// Refuse the clients that wait for something that depends on the data.
     case refuseClients
     case transferLeadership(to: MemberID)
-    /// Raise the CORRUPT alarm of a member, unless it is raised.
+    /// Raise the CORRUPT alarm of a member, unless it is already raised.
     case raiseAlarm(of: MemberID)
     /// Clear the CORRUPT alarm of this member, if it is raised.
     case clearAlarm
-    /// Put another member's database into use; `DataIntegrity` gets the result.
+    /// Replace this member's database with the fetched one, and report the result to `DataIntegrity`.
     case replaceDatabase(FetchedDatabase)
     /// Remove the file of a fetched database.
     case removeDatabase(path: String)
     case log(IntegrityNotice)
 }
 
-/// What the log is to say about the data of the members.
+/// An event concerning data integrity that the member writes to its log output.
 package enum IntegrityNotice: Sendable, Equatable {
     case diverged(Divergence)
     case settled(MemberID)
-    /// A majority contradicts a member, in the window that ends at `index`.
+    /// A majority contradicts the named member's apply checksum for the range of entries that ends at `index`.
     case suspected(MemberID, index: LogIndex)
     case quarantineBegins(reason: String)
     case quarantineContinues(reason: String)
@@ -83,7 +85,7 @@ package enum IntegrityNotice: Sendable, Equatable {
     case cannotResynchronise(reason: String)
     case comparison(Comparison)
 
-    /// Results of comparisons of the members' rows.
+    /// The results of comparing the hashes of the members' rows.
     package enum Comparison: Sendable, Equatable {
         case timedOut(stage: String)
         /// The number of peers that sent a hash.
@@ -93,7 +95,7 @@ package enum IntegrityNotice: Sendable, Equatable {
         /// No recorded compaction could be compared completely.
         case noCommonCompaction
         case differs(CorruptionCheck.Finding)
-        /// The results of members that were asked to compare themselves.
+        /// A peer that was asked to check itself has entered quarantine.
         case peerQuarantined(MemberID)
         case peerConfirmed(MemberID)
     }

@@ -1,9 +1,8 @@
 public import Base
 
-/// A member's hash of its rows, as sent to other members. The revision up to which the rows count is that of the
-/// request.
+/// A member's hash of its rows, as sent to other members. It covers the rows up to the revision that the request named.
 public struct MemberHash: Sendable, Equatable {
-    /// As in `KeyValueHash`.
+    /// The hash of the rows, computed as for `KeyValueHash`.
     public var hash: UInt32
     public var compactRevision: Int64
     /// The member's newest revision when it answered.
@@ -44,7 +43,7 @@ public struct PeerHash: Sendable, Equatable {
 
     public var member: MemberID
     public var answer: Answer
-    /// nil for a member that does not run Martlet.
+    /// The extra fields of the response, or nil if the member does not run Martlet.
     public var state: State?
 
     public init(member: MemberID, answer: Answer, state: State? = nil) {
@@ -57,6 +56,7 @@ public struct PeerHash: Sendable, Equatable {
         if case .hash(let hash) = answer { hash } else { nil }
     }
 
-    /// Its data are known to be wrong, so they prove nothing against another member.
+    /// Whether the member is in quarantine. Its data are then known to be wrong, so they prove nothing against another
+    /// member.
     var isQuarantined: Bool { state?.isQuarantined ?? false }
 }

@@ -4,19 +4,21 @@ internal import Platform
 /// Why a member serves no clients: its data differ from those of a quorum, or its file is damaged. The mark of a
 /// difference is stored in the differing database, so it disappears when that database is replaced.
 package struct Quarantine: Sendable, Equatable {
-    /// What has proven the difference.
+    /// The evidence that put the member in quarantine, which determines when the quarantine ends.
     package enum Evidence: String, Sendable {
-        /// The rows of bucket `key`: the quarantine ends as soon as a quorum has the same rows.
+        /// The rows of bucket `key` differ. The quarantine ends as soon as a quorum has the same rows.
         case rows
-        /// The apply checksums: the cause may be outside of those rows, and ends only when the data are replaced.
+        /// The apply checksums differ. The cause may lie outside bucket `key`, so the quarantine ends only when the
+        /// data are replaced.
         case effects = "checksums"
-        /// A damaged page: the quarantine lasts while a healthy peer can serve instead. It has no mark in the database.
+        /// A page is damaged. The quarantine lasts while a healthy peer can serve instead, and is not marked in the
+        /// database.
         case damage
     }
 
     package var reason: String
     package var evidence: Evidence
-    /// Members with correct data that can provide their database; nil when it is not known.
+    /// The members with correct data that can provide their database, or nil if they are not known.
     package var healthy: [MemberID]?
 
     package init(reason: String, evidence: Evidence, healthy: [MemberID]? = nil) {
@@ -25,26 +27,27 @@ package struct Quarantine: Sendable, Equatable {
         self.healthy = healthy
     }
 
-    /// Decodes a mark. Unknown evidence counts as `rows`. So does `effects`, the mark of version 1 of the checksums,
-    /// which covered data that may differ.
+    /// Decodes a quarantine mark from the backend. Unknown evidence counts as `rows`. So does the text `effects`, which
+    /// version 1 of the checksums wrote, because that version covered data that may differ between healthy members.
     package init(mark: [UInt8]) {
         let parts = mark.split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
             .map { String(decoding: $0, as: UTF8.self) }
         self.init(reason: parts.last ?? "", evidence: Evidence(rawValue: parts[0]) ?? .rows)
     }
 
-    /// The form in the backend: the evidence, a colon and the reason.
+    /// The quarantine as it is stored in the backend: the evidence, a colon and the reason.
     package var mark: [UInt8] { Array("\(evidence.rawValue):\(reason)".utf8) }
 }
 
-// Quarantine of a member whose data differ: docs/operating/degraded-members.md.
+// Starts and ends the quarantine of a member whose data differ. See docs/operating/degraded-members.md.
 extension DataIntegrity {
-    /// The member's store has a mark, at the start or after the store has been replaced.
+    /// Resumes the quarantine whose mark was found in the store, at the start or after the store has been replaced.
     package func restoreQuarantine(_ stored: Quarantine, _ step: inout IntegrityStep) {
         assert(step.quarantine == nil, "a store was read while its member was in quarantine already")
         var quarantine = stored
         if quarantine.evidence == .effects, !configuration.quarantinesByChecksums {
-            // With this setting it ends as soon as a quorum has the same rows.
+            // Checksums do not justify a quarantine under this configuration, so it ends once a quorum has the same
+            // rows.
             quarantine.evidence = .rows
             step.decide(.storeQuarantine(quarantine))
         }
@@ -52,8 +55,8 @@ extension DataIntegrity {
         step.decide(.log(.quarantineContinues(reason: quarantine.reason)))
     }
 
-    /// The member's data have been proven to differ: it serves no clients, and continues to vote and to follow. The
-    /// first reason is kept, and the stronger evidence.
+    /// Puts the member in quarantine because its data are proven to differ. It serves no clients, but continues to vote
+    /// and to follow the leader. An existing quarantine keeps its reason unless the new evidence is stronger.
     /// - Parameter healthy: members with the right data that can give their database, if that is known.
     func enterQuarantine(
         _ reason: String, _ evidence: Quarantine.Evidence, healthy: [MemberID]?, _ step: inout IntegrityStep
@@ -74,8 +77,9 @@ extension DataIntegrity {
         step.decide(.refuseClients)
     }
 
-    /// A quorum has the same rows as this member.
-    /// - Parameter healthy: those of them that can give their database.
+    /// Handles the finding that a quorum has the same rows as this member. This ends a quarantine whose evidence was
+    /// the rows.
+    /// - Parameter healthy: the members of that quorum that can provide their database.
     mutating func rowsConfirmed(healthy: [MemberID], _ step: inout IntegrityStep) {
         guard let quarantine = step.quarantine else { return }
         guard quarantine.evidence == .rows else {
@@ -88,10 +92,11 @@ extension DataIntegrity {
         step.decide(.log(.quarantineEnds))
     }
 
-    /// A member in quarantine must not lead: it would send its data to members that need a snapshot.
+    /// Transfers leadership away from a member in quarantine, which would otherwise send its wrong data to members that
+    /// need a snapshot.
     ///
-    /// A leader takes no change while it hands over. So it skips those that would hand back, and after a failure tries
-    /// the next one.
+    /// A leader accepts no writes during a transfer. So it skips voters in quarantine, which would hand leadership
+    /// back, and tries the next voter after a failed transfer.
     /// - Parameter voters: the other voters that are reachable, the best first.
     package mutating func transferLeadership(among voters: [MemberID], _ step: inout IntegrityStep) {
         assert(!voters.contains(step.localID), "leadership would return to the member that gives it up")

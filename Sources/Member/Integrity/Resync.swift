@@ -4,9 +4,9 @@ package import Platform
 /// A database of another member that is to replace this one's.
 package struct FetchedDatabase: Sendable, Equatable {
     package var path: String
-    /// The log here begins behind this entry: an older database cannot be brought up to date.
+    /// The index after which this member's log begins. A database older than this cannot be brought up to date.
     package var oldest: LogIndex
-    /// What has been applied here: a newer one has to wait until its entries are in the log.
+    /// The last index that this member has applied. A newer database must wait until its entries are in the log.
     package var newest: LogIndex
 
     package init(path: String, oldest: LogIndex, newest: LogIndex) {
@@ -21,9 +21,9 @@ package struct FetchedDatabase: Sendable, Equatable {
 package enum Resync: Sendable, Equatable {
     case idle(until: Instant)
     case fetching
-    /// The database is on the disk, and waits for the entry to be applied here.
+    /// The fetched database is on disk, and waits until this member has applied the entry at `waitsFor`.
     case fetched(path: String, waitsFor: LogIndex)
-    /// The backend thread puts it into use.
+    /// The backend thread is replacing the member's database with the fetched one.
     case replacing(path: String)
 
     /// Whether the log and the file have to stay as they are for the database that is being fetched.
@@ -31,18 +31,18 @@ package enum Resync: Sendable, Equatable {
         if case .idle = self { false } else { true }
     }
 
-    /// Whether the file is being replaced: a commit would go to the former one.
+    /// Whether the backend file is being replaced. A commit during that time would go to the former file.
     package var isReplacingDatabase: Bool {
         if case .replacing = self { true } else { false }
     }
 }
 
-/// What else needs the log and the backend file of a member in quarantine.
+/// The other activities that use the log and the backend file. A resynchronisation must wait for them.
 package struct FileUse: Sendable {
     package var isReceivingSnapshot: Bool
     package var isTakingSnapshot: Bool
     package var isCommitting: Bool
-    /// The log on disk and the log in memory both hold all entries behind this one.
+    /// The index of the last snapshot. The log on disk and the log in memory both hold all entries after it.
     package var snapshotIndex: LogIndex
 
     package init(
@@ -58,10 +58,10 @@ package struct FileUse: Sendable {
 // A member whose data are proven to differ fetches the database of a member with the right data, and brings it up to
 // date from its own log. Raft is not involved: docs/internals/member.md.
 extension DataIntegrity {
-    /// Between two attempts.
+    /// The pause between two attempts to resynchronise.
     private static let resyncInterval: Duration = .seconds(10)
 
-    /// Takes the next step for a member in quarantine.
+    /// Advances the resynchronisation of a member in quarantine by one step.
     package mutating func resynchronise(_ files: FileUse, _ step: inout IntegrityStep) {
         guard configuration.resynchronises, let quarantine = step.quarantine else { return }
         switch resync {
@@ -97,8 +97,8 @@ extension DataIntegrity {
         }
     }
 
-    /// No database of another member is needed now: one that has been fetched is removed, and one that is still being
-    /// fetched when it arrives. A replacement that has begun cannot be stopped.
+    /// Cancels the resynchronisation. A database that has been fetched is removed now, and one that is still being
+    /// fetched is removed when it arrives. A replacement that has begun cannot be stopped.
     package mutating func abandonResync(_ step: inout IntegrityStep) {
         assert(step.quarantine == nil, "a member in quarantine still needs another one's database")
         switch resync {
@@ -114,13 +114,14 @@ extension DataIntegrity {
         step.decide(.log(.cannotResynchronise(reason: reason)))
     }
 
-    /// The fetched database is in use.
+    /// Records that the fetched database has replaced this member's own.
     package mutating func databaseReplaced(_ step: IntegrityStep) {
         precondition(resync.isReplacingDatabase, "no database is being replaced")
         resync = .idle(until: step.now + Self.resyncInterval)
     }
 
-    /// The fetched database holds the state of an entry that has not been applied here yet.
+    /// Postpones the replacement, because the fetched database holds the state at an index that this member has not
+    /// applied yet.
     package mutating func databaseIsEarly(_ index: LogIndex, _ step: inout IntegrityStep) {
         guard case .replacing(let path) = resync else { preconditionFailure("no database is being replaced") }
         resync = .fetched(path: path, waitsFor: index)
@@ -128,18 +129,19 @@ extension DataIntegrity {
         if step.quarantine == nil { abandonResync(&step) }
     }
 
-    /// The fetched database cannot be used, and nothing has been changed.
+    /// Ends this attempt, because the fetched database cannot be used. The member's own database is unchanged.
     package mutating func databaseRefused(_ reason: String, _ step: inout IntegrityStep) {
         precondition(resync.isReplacingDatabase, "no database is being replaced")
         giveUpResync(reason, &step)
     }
 
-    /// The member has another one's data, brought up to date. Quarantine ends when its peers confirm them.
+    /// Records that the fetched database has been brought up to date from the log. The quarantine ends when the peers
+    /// confirm the data.
     package mutating func resynchronised(_ step: inout IntegrityStep) {
         assert(!resync.holdsLog, "the fetched database is not in use yet")
         step.quarantine?.evidence = .rows
         if let quarantine = step.quarantine { step.decide(.storeQuarantine(quarantine)) }
-        // If the copy is not confirmed, another one needs a new proof of who is right.
+        // If the peers do not confirm this copy, the member must find out again who is right before it fetches another.
         step.quarantine?.healthy = nil
         hasResynchronised = true
         suspectSelf(step)

@@ -2,8 +2,8 @@ internal import Base
 internal import MartletMVCC
 internal import Platform
 
-/// The leases that a new leader has yet to put on its clock. Millions take seconds to sort, so it takes them in steps,
-/// in the order of their ends, and out of turn when a client names one.
+/// The leases that a new leader has not yet added to its `LeaseClock`. Sorting millions of leases takes seconds, so the
+/// leader calls `step` repeatedly to take them in order of expiry. A lease that a client names is taken out of order.
 struct InheritedLeases: Sendable {
     private struct End: Comparable {
         let time: Instant
@@ -15,9 +15,10 @@ struct InheritedLeases: Sendable {
     private let leases: [LeaseID: LeaseRecord]
     private var unsorted: Dictionary<LeaseID, LeaseRecord>.Index
     private var sorted: MinHeap<End> = MinHeap()
-    /// Those that were taken out of turn, or revoked.
+    /// The leases that were taken out of order or revoked, and that `step` must skip.
     private var taken: Set<LeaseID> = []
-    /// The earliest end of the next lease. Many leases must not all be revoked at the same time.
+    /// The earliest expiry time that the next lease may get. It spreads out the expiry of many leases, so that they are
+    /// not all revoked at once.
     private var earliest: Instant = Instant(nanoseconds: 0)
 
     init(_ leases: [LeaseID: LeaseRecord]) {
@@ -27,13 +28,13 @@ struct InheritedLeases: Sendable {
 
     var isEmpty: Bool { unsorted == leases.endIndex && sorted.isEmpty }
 
-    /// The caller must know that the lease has not been taken in turn.
+    /// Returns a lease unless it was removed. The caller must ensure that `step` has not returned this lease already.
     subscript(id: LeaseID) -> LeaseRecord? { taken.contains(id) ? nil : leases[id] }
 
     mutating func remove(_ id: LeaseID) { taken.insert(id) }
 
-    /// Sorts one lease, or takes the next one once all are sorted.
-    /// - Parameter end: of a lease that is not spread out.
+    /// Sorts one more lease and returns nil. Once all are sorted, returns the next lease with its expiry time.
+    /// - Parameter end: returns the expiry time that a lease would have without spreading.
     mutating func step(end: (LeaseRecord) -> Instant) -> (lease: LeaseRecord, end: Instant)? {
         guard unsorted == leases.endIndex else {
             sorted.insert(End(time: end(leases[unsorted].value), lease: leases[unsorted].key))

@@ -2,19 +2,20 @@ internal import Base
 internal import MartletMVCC
 internal import Platform
 
-/// The expiry time of each lease and the time of its next checkpoint.
+/// The leader's timers for all leases: when each lease expires, and when its next lease checkpoint is due. `Lessor`
+/// owns one while it is primary.
 ///
 /// Invariants: (1) a slot is in use exactly if `slotOfLease` refers to it; (2) it is then in one of `ends` and
 /// `revocations`.
 struct LeaseClock: Sendable {
     private struct Slot: Sendable {
         var id: LeaseID
-        /// Seconds granted.
+        /// The granted TTL in seconds.
         var timeToLive: Int64
-        /// Seconds left at the last checkpoint; 0 without one.
+        /// The seconds that were left at the last lease checkpoint, or 0 if there is none.
         var checkpoint: Int64
         var end: Instant
-        /// Checkpoints that are in the leader's log and not yet applied.
+        /// The number of lease checkpoints for this lease that are in the leader's log but not yet applied.
         var pendingCheckpoints: Int32 = 0
         /// Whether the lease is older than this leadership, so that the former leader knows it.
         var isInherited: Bool
@@ -24,16 +25,17 @@ struct LeaseClock: Sendable {
     private var slots: [Slot] = []
     private var freeSlots: [Int] = []
     private var slotOfLease: [LeaseID: Int] = [:]
-    /// By slot: when the lease ends.
+    /// The expiry time of each lease, keyed by slot.
     private var ends = IndexedPriorityQueue<Instant>()
-    /// By slot: when a proposed revocation is proposed again.
+    /// The time at which each revocation in flight is proposed again, keyed by slot.
     private var revocations = IndexedPriorityQueue<Instant>()
-    /// By slot: when its next checkpoint is due.
+    /// The time at which each lease's next lease checkpoint is due, keyed by slot.
     private var checkpoints = IndexedPriorityQueue<Instant>()
-    /// Nil once all have a slot.
+    /// The leases from before this leadership that have no slot yet, or nil once all have one.
     private var inherited: InheritedLeases?
     private var nextPass: Instant
-    /// The leases that have been granted since a pass had to leave expired ones for later; nil if it left none.
+    /// The number of leases granted since a pass had to leave expired leases for later, or nil if the last pass left
+    /// none.
     private var grantsWhileBehind: Int?
     /// Until this time the former leader may still acknowledge renewals.
     private let graceEnd: Instant
@@ -56,13 +58,14 @@ struct LeaseClock: Sendable {
         min(max(seconds, settings.minimumTTL), LessorLimits.maximumTTL)
     }
 
-    /// The duration of a lease that starts now.
+    /// Returns the time that a lease has left if its timer starts now: the remainder at its last lease checkpoint, or
+    /// else its TTL.
     func timeLeft(_ lease: LeaseRecord) -> Duration {
         .seconds(lease.remaining > 0 ? min(lease.remaining, LessorLimits.maximumTTL) : granted(lease.timeToLive))
     }
 
-    /// How long after its end a lease expires. A leader lasts less than two election timeouts without a quorum, and
-    /// with that bound leases expire under a lasting overload, too.
+    /// Returns the extra time that leases get while renewals are delayed. A leader without a quorum lasts less than two
+    /// election timeouts. The extra time has that bound so that leases expire even under a lasting overload.
     private func lateness(at now: Instant) -> Duration { now < lenientUntil ? settings.grace * 2 : .zero }
 
     private func isAlive(_ slot: Int, at now: Instant) -> Bool {
@@ -73,7 +76,8 @@ struct LeaseClock: Sendable {
 
     var isInheriting: Bool { inherited != nil }
 
-    /// - Parameter limit: each lease counts twice.
+    /// Starts the timers of further inherited leases.
+    /// - Parameter limit: the number of steps. Each lease takes two: one to sort it and one to add it.
     mutating func inherit(limit: Int, at now: Instant) {
         guard var rest = inherited.take() else { return }
         for _ in 0..<limit {
@@ -84,7 +88,7 @@ struct LeaseClock: Sendable {
         if !rest.isEmpty { inherited = rest }
     }
 
-    /// A lease's slot. One that is still to be inherited gets it now.
+    /// Returns the slot of a lease, or nil for an unknown lease. An inherited lease that has no slot yet gets one now.
     private mutating func slot(of id: LeaseID, at now: Instant) -> Int? {
         if let slot = slotOfLease[id] { return slot }
         guard let lease = inherited?[id] else { return nil }
@@ -130,13 +134,14 @@ struct LeaseClock: Sendable {
     mutating func note(_ checkpoint: LeaseCheckpoint, at now: Instant) {
         guard let slot = slot(of: checkpoint.id, at: now) else { return }
         if checkpoint.remaining > 0, slots[slot].pendingCheckpoints > 0 { slots[slot].pendingCheckpoints -= 1 }
-        // A reset is a renewal, which a former leader may have acknowledged.
+        // A lease checkpoint of 0 seconds stands for a renewal, which a former leader may have acknowledged.
         if checkpoint.remaining <= 0, slots[slot].checkpoint > 0, !revocations.contains(slot) { restart(slot, at: now) }
         slots[slot].checkpoint = max(checkpoint.remaining, 0)
         scheduleCheckpoint(slot, at: now)
     }
 
-    /// No checkpoint is needed if the remaining time is close to what the next leader would grant.
+    /// Schedules the next lease checkpoint, unless the next leader would restart the lease with no more than one
+    /// interval anyway.
     private mutating func scheduleCheckpoint(_ slot: Int, at now: Instant) {
         guard let interval = settings.checkpointInterval else { return }
         let known = slots[slot].checkpoint > 0 ? slots[slot].checkpoint : slots[slot].timeToLive
@@ -161,7 +166,8 @@ struct LeaseClock: Sendable {
     mutating func renew(_ id: LeaseID, at now: Instant) -> Lessor.Renewal {
         guard let slot = slot(of: id, at: now) else { return .notFound }
         guard isAlive(slot, at: now) else { return .ended }
-        // A leader without checkpoints resets those of others, too: the next leader would start from them.
+        // An existing lease checkpoint must be reset even if this leader writes none itself, because the next leader
+        // would start from it.
         if slots[slot].checkpoint > 0 || slots[slot].pendingCheckpoints > 0 { return .checkpointed }
         slots[slot].end = (slots[slot].isInherited ? max(now, graceEnd) : now) + .seconds(slots[slot].timeToLive)
         ends.set(slot, slots[slot].end)
@@ -175,7 +181,7 @@ struct LeaseClock: Sendable {
 
     // MARK: What is due
 
-    /// Whether expired leases have waited for earlier revocations, and those are done.
+    /// Whether expired leases are waiting for earlier revocations, and all of those revocations have been applied.
     var mayRevokeMore: Bool { grantsWhileBehind != nil && revocations.count == 0 }
 
     mutating func takeDue(at now: Instant) -> DueLeases {
@@ -191,13 +197,15 @@ struct LeaseClock: Sendable {
         return due
     }
 
-    /// Takes the next revocations. While expired leases wait, each grant earns two further revocations, so that the
-    /// backlog shrinks however fast clients grant. Their grants share the log with these, and slow down.
+    /// Returns the leases to revoke next. While expired leases wait, each grant raises the limit by two revocations, so
+    /// that the backlog shrinks however fast clients grant. The grants share the log with the revocations, and so slow
+    /// down.
     private mutating func takeExpired(at now: Instant) -> [LeaseID] {
         let limit: Int = settings.revocationsAtOnce + 2 * (grantsWhileBehind ?? 0)
         grantsWhileBehind = nil
         var expired: [LeaseID] = []
-        // Lost revocations come first: they occupy the limit until they are done.
+        // Revocations whose proposals were lost are retried first, because they count against the limit until they are
+        // applied.
         while expired.count < limit, let (slot, again) = revocations.first, again <= now {
             revocations.set(slot, now + LessorLimits.revocationRetry)
             expired.append(slots[slot].id)
@@ -218,11 +226,12 @@ struct LeaseClock: Sendable {
         guard let interval = settings.checkpointInterval else { return [] }
         var request: [LeaseCheckpoint] = []
         while request.count < LessorLimits.checkpointsPerRequest, let (slot, due) = checkpoints.first, due <= now {
-            // Applying the checkpoint schedules the next one; this time applies if the checkpoint gets lost.
+            // Applying a lease checkpoint schedules the next one. The time set here matters only if the proposal is
+            // lost.
             checkpoints.set(slot, now + interval)
             let left = slots[slot].end - now
             let seconds = left.components.seconds + (left.components.attoseconds > 0 ? 1 : 0)
-            // An expired lease is revoked instead, and a lease that was just renewed needs no checkpoint.
+            // An expired lease is revoked instead, and a lease that was just renewed needs no lease checkpoint.
             guard left > .zero, seconds < slots[slot].timeToLive else { continue }
             request.append(LeaseCheckpoint(id: slots[slot].id, remaining: seconds))
         }

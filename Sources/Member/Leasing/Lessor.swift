@@ -2,9 +2,9 @@ public import Base
 public import MartletMVCC
 public import Platform
 
-/// Tracks the expiry of leases, only on the leader, where it is primary. On all other members it is secondary: it holds
-/// no leases, and none expires. Leases are granted and revoked through the log; the applier reports these changes to
-/// the lessor.
+/// Tracks the expiry of leases. Only the leader's lessor does so, and is called primary. On all other members the
+/// lessor is secondary: it holds no leases, and none expires. Leases are granted and revoked through the log, and the
+/// applier reports these changes to the lessor.
 ///
 /// ```swift
 /// lessor.promote(store.leaseRecords, at: now)         // this member leads
@@ -13,11 +13,11 @@ public import Platform
 /// lessor.demote()
 /// ```
 ///
-/// A value without a clock. With n leases, a change takes O(log n), a query O(1), a check that finds nothing due O(1),
-/// and a promotion O(n log n).
+/// The lessor reads no clock; the caller passes the time. With n leases, a change takes O(log n), a query O(1), a check
+/// that finds nothing due O(1), and a promotion O(n log n).
 public struct Lessor: Sendable {
     public let settings: LessorSettings
-    /// nil while secondary.
+    /// The timers of the leases, or nil while this lessor is secondary.
     private var primary: LeaseClock?
 
     public init(_ settings: LessorSettings) { self.settings = settings }
@@ -26,25 +26,27 @@ public struct Lessor: Sendable {
 
     // MARK: Leadership
 
-    /// Makes this member's lessor primary. Each lease gets the time that remained at its last checkpoint, or its full
-    /// time to live, plus the grace period. If there are many, their expiry is spread out, so that they need not all be
-    /// revoked at the same time.
+    /// Makes this member's lessor primary. Each lease gets the time that remained at its last lease checkpoint, or its
+    /// full time to live, plus the grace period. If there are many leases, their expiry is spread out, so that they
+    /// need not all be revoked at the same time.
     /// - Parameters:
     ///   - leases: all existing leases.
-    ///   - grace: nil for that of the settings.
+    ///   - grace: the grace period, or nil for `settings.grace`.
     public mutating func promote(_ leases: [LeaseRecord], at now: Instant, grace: Duration? = nil) {
         beginPromotion(Dictionary(uniqueKeysWithValues: leases.map { ($0.id, $0) }), at: now, grace: grace)
         continuePromotion(limit: .max, at: now)
     }
 
-    /// Promotes in steps. The lessor answers for all leases at once, but lets one expire only after its step.
+    /// Begins a promotion that ``continuePromotion(limit:at:)`` completes in steps. The lessor answers for all leases
+    /// at once, but a lease can expire only after a step has reached it.
     public mutating func beginPromotion(_ leases: [LeaseID: LeaseRecord], at now: Instant, grace: Duration? = nil) {
         primary = LeaseClock(settings, inheriting: leases, at: now, grace: grace ?? settings.grace)
     }
 
     public var isPromoting: Bool { primary?.isInheriting ?? false }
 
-    /// - Parameter limit: size of the step; each lease counts twice.
+    /// Performs the next part of a promotion.
+    /// - Parameter limit: the amount of work to do. Each lease takes two units.
     public mutating func continuePromotion(limit: Int, at now: Instant) { primary?.inherit(limit: limit, at: now) }
 
     /// Makes this member's lessor secondary: another member leads, or there is no leader.
@@ -71,7 +73,7 @@ public struct Lessor: Sendable {
         /// The lease has expired and will be revoked. The response must wait until that is done, or until this member
         /// loses leadership.
         case ended
-        /// The log holds a checkpoint of the lease, which must be reset to 0 seconds first.
+        /// The log holds a lease checkpoint for this lease, which must be reset to 0 seconds before the renewal.
         case checkpointed
         /// The lease was renewed for this number of seconds.
         case renewed(Int64)
@@ -80,7 +82,8 @@ public struct Lessor: Sendable {
     /// Restarts the time to live for a renewal that cannot be answered yet. An expired lease stays expired.
     public mutating func extend(_ id: LeaseID, at now: Instant) { primary?.extend(id, at: now) }
 
-    /// The member does not take in all renewals now. Until it has done so for the grace period, leases expire late.
+    /// Records that the member is too busy to read all renewals. Leases expire late until a grace period has passed
+    /// without another call.
     public mutating func renewalsAreDelayed(at now: Instant) {
         let end = now + settings.grace
         primary?.lenientUntil = end
@@ -102,19 +105,21 @@ public struct Lessor: Sendable {
     /// Whether ``takeDue(at:)`` should be called at once, because expired leases wait and no revocation is in progress.
     package var mayRevokeMore: Bool { primary?.mayRevokeMore ?? false }
 
-    /// Returns the revocations and checkpoints to propose, once in `LessorLimits.passInterval` and within the limits.
-    /// Expired leases beyond the limit follow as soon as the revocations before them have been applied. A proposal that
-    /// is not applied in time is returned again.
+    /// Returns the revocations and lease checkpoints to propose, once in `LessorLimits.passInterval` and within the
+    /// limits. Expired leases beyond the limit follow as soon as the revocations before them have been applied. A
+    /// proposal that is not applied in time is returned again.
     public mutating func takeDue(at now: Instant) -> DueLeases { primary?.takeDue(at: now) ?? DueLeases() }
 
-    /// Raft has appended a checkpoint that was due. The next leader may start from it, although it is not applied yet.
+    /// Records that raft has appended a lease checkpoint. The next leader may start from it, although it is not applied
+    /// yet.
     public mutating func proposed(_ checkpoint: LeaseCheckpoint) { primary?.noteProposed(checkpoint.id) }
 
-    /// O(n).
+    /// Whether the lessor's internal invariants hold. Takes O(n).
     public var isConsistent: Bool { primary?.isConsistent ?? true }
 }
 
-/// The remaining seconds of a lease.
+/// A lease checkpoint: the seconds that a lease has left. It is replicated so that a new leader need not restart the
+/// full TTL.
 public struct LeaseCheckpoint: Sendable, Equatable {
     public var id: LeaseID
     public var remaining: Int64
@@ -129,7 +134,7 @@ public struct LeaseCheckpoint: Sendable, Equatable {
 public struct DueLeases: Sendable, Equatable {
     /// Expired leases to revoke, ordered by expiry.
     public var ended: [LeaseID] = []
-    /// Each element is one request.
+    /// The lease checkpoints to propose. Each inner array is one request.
     public var checkpoints: [[LeaseCheckpoint]] = []
 
     public init() {}

@@ -1,14 +1,14 @@
 /// The settings of a lessor.
 public struct LessorSettings: Sendable {
-    /// The least time that a new leader adds to every lease, because the former one may still renew it: the election
-    /// timeout.
+    /// The minimum time that a new leader adds to every lease, because the former leader may still renew it. It equals
+    /// the election timeout.
     public var grace: Duration
     /// The minimum duration of a lease in seconds. Shorter ones exist only in files written with other settings.
     public var minimumTTL: Int64
-    /// The interval of checkpoints, which store a lease's remaining time on all members, so that the next leader need
-    /// not restart it; nil for no checkpoints. Shorter leases have none.
+    /// The interval between lease checkpoints, or nil to write none. They store a lease's remaining time on all
+    /// members, so that the next leader need not restart its TTL. Leases shorter than the interval get none.
     public var checkpointInterval: Duration?
-    /// The revocations that may be in progress at once, besides those that new grants earn.
+    /// The number of revocations that may be in flight at once. Grants raise this limit while expired leases wait.
     package var revocationsAtOnce: Int = LessorLimits.revocationsAtOnce
 
     public init(grace: Duration, minimumTTL: Int64, checkpointInterval: Duration? = nil) {
@@ -18,7 +18,7 @@ public struct LessorSettings: Sendable {
     }
 }
 
-/// The limits of a lessor's work; etcd's values except for the last.
+/// The limits on a lessor's work. All values but the last are the same as etcd's.
 public enum LessorLimits {
     /// The interval between checks for due leases.
     public static let passInterval: Duration = .milliseconds(500)
@@ -26,15 +26,15 @@ public enum LessorLimits {
     package static let revocationsAtOnce: Int = 500
     /// A revocation that has not been applied after this time is proposed again.
     public static let revocationRetry: Duration = .seconds(3)
-    /// With many leases, a new leader lets at most this number expire in a second.
+    /// The most leases that a new leader lets expire in one second, if it inherits at least `crowd` leases.
     public static let endsPerSecond = 750
-    /// The number of leases that counts as many.
+    /// The number of inherited leases from which a new leader spreads out their expiry.
     public static let crowd = 1000
-    /// Leases longer than this, in seconds, are not granted, and are cut down to it.
+    /// The longest TTL in seconds. A grant with a longer TTL is refused, and a stored lease is cut down to it.
     public static let maximumTTL: Int64 = 9_000_000_000
     public static let checkpointInterval: Duration = .seconds(300)
-    /// Checkpoints in one request.
+    /// The most lease checkpoints in one request.
     public static let checkpointsPerRequest = 1000
-    /// Requests with checkpoints after one look.
+    /// The most lease checkpoint requests that one check for due leases returns.
     public static let checkpointRequestsPerPass = 16
 }

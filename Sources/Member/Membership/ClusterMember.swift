@@ -4,12 +4,12 @@ internal import Crypto
 /// A member of the cluster, as in etcd's `members` bucket and in the member list.
 public struct ClusterMember: Sendable, Equatable {
     public var id: MemberID
-    /// The addresses for the other members, in the operator's order.
+    /// The URLs at which the other members reach this one, in the order that the operator gave.
     public var peerURLs: [String]
     public var isLearner: Bool
-    /// Empty until the member has started and published itself.
+    /// The member's name. It is empty until the member has started and published its attributes.
     public var name: String
-    /// The addresses for clients; empty until published.
+    /// The URLs at which clients reach the member. The list is empty until the member has published its attributes.
     public var clientURLs: [String]
 
     package init(
@@ -33,7 +33,7 @@ extension MemberID {
     /// for members added at run time, the time of addition.
     /// - Parameters:
     ///   - token: the initial cluster token; empty for members added at run time.
-    ///   - unixSeconds: when the member was added at run time; nil for founding members.
+    ///   - unixSeconds: when the member was added at run time; nil for the members that bootstrap the cluster.
     public init(peerURLs: [String], token: String, unixSeconds: Int64? = nil) {
         var text = peerURLs.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }.joined() + token
         if let unixSeconds { text += String(unixSeconds) }
@@ -42,8 +42,8 @@ extension MemberID {
 }
 
 extension ClusterID {
-    /// The ID of a cluster: the first 8 bytes, big endian, of SHA-1 over its founding members' IDs, ascending, each as
-    /// 8 bytes big endian.
+    /// Computes the ID of a cluster: the first 8 bytes, big endian, of SHA-1 over the IDs of its initial members,
+    /// ascending, each as 8 bytes big endian.
     public init(foundedBy members: [MemberID]) {
         var bytes: [UInt8] = []
         for id in members.sorted() { bytes.append(bigEndian: id.rawValue) }
@@ -60,8 +60,8 @@ private func firstEightBytes(ofSHA1 bytes: [UInt8]) -> UInt64 {
 // MARK: - JSON
 
 extension ClusterMember {
-    /// `{"id":…,"peerURLs":[…],"isLearner":true,"name":"…","clientURLs":[…]}`, without empty fields, as in a row of the
-    /// bucket `members` and in the context of a configuration change.
+    /// The member as JSON, as in a row of the bucket `members` and in the context of a configuration change:
+    /// `{"id":…,"peerURLs":[…],"isLearner":true,"name":"…","clientURLs":[…]}`. Empty fields are left out.
     public var json: JSON {
         var members: [JSON.Member] = [
             .init("id", .number(String(id.rawValue))),
@@ -73,7 +73,7 @@ extension ClusterMember {
         return .object(members)
     }
 
-    /// Reads what `json` writes; unknown members are ignored, missing ones are empty.
+    /// Decodes a member from the form that `json` writes. Unknown fields are ignored, and missing fields are empty.
     public init(_ json: JSON) throws(MembershipError) {
         guard let id = json["id"]?.unsigned else {
             throw .malformedRecord("a member record without an ID: \(json.text)")
@@ -85,6 +85,6 @@ extension ClusterMember {
 }
 
 extension JSON {
-    /// The strings of an array member; empty when it is missing or null.
+    /// Returns the strings of the array in field `name`, or an empty list if the field is missing or null.
     package func strings(_ name: String) -> [String] { self[name]?.array?.compactMap(\.string) ?? [] }
 }

@@ -35,7 +35,7 @@ public struct SemanticVersion: Sendable, Hashable, Comparable, CustomStringConve
     /// The version of the cluster that a server of this version can form: its major and minor number.
     public var majorMinor: SemanticVersion { SemanticVersion(major: major, minor: minor) }
 
-    /// The only valid downgrade target of this version, the previous minor version. Nil if there is none.
+    /// The only valid downgrade target of this version: the previous minor version, or nil if there is none.
     public var downgradeTarget: SemanticVersion? {
         minor > 0 ? SemanticVersion(major: major, minor: minor - 1) : nil
     }

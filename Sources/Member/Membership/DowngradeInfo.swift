@@ -1,10 +1,10 @@
 internal import Base
 
-/// Whether a downgrade of the cluster by one minor version is in progress: the operator replaces the members' programs
-/// by older ones.
+/// The cluster's downgrade state. During a downgrade by one minor version, the operator replaces the members' binaries
+/// with older ones.
 public struct DowngradeInfo: Sendable, Hashable {
     public let isEnabled: Bool
-    /// The text from the log, such as `3.6.0`; empty if there is no downgrade.
+    /// The target version as the log has it, such as `3.6.0`; empty if there is no downgrade.
     public let targetText: String
 
     /// No downgrade is in progress.
@@ -21,7 +21,7 @@ public struct DowngradeInfo: Sendable, Hashable {
         isEnabled ? (try? SemanticVersion(parsing: targetText))?.majorMinor : nil
     }
 
-    /// The record in bucket `cluster`, key `downgrade`.
+    /// Decodes the record that is stored under key `downgrade` in bucket `cluster`.
     init?(_ document: JSON) {
         guard case .object = document else { return nil }
         self.init(

@@ -6,7 +6,7 @@ public enum MembershipError: Error, Equatable, Sendable, CustomStringConvertible
     case peerURLExists
     case memberNotLearner
     case tooManyLearners
-    /// A member without peer URLs, or with one that some members of this cluster cannot parse.
+    /// A member has no peer URLs, or has one that some members of this cluster cannot parse.
     case badPeerURLs([String])
     /// A row of the backend, or the context of a configuration change, that is not a member record.
     case malformedRecord(String)

@@ -1,7 +1,8 @@
 public import Base
 public import MartletBackend
 
-/// The membership on disk: buckets `members`, `members_removed` and `cluster`. Format: docs/formats/backend.md.
+/// Reads and writes the membership in the buckets `members`, `members_removed` and `cluster`. The format is in
+/// docs/formats/backend.md.
 extension RaftCluster {
     private static let versionKey = Array("clusterVersion".utf8)
     private static let downgradeKey = Array("downgrade".utf8)
@@ -83,7 +84,7 @@ extension RaftCluster {
         }
     }
 
-    /// Applies a change that `validate` has accepted, here and in the backend.
+    /// Applies a change that `validate` has accepted, to this value and to the backend.
     public mutating func apply(_ change: MembershipChange, storingIn backend: borrowing BufferedBackend) {
         apply(change)
         switch change {
@@ -95,7 +96,7 @@ extension RaftCluster {
         }
     }
 
-    /// Applies the attributes that a member has published, here and in the backend.
+    /// Applies the attributes that a member has published, to this value and to the backend.
     public mutating func updateAttributes(
         of id: MemberID, name: String, clientURLs: [String], storingIn backend: borrowing BufferedBackend
     ) throws(MembershipError) {

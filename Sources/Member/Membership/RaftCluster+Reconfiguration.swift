@@ -5,7 +5,7 @@ public import Base
 extension RaftCluster {
     public var voters: [ClusterMember] { members.filter { !$0.isLearner } }
 
-    /// Whether a quorum of the voters with one more, which has not started, has started.
+    /// Whether the started voters would still form a quorum after adding a voter that has not started.
     public var isReadyToAddVoter: Bool {
         let started = voters.count(where: \.isStarted)
         // The second member of a cluster of one can only start after it was added.
@@ -13,19 +13,19 @@ extension RaftCluster {
         return started >= Self.quorum(of: voters.count + 1)
     }
 
-    /// Whether a quorum of the voters without one of them has started.
+    /// Returns whether the started voters would still form a quorum after removing voter `id`.
     public func isReadyToRemoveVoter(_ id: MemberID) -> Bool {
         let remaining = voters.filter { $0.id != id }
         guard !remaining.isEmpty else { return false }
         return remaining.count(where: \.isStarted) >= Self.quorum(of: remaining.count)
     }
 
-    /// Whether a quorum of the voters with a learner that has started among them has started.
+    /// Returns whether the started voters would form a quorum after promoting a learner, which counts as started.
     public func isReadyToPromote(_ id: MemberID) -> Bool {
         let started = voters.count(where: \.isStarted) + 1
         return started >= Self.quorum(of: voters.count + 1)
     }
 
-    /// The smallest majority.
+    /// Returns the size of the smallest majority of `count` voters.
     public static func quorum(of count: Int) -> Int { count / 2 + 1 }
 }

@@ -10,13 +10,13 @@ public struct RaftCluster: Sendable, Equatable {
 
     public let id: ClusterID
     public let localID: MemberID
-    /// Ascending by ID.
+    /// The current members, ordered by ID.
     public private(set) var members: [ClusterMember]
-    /// Ascending.
+    /// The IDs of removed members, in ascending order.
     public private(set) var removed: [MemberID]
-    /// Agreed through raft; nil before the first decision.
+    /// The cluster version, which the members agree on through raft; nil until they first do.
     public private(set) var version: SemanticVersion?
-    /// Also agreed through raft; not in the v2 store.
+    /// The downgrade state, which the members agree on through raft. The v2 store does not contain it.
     public private(set) var downgrade = DowngradeInfo.none
 
     public init(
@@ -30,7 +30,7 @@ public struct RaftCluster: Sendable, Equatable {
         self.version = version
     }
 
-    /// O(log members).
+    /// Returns the member with this ID, in O(log members).
     public subscript(id: MemberID) -> ClusterMember? {
         let i = position(of: id)
         return i < members.count && members[i].id == id ? members[i] : nil
@@ -107,8 +107,8 @@ extension RaftCluster {
         }
     }
 
-    /// Checks that every member can parse these peer URLs: an etcd that cannot exits when the change is applied, and
-    /// again at each start. Below cluster version 3.6 some members may not accept the path of a socket.
+    /// Checks that every member can parse these peer URLs. An etcd that cannot parse one exits when it applies the
+    /// change, and again at each start. Below cluster version 3.6 some members may not accept the path of a socket.
     public func checkPeerURLs(_ urls: [String]) throws(MembershipError) {
         let areNew = version.map { $0 >= SemanticVersion(major: 3, minor: 6) } ?? false
         guard !urls.isEmpty,
@@ -146,7 +146,7 @@ extension RaftCluster {
         body(&members[i])
     }
 
-    /// Applies the attributes that a member has published. Ignored, as in etcd, if the member has been removed.
+    /// Applies the attributes that a member has published. As in etcd, they are ignored if the member has been removed.
     /// - Returns: whether anything was changed.
     @discardableResult
     public mutating func updateAttributes(of id: MemberID, name: String, clientURLs: [String]) throws(MembershipError)

@@ -1,9 +1,10 @@
 public import Base
 
-/// The legacy tree in raft snapshots: the membership and the cluster version as JSON.
+/// Encodes and decodes etcd's legacy v2 tree in raft snapshots, which holds the membership and the cluster version as
+/// JSON.
 ///
-/// Members up to 3.6 read it, 3.7 ignores it. Written in the smallest form that 3.4, 3.5 and 3.6 accept: nodes with
-/// `Path` and `Children`, leaves with `Value`. Format: docs/formats/snap.md.
+/// Members up to 3.6 read the tree, and 3.7 ignores it. Martlet writes the smallest form that 3.4, 3.5 and 3.6 accept:
+/// nodes with `Path` and `Children`, leaves with `Value`. The format is in docs/formats/snap.md.
 extension RaftCluster {
     /// The payload of a raft snapshot of this membership. O(members).
     public var v2StoreSnapshot: [UInt8] {
@@ -76,7 +77,7 @@ extension RaftCluster {
     /// Whether the payload of a raft snapshot has keys that clients of the v2 API have stored.
     package static func hasClientKeys(inV2StoreSnapshot bytes: [UInt8]) -> Bool {
         let trees = (try? JSON.parse(bytes))?["Root"]?["Children"]?.members ?? []
-        // Empty directories stay behind deleted keys and users.
+        // Deleted keys and users leave empty directories behind, so only leaves count.
         func hasLeaf(_ node: JSON) -> Bool { node["Children"]?.members?.contains { hasLeaf($0.value) } ?? true }
         return trees.contains { $0.name != "0" && hasLeaf($0.value) }
     }

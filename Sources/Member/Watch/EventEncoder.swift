@@ -1,12 +1,12 @@
 internal import MartletEtcdProto
 internal import MartletMVCC
 
-/// Encodes the events of one watch or group into a response. It encodes one window or one fragment at most, and notes
-/// the other events for a ``LongResponse``.
+/// Encodes the events of one watch or group into a response. It encodes at most `WatchLimits.unsentBytes` or one
+/// fragment at once, and records the positions of the other events for a ``LongResponse`` to encode later.
 struct EventEncoder {
     private let subject: WatchSubject
     private let limits: WatchLimits
-    /// The encoded events.
+    /// The events that have been encoded so far.
     private var first: [UInt8] = []
     private var rest: [LongResponse.Run] = []
     private(set) var count: Int = 0
@@ -20,7 +20,8 @@ struct EventEncoder {
 
     var isEmpty: Bool { count == 0 }
 
-    /// - Parameter position: the event's index in `batch`. All matching events since the last one must be appended.
+    /// Adds an event to the response. The caller must not skip any matching event since the last one that it added.
+    /// - Parameter position: the event's index in `batch`.
     mutating func append(at position: Int, of batch: EventBatch) {
         let event: EventBatch.Event = batch.events[position]
         let size: Int = WatchResponse.size(of: event, withPrevious: subject.hasPrevious)
@@ -49,7 +50,8 @@ enum EventResponse {
 }
 
 extension WatchLimits {
-    /// Whether an event belongs to the same message as the bytes before it. A fragment has one event at least.
+    /// Returns whether an event of `size` bytes fits into a message that already has `bytes`. The first event of a
+    /// fragment always fits.
     func fits(_ size: Int, behind bytes: Int, of subject: WatchSubject) -> Bool {
         !(subject.allowsFragments || has(.cutRevisions)) || bytes == 0 || bytes + size < fragmentBytes
     }

@@ -4,7 +4,7 @@ public import MartletMVCC
 
 /// A request of the watch hub to the member.
 public enum FeedRequest: Sendable, Equatable {
-    /// Identifies the request that an answer belongs to.
+    /// The ID that matches an answer to its request.
     public struct ID: Hashable, Sendable {
         public var number: UInt64
         public var stream: Int
@@ -24,7 +24,7 @@ public enum FeedRequest: Sendable, Equatable {
     case leave
 }
 
-/// Which older changes a watch hub needs, and how many of them it takes in one answer.
+/// A watch hub's request for older changes from the store, with the limits on the size of one answer.
 public struct HistoryRead: Sendable, Equatable {
     /// The first revision to read.
     let first: Int64
@@ -32,9 +32,9 @@ public struct HistoryRead: Sendable, Equatable {
     let keys: KeyRangeSet
     /// The keys whose changes are wanted with their previous values.
     let withPrevious: KeyRangeSet
-    /// The answer ends with the revision that brings it to this size.
+    /// The size limit of the answer. The answer ends with the revision that brings it to this size.
     let bytes: Int
-    /// After this many slices of the store the read is answered, even if it has found few changes.
+    /// The number of slices of the store after which the read is answered, even if it has found few changes.
     let slices: Int
 }
 
@@ -42,7 +42,7 @@ public struct HistoryRead: Sendable, Equatable {
 public enum FeedResponse: Sendable, Equatable {
     /// - Parameters:
     ///   - current: the store's revision.
-    ///   - compacted: the last compaction's; −1 before the first.
+    ///   - compacted: the revision of the last compaction, or −1 if there has been none.
     ///   - published: the last revision whose changes have been published; later ones will follow.
     case revision(current: Int64, compacted: Int64, published: Int64)
     /// The client is not permitted to read the range, for this reason.
@@ -54,9 +54,11 @@ public enum FeedResponse: Sendable, Equatable {
 /// A message of the member to the watch hubs. The order of messages is significant.
 public enum FeedMessage: Sendable {
     case answer(FeedResponse, to: FeedRequest.ID, ResponseHeader)
-    /// Precedes the answer for a new watch while authentication is on: the user who has been permitted to read.
+    /// Names the user who is permitted to read a new watch's range. While authentication is on, this message precedes
+    /// the answer for that watch.
     case permitted(ClientIdentity, FeedRequest.ID)
-    /// Users or roles have changed, or authentication was switched. All changes published before are older than that.
+    /// Users or roles have changed, or authentication was switched on or off. All changes published before this message
+    /// are older than the new rules.
     indirect case accessChanged(AuthStore)
     /// The leader has been lost for so long that streams which require one must end.
     case leaderLost
@@ -64,9 +66,10 @@ public enum FeedMessage: Sendable {
     case ended(EtcdError)
     /// The newest changes, and the header for the following responses.
     case published(EventBatch, ResponseHeader)
-    /// The answer to ``FeedRequest/changes(_:)``: a part that is large enough for a response, or all.
+    /// The answer to ``FeedRequest/changes(_:)``. It has all requested changes, or a first part that is large enough
+    /// for a response.
     case changes(EventBatch)
-    /// The other answer to that request: the changes up to this revision have been compacted.
+    /// The answer to ``FeedRequest/changes(_:)`` if the changes up to this revision have been compacted.
     case compacted(Int64)
 }
 
@@ -75,7 +78,8 @@ public enum FeedMessage: Sendable {
 ///
 /// Invariant: without subscribers nothing is read.
 public struct EventFeed: Sendable {
-    /// With more separate ranges of watches that want previous values, those of all keys are published.
+    /// The most separate key ranges for which previous values are tracked. Beyond it, the previous values of all keys
+    /// are published.
     private static let previousRangeLimit: Int = 256
 
     private struct Read {
@@ -87,7 +91,7 @@ public struct EventFeed: Sendable {
 
     /// The sinks that get new changes.
     private var subscribers: [Int] = []
-    /// The keys whose previous values a watch has wanted since there have been subscribers.
+    /// The keys for which any watch has asked for previous values since the feed last had no subscribers.
     private var withPrevious: KeyRangeSet = KeyRangeSet()
     /// The last revision that has been published.
     private var published: Int64 = 0
@@ -105,7 +109,7 @@ public struct EventFeed: Sendable {
     package var subscribedSinks: [Int] { subscribers }
     public var hasReads: Bool { !reads.isEmpty }
 
-    /// Whether changes are waiting to be published. Their rows must not be removed yet.
+    /// Returns whether changes are waiting to be published. Compaction must not remove their rows yet.
     public func isBehind(_ store: KeyValueStore) -> Bool { hasSubscribers && published < store.currentRevision }
 
     /// Handles a request of a sink.
@@ -158,9 +162,10 @@ public struct EventFeed: Sendable {
         return sinks
     }
 
-    /// Handles the replacement of the store. If the former one had wrong data, it may have published revisions that the
-    /// new one has yet to reach: then all subscriptions and reads end, because their watches would miss those changes.
-    /// - Returns: the sinks to notify of that.
+    /// Handles the replacement of the store. If the former store had wrong data, it may have published revisions that
+    /// the new store has yet to reach. All subscriptions and reads then end, because their watches would miss those
+    /// changes.
+    /// - Returns: the sinks whose subscriptions or reads have ended.
     public mutating func storeReplaced(by store: KeyValueStore) -> [Int] {
         guard published <= store.currentRevision || subscribers.isEmpty else { return endAll() }
         next = nil
@@ -170,14 +175,16 @@ public struct EventFeed: Sendable {
     }
 
     /// Reads the next changes to publish. Called after each change of the store; costs nothing without subscribers.
-    /// - Returns: the sinks that receive them; nil if there are none, or a revision has not been read completely.
+    /// - Returns: the batch and the sinks that receive it; nil if there is nothing to publish, or a revision has not
+    ///   been read completely.
     public mutating func publish(_ store: KeyValueStore) throws(StoreError) -> (sinks: [Int], batch: EventBatch)? {
         guard isBehind(store) else { return nil }
         var batch = next ?? EventBatch(from: published + 1, withPrevious: withPrevious)
         next = nil
         let isWhole: Bool
         do { isWhole = try store.readEvents(into: &batch, includingCompacted: true) } catch {
-            // The watches detect the gap, and their reads meet the same page.
+            // Publication skips past a damaged page. The watches detect the gap, and hit the same page when they read
+            // the store.
             if error.isDamage { published = store.currentRevision }
             throw error
         }
@@ -201,11 +208,13 @@ public struct EventFeed: Sendable {
                 read.batch.last >= store.currentRevision || read.batch.bytes.count >= read.bytes
                 || (read.slicesLeft <= 0 && read.batch.last >= read.batch.first)
             if isWhole, isEnough { return (read.sink, .changes(read.batch)) }
-            // A large revision is finished first, so that the sinks do not each have a part of it in memory.
+            // A read in the middle of a large revision goes first, so that the sinks do not each hold a part of that
+            // revision in memory.
             reads.insert(read, at: read.batch.bytes.count >= read.bytes ? 0 : reads.count)
             return nil
         } catch {
-            // That history is lost here, and a compaction is the only way to tell a client so.
+            // A damaged page has destroyed this history on this member. Reporting a compaction is the only way to tell
+            // a client so.
             if error.isDamage { return (read.sink, .compacted(store.currentRevision + 1)) }
             guard case .rejected(.compacted) = error else { throw error }
             return (read.sink, .compacted(store.compactRevision))

@@ -5,7 +5,8 @@ internal import MartletMVCC
 ///
 /// Invariant: the runs cover the revisions from `first` through `last` without a gap.
 struct EventLog {
-    /// The log loses a whole run at a time, so a run takes this part of its bytes at most, and one more batch.
+    /// The log drops a whole run at a time. So that it drops little, a run holds at most `byteLimit / parts` bytes,
+    /// plus one batch.
     private static let parts: Int = 32
 
     private var runs: [EventRun] = []
@@ -22,9 +23,10 @@ struct EventLog {
         self.byteLimit = byteLimit
     }
 
-    /// The first revision that it holds.
+    /// The first revision that the log holds.
     var first: Int64 { runs.first?.first ?? last + 1 }
 
+    /// Appends a batch, and drops the oldest runs beyond the byte limit.
     /// - Returns: false if changes before the batch are missing; the log then restarts with this batch.
     mutating func append(_ batch: EventBatch) -> Bool {
         let isGapless = batch.first <= last + 1
@@ -49,9 +51,9 @@ struct EventLog {
         bytes = 0
     }
 
-    /// Appends the events that match `subject`, from `cursor` in the run at `position` on, until the encoder has
-    /// `limit` bytes, and moves the cursor behind them.
-    /// - Returns: about how many events it has looked at.
+    /// Appends the events that match `subject` to the encoder until it has `limit` bytes. Starts at revision `cursor`
+    /// in the run at `position`, and advances `cursor` past those events.
+    /// - Returns: the approximate number of events examined.
     mutating func encode(
         _ subject: WatchSubject, at position: Int, from cursor: inout Int64, limit: Int,
         into encoder: inout EventEncoder

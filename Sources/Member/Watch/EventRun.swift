@@ -1,10 +1,10 @@
 internal import Base
 internal import MartletMVCC
 
-/// Consecutive batches of changes that watches catch up from. When many do, the events are ordered by key once, and
-/// each watch finds its own without looking at the others.
+/// Consecutive batches of changes from which unsynced watches catch up. When many watches read the same run, its events
+/// are sorted by key once, so that each watch finds its own events without scanning the others.
 struct EventRun: Sendable {
-    /// Ordered as the events are.
+    /// The position of an event in the run. Positions compare in the order of the events.
     private struct Place: Comparable {
         let batch: Int32
         let event: Int32
@@ -12,12 +12,13 @@ struct EventRun: Sendable {
         static func < (a: Place, b: Place) -> Bool { a.batch != b.batch ? a.batch < b.batch : a.event < b.event }
     }
 
-    /// Ordering the events costs about as much as this many watches that look at all of them.
+    /// The number of full scans after which the events are sorted by key. Sorting costs about as much as this many
+    /// scans.
     private static let scansBeforeOrdering: Int = 16
 
     private var batches: [EventBatch] = []
     private(set) var eventCount: Int = 0
-    /// Of the memory that the batches take.
+    /// The memory that the batches take, in bytes.
     private(set) var bytes: Int = 0
     private var scans: Int = 0
     private var byKey: [Place] = []
@@ -29,7 +30,7 @@ struct EventRun: Sendable {
     var withPrevious: KeyRangeSet { batches[0].withPrevious }
     var firstBatch: EventBatch { batches[0] }
 
-    /// - Parameter batch: may repeat revisions of the one before.
+    /// Adds a batch to the end of the run. The batch may repeat revisions of the previous batch.
     mutating func append(_ batch: EventBatch) {
         assert(batches.isEmpty || batch.withPrevious == withPrevious, "only some events have their previous values")
         batches.append(batch)
@@ -40,9 +41,10 @@ struct EventRun: Sendable {
         byKey = []
     }
 
-    /// Appends the events that match `subject`, from `cursor` on, and moves that behind them. Ends with the revision
-    /// that brings the encoder to `limit` bytes, or with its batch if few of the events match.
-    /// - Returns: about how many events it has looked at.
+    /// Appends the events that match `subject` to the encoder, starting at revision `cursor`, and advances `cursor`
+    /// past them. Stops after the revision that brings the encoder to `limit` bytes, or after that revision's batch if
+    /// few of the events match.
+    /// - Returns: the approximate number of events examined.
     mutating func encode(
         _ subject: WatchSubject, from cursor: inout Int64, limit: Int, into encoder: inout EventEncoder
     ) -> Int {
@@ -117,7 +119,7 @@ struct EventRun: Sendable {
         byKey = keyed.map(\.place)
     }
 
-    /// The first place whose key is not before `bound`.
+    /// Returns the first index in `byKey` whose key is not less than `bound`.
     private func position(of bound: [UInt8]) -> Int {
         var low = 0
         var high = byKey.count

@@ -1,7 +1,7 @@
 internal import MartletMVCC
 
-/// The batches that long responses keep in memory. Each counts for one of its streams, the *payer*, so that further
-/// watches of a large revision need room for their windows only.
+/// Tracks the batches that long responses keep in memory. Each batch is charged to only one of the streams that use it,
+/// the *payer*. Further watches of a large revision then need memory only for their own unsent output.
 struct HeldBatches: Sendable {
     private struct Entry {
         let batch: EventBatch
@@ -10,10 +10,10 @@ struct HeldBatches: Sendable {
     }
 
     private var entries: [Entry] = []
-    /// Streams that have taken over a batch from one that has finished.
+    /// The streams that have become the payer of a batch because its former payer has finished.
     private var newPayers: [Int] = []
 
-    /// A batch of a later read counts as the same if it has the same changes.
+    /// Returns the index of a held batch with the same changes as `batch`, even if a different read produced it.
     private func index(of batch: EventBatch) -> Int? {
         entries.firstIndex {
             ($0.batch.first, $0.batch.last, $0.batch.bytes.count) == (batch.first, batch.last, batch.bytes.count)
@@ -23,7 +23,7 @@ struct HeldBatches: Sendable {
 
     func first(where isWanted: (EventBatch) -> Bool) -> EventBatch? { entries.first { isWanted($0.batch) }?.batch }
 
-    /// The memory that it would take to hold these too.
+    /// Returns the additional memory that holding these batches would take.
     func addedBytes(of batches: [EventBatch]) -> Int {
         batches.reduce(0) { $0 + (index(of: $1) == nil ? $1.bytes.count : 0) }
     }

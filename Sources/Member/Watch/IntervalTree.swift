@@ -1,13 +1,13 @@
 internal import Base
 internal import MartletMVCC
 
-/// Key ranges with the numbers of the groups that watch them: a treap ordered by the start of the ranges, in which each
-/// node stores the last end of its subtree. Nodes are numbered and stored in an array.
+/// Finds the watch groups whose key ranges contain a key. It is a treap ordered by the start of the ranges, in which
+/// each node stores the greatest range end in its subtree. Nodes are numbered and stored in an array.
 ///
 /// Insert and remove take O(log n), finding the ranges around a key O(log n + found), expected.
 ///
 /// Invariants: (1) in order, the ranges ascend strictly by start, then end; (2) no node's priority is above its
-/// parent's; (3) `lastEnd` is the last end of the node and all below it.
+/// parent's; (3) `lastEnd` is the greatest range end of the node and its descendants.
 struct IntervalTree {
     private struct Node {
         var range: KeyRange
@@ -15,7 +15,7 @@ struct IntervalTree {
         var priority: UInt64
         var left = -1
         var right = -1
-        /// Like the end of a range: nil is after all others.
+        /// The greatest range end in this subtree. As in `KeyRange`, nil means unbounded.
         var lastEnd: [UInt8]?
     }
 
@@ -140,7 +140,7 @@ struct IntervalTree {
         return isEnd(b.end, behind: a.end)
     }
 
-    /// O(n).
+    /// Whether the tree's invariants hold. Takes O(n).
     var isConsistent: Bool {
         var last: KeyRange?
         func check(_ node: Int) -> Bool {

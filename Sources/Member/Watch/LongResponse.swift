@@ -1,10 +1,11 @@
 internal import MartletEtcdProto
 internal import MartletMVCC
 
-/// A response that is encoded as its client takes it, so that a large revision is in memory once, however many watches
-/// it has. It is one message, or several fragments if the client allows them. A message may leave in pieces.
+/// A watch response that is encoded only as fast as its client reads, so that a large revision is in memory once,
+/// however many watches it has. The response is one message, or several fragments if the client allows them. A message
+/// may be sent in pieces.
 struct LongResponse: Sendable {
-    /// The events of a batch that match the subject, among those at `positions`.
+    /// A range of events in a batch. Only the events that match the subject belong to the response.
     struct Run: Sendable {
         let batch: EventBatch
         var positions: Range<Int>
@@ -13,9 +14,9 @@ struct LongResponse: Sendable {
     /// The size of all events on the wire.
     let byteCount: Int
     var watchID: Int64 = 0
-    /// Whether a message leaves in pieces of one window.
+    /// Whether each message is sent in pieces of `WatchLimits.unsentBytes`.
     var isInPieces: Bool = false
-    /// The bytes of the present message that follow those appended so far.
+    /// The number of bytes of the current message that have not been appended to the output yet.
     private(set) var left: Int = 0
 
     private let subject: WatchSubject
@@ -24,7 +25,7 @@ struct LongResponse: Sendable {
     /// Encoded bytes that come before `runs`.
     private var pending: ArraySlice<UInt8>
     private var runs: ArraySlice<Run>
-    /// The fields that end the present message.
+    /// The encoded fields that end the current message: header, fragment flag and watch ID.
     private var tail: [UInt8] = []
 
     /// - Parameter first: the encoded events before `runs`.
@@ -38,7 +39,7 @@ struct LongResponse: Sendable {
     }
 
     var isFinished: Bool { left == 0 && runs.isEmpty }
-    /// The batches that it still has to read.
+    /// The batches whose events the response still has to encode.
     var batches: [EventBatch] { runs.map(\.batch) }
 
     /// The memory that the output of one ``appendNext(to:_:)`` takes.
@@ -68,7 +69,7 @@ struct LongResponse: Sendable {
         left -= out.count - start
     }
 
-    /// Finds the length of the next message, which gRPC sends before it.
+    /// Computes the length of the next message in advance, because gRPC sends the length before the message.
     private mutating func beginMessage(_ limits: WatchLimits) {
         var ahead = runs
         var hasMore = false

@@ -1,23 +1,25 @@
 internal import MartletMVCC
 
 /// Holds back the publications that none of a sink's watches match, so that a put does not wake every event loop. The
-/// sink gets them, in order, with its next message or with the next tick.
+/// sink gets those publications, in order, with its next message or with the next tick.
 public struct QuietSinks: Sendable {
-    /// With no more subscribers than this, finding out costs as much as waking them.
+    /// With at most this many subscribers nothing is held back, because matching the events costs as much as waking the
+    /// sinks.
     private static let fewSinks: Int = 2
-    /// Ranges are remembered until their sink leaves. A sink with more gets everything at once.
+    /// The most ranges tracked for one sink. Ranges are kept until their sink unsubscribes, and a sink with more gets
+    /// every publication at once.
     private static let rangeLimit: Int = 4096
-    /// Bytes of a publication that is never held back.
+    /// The size in bytes from which a publication is never held back.
     private static let largeBatch: Int = 64 << 10
 
     private struct Sink {
-        /// Nil for all keys.
+        /// The key ranges that the sink watches, or nil if it gets the changes of all keys.
         var ranges: Set<KeyRange>? = []
         var held: [FeedMessage] = []
         var hasMatch: Bool = false
     }
 
-    /// By number.
+    /// The state of each sink, indexed by its number.
     private var sinks: [Sink] = []
     private var index: RangeIndex = RangeIndex()
 
@@ -35,12 +37,13 @@ public struct QuietSinks: Sendable {
     }
 
     private mutating func replaceRanges(of sink: Int, by ranges: Set<KeyRange>?) {
-        // The order of removals is not visible.
+        // Iterating over the set is safe here, because the order of the removals has no visible effect.
         for range in sinks[sink].ranges ?? [] { index.remove(range, sink) }
         sinks[sink].ranges = ranges
     }
 
-    /// - Returns: the subscribers that are to get the publication now, after ``release(_:)``.
+    /// Holds a publication back for the subscribers whose watches it does not match.
+    /// - Returns: the subscribers that get the publication now. Call ``release(_:)`` for each of them first.
     public mutating func route(_ message: FeedMessage, to subscribers: [Int]) -> [Int] {
         guard subscribers.count > Self.fewSinks, case .published(let batch, _) = message,
             batch.bytes.count < Self.largeBatch
@@ -55,13 +58,13 @@ public struct QuietSinks: Sendable {
         }
     }
 
-    /// What must reach the sink before any other message.
+    /// Removes and returns the messages held back for a sink. They must reach the sink before any other message.
     public mutating func release(_ sink: Int) -> [FeedMessage] {
         guard sink < sinks.count, !sinks[sink].held.isEmpty else { return [] }
         defer { sinks[sink].held = [] }
         return sinks[sink].held
     }
 
-    /// The sinks for which something is held.
+    /// The sinks for which messages are held back.
     public var waiting: [Int] { sinks.indices.filter { !sinks[$0].held.isEmpty } }
 }

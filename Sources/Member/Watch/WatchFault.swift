@@ -5,7 +5,7 @@
 package enum WatchFault: String, Sendable, CaseIterable {
     /// A watch whose stream is full continues after the batch that it could not receive.
     case loseOnResync
-    /// Such a watch continues one revision too early.
+    /// A watch whose stream is full continues one revision too early, and so repeats events.
     case repeatOnResync
     /// A large response is split anywhere, even if the client does not allow fragments, and without the fragment flag.
     case cutRevisions

@@ -4,19 +4,20 @@ internal import MartletMVCC
 
 // Ends the streams whose clients have lost the right to a range, their password or their account.
 //
-// The whole stream ends, and without a last progress notification. Its client then logs in again, and resumes each
-// watch behind the last event that it has received.
+// The whole stream ends, without a last progress notification. Its client then logs in again, and resumes each watch
+// after the last event that it has received.
 extension WatchHub {
     /// The most streams that are ended in one step. Each costs the owner a write to a connection.
     private static let revocationsAtOnce: Int = 128
 
-    /// Notes the user of a stream. The stream may have been closed, and its number reused, since it has asked.
+    /// Records the user of a stream, unless the stream has been closed or its number reused since it sent the request.
     mutating func permit(_ reader: ClientIdentity, for request: FeedRequest.ID) {
         guard streams[request.stream]?.requests.contains(request.number) == true else { return }
         streams[request.stream]?.reader = reader
     }
 
-    /// Checks all streams against new users and roles. O(streams + watches of the users that the change concerns).
+    /// Checks all streams against changed users and roles, and revokes the streams that have lost access. Takes
+    /// O(streams + watches of the users that the change concerns).
     mutating func checkAccess(by auth: AuthStore) {
         var auth: AuthStore = auth
         for number in streams.indices {
@@ -24,7 +25,7 @@ extension WatchHub {
             if !auth.stillPermitsReads(reader, of: ranges(of: number)) {
                 revoke(number)
             } else if !auth.isEnabled {
-                // Its next watches are not checked.
+                // With authentication off, the stream's next watches are not checked, so it no longer has a known user.
                 streams[number]?.reader = .anonymous
             } else if reader != .anonymous {
                 streams[number]?.reader.revision = auth.revision

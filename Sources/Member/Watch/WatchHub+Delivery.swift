@@ -3,13 +3,14 @@ internal import MartletMVCC
 
 // Delivers changes to the watches.
 extension WatchHub {
-    /// The windows that the copies of one long response may take.
+    /// The limit on the total size of the copies of one long response, as a multiple of `WatchLimits.unsentBytes`.
     private static let streamBuffersAtOnce: Int = 64
-    /// Bytes of a response that count as much work as one examined event.
+    /// The number of response bytes that count as the same amount of work as examining one event.
     private static let bytesPerEvent: Int = 4 << 10
-    /// The slices after which a read of the store for few watches is answered, even if it has found few changes.
+    /// The number of slices after which a read of the store for few watches is answered, even if it has found few
+    /// changes.
     private static let slicesPerRead: Int = 32
-    /// For each so many waiting watches, a read of the store grows by the size of a read for one watch.
+    /// The number of waiting watches for which a read of the store grows by the size of a single watch's read.
     private static let watchesPerReadSize: Int = 1024
     /// A read of the store is at most this many times as large as one for a single watch.
     private static let largestReadScale: Int = 32
@@ -36,7 +37,7 @@ extension WatchHub {
         guard isSubscribed, batch.last > log.last else { return }
         let former = log.last
         guard log.append(batch) else { return unsyncAll(from: former + 1) }
-        // Copied from `self`, because the groups change during the loop.
+        // The index is copied because the loop below mutates `self`.
         let index = index
         for (position, event) in batch.events.enumerated() where event.revision > former {
             index.forEachGroup(of: batch.key(of: event)) { group in
@@ -51,11 +52,11 @@ extension WatchHub {
         notifyAwaitedProgress()
     }
 
-    /// Delivers the events of a batch to the synced watches of a group. They are encoded once.
+    /// Delivers the events of a batch to the synced watches of a group. The events are encoded once for all of them.
     private mutating func deliver(_ batch: EventBatch, to group: Int, from cursor: Int64, _ reserve: Reserve) {
         let subject = groups[group].subject
         if subject.lacksPrevious(in: batch) {
-            // Published before the member learned that previous values are required.
+            // This batch was published before the member learned that the group needs previous values.
             groups[group].matches.removeAll(keepingCapacity: true)
             return unsync(groups[group].synced, from: cursor)
         }
@@ -69,7 +70,8 @@ extension WatchHub {
         if bytes > limits.responseBytes,
             bytes * groups[group].synced.count > Self.streamBuffersAtOnce * limits.unsentBytes
         {
-            // A copy for each would take the memory of many readers, so they get it in parts, from the log.
+            // A copy of the response for each watch would take too much memory, so the watches read it in parts from
+            // the log.
             return unsync(groups[group].synced, from: cursor)
         }
         let response: EventResponse = encoder.finish(header)
@@ -90,7 +92,8 @@ extension WatchHub {
         return false
     }
 
-    /// - Returns: false if there is no room for it.
+    /// Appends a response to the output of a watch's stream.
+    /// - Returns: false if the owner has no memory for the response.
     private mutating func send(_ response: EventResponse, to number: Int, _ watcher: Watcher, _ reserve: Reserve)
         -> Bool
     {
@@ -98,7 +101,7 @@ extension WatchHub {
         case .short(let bytes):
             guard reserveMemory(bytes.count, watcher.stream, reserve) else { return false }
             let isFirst = streams[watcher.stream]?.append { out in
-                // Without room for the ID, a large response would be copied once more.
+                // Reserve space for the ID too, or appending it would copy a large response once more.
                 if out.isEmpty { out.reserveCapacity(bytes.count + WatchResponse.idBytes) }
                 out.append(contentsOf: bytes)
                 WatchResponse.appendID(watcher.id, to: &out)
@@ -108,7 +111,8 @@ extension WatchHub {
             let batches = long.batches
             let users = groups[watcher.group].users
             let added: Int = held.addedBytes(of: batches)
-            // Pieces keep their batch in memory, which pays only if a copy for each watch would take more.
+            // Sending in pieces keeps the batch in memory, which is worthwhile only if a copy for each watch would take
+            // more.
             long.isInPieces = streams[watcher.stream]?.takesPieces == true && added / users < long.byteCount * 3 / 4
             long.watchID = watcher.id
             let output: Int = long.outputBytes(limits)
@@ -133,7 +137,8 @@ extension WatchHub {
         }
     }
 
-    /// Changes before the log are missing: all synced watches must read them from the store.
+    /// Marks all synced watches as unsynced after a gap in the log, so that they read the missing changes from the
+    /// store.
     mutating func unsyncAll(from cursor: Int64) {
         for group in groups.indices where !groups[group].synced.isEmpty { unsync(groups[group].synced, from: cursor) }
         wakeFuture()
@@ -154,14 +159,16 @@ extension WatchHub {
         var left = limit
         while left > 0, let number = lagging.popFirst() {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
-            // Another read would put a second copy of a large revision into memory.
+            // Prefer a batch that a long response already holds. Another read would put a second copy of a large
+            // revision into memory.
             var shared: EventRun? = held.first { watcher.cursor != compacted && serves($0, watcher) }.map(EventRun.init)
             if watcher.cursor > log.last || streams[watcher.stream]?.isBlocked(limits) ?? true {
                 place(number)
             } else if watcher.cursor != compacted,
                 let position = log.position(of: watcher.cursor, for: groups[watcher.group].subject)
             {
-                // Only the store can tell which changes of the compacted revision itself remain.
+                // A watch at the compaction revision does not read the log, because only the store knows which changes
+                // of that revision remain.
                 left -= readLog(number, watcher, from: position, reserve)
             } else if shared != nil || history.map({ serves($0.run.firstBatch, watcher) }) ?? false {
                 let subject: WatchSubject = groups[watcher.group].subject
@@ -189,7 +196,7 @@ extension WatchHub {
     }
 
     /// Delivers the matching events of the next batches to a watch, up to the size of one response.
-    /// - Returns: number of events examined.
+    /// - Returns: the approximate number of events examined.
     private mutating func readLog(_ number: Int, _ watcher: Watcher, from position: Int, _ reserve: Reserve) -> Int {
         let subject = groups[watcher.group].subject
         var encoder = EventEncoder(subject, limits)
@@ -221,8 +228,9 @@ extension WatchHub {
     /// any number of watches cost two passes over the history at most. The other reads are for the watch that has
     /// waited longest, which therefore need not wait for a watch that is far behind it.
     ///
-    /// Each answer costs a visit to every waiting watch. So an answer has only the keys that they want, and it covers
-    /// more of the history the more of them there are. Otherwise the cost would be the product of the two.
+    /// Each answer costs a visit to every waiting watch. So an answer has only the keys that those watches want, and it
+    /// covers more of the history the more watches wait. Otherwise the cost would be the number of watches times the
+    /// length of the history.
     private mutating func readStore() {
         guard readingFrom == nil, history == nil, !unread.isEmpty else { return }
         let waiting: [Watcher] = unread.all.compactMap { watchers[$0] }
@@ -235,7 +243,7 @@ extension WatchHub {
         }
         readingFrom = cursor
         let scale: Int = min(1 + waiting.count / Self.watchesPerReadSize, Self.largestReadScale)
-        // Events beyond the windows of the streams would be dropped, and read again when those have drained.
+        // Events beyond what the streams can buffer would be dropped, and read again once the streams have drained.
         let buffers: Int = min(scale, Set(waiting.lazy.map(\.stream)).count)
         let read: HistoryRead = HistoryRead(
             first: cursor, keys: KeyRangeSet(subjects.map(\.range)),
@@ -257,11 +265,12 @@ extension WatchHub {
                 watchers[number]?.place = .unread(position: unread.append(number))
             }
         }
-        // Delivered in slices, because there may be many watches.
+        // `work(limit:reserve:)` delivers the batch in slices, because there may be many watches.
         if lagging.isEmpty { readStore() } else { history = (EventRun(batch), lagging.endPosition) }
     }
 
-    /// The requested changes have been compacted: watches that need them end.
+    /// Handles a store read that failed because of a compaction, and ends the watches that need the compacted
+    /// revisions.
     private mutating func readFailed(compacted: Int64) {
         guard readingFrom != nil else { return }
         readingFrom = nil

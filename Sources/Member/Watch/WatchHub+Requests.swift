@@ -1,13 +1,14 @@
 internal import MartletAuth
 internal import MartletMVCC
 
-// Client requests, handled in order. A request that needs the member's revision delays the following ones on its
-// stream, so that the responses keep the order.
+// Handles the requests of clients in order. A request that needs the member's revision delays the following requests on
+// its stream, so that the responses keep their order.
 extension WatchHub {
     /// Handles a client's request. Its response may have to wait for an answer of the member.
     public mutating func receive(_ request: WatchRequest, on stream: Int) {
         guard streams[stream] != nil else { preconditionFailure("stream \(stream) is not open") }
-        // A hub without watches hears of no change, so authentication may have been switched off since the last one.
+        // A hub without watches is not notified of auth changes, so authentication may have been switched off since the
+        // stream's last watch. Forget the stream's user.
         if streams[stream].map({ $0.watchers.isEmpty && $0.requests.count == 0 }) == true {
             streams[stream]?.reader = .anonymous
         }
@@ -44,8 +45,9 @@ extension WatchHub {
         leaveIfUnwatched()
     }
 
-    /// Handles the revision after which the member publishes changes. It may have restarted publishing: if the last
-    /// watch was closed with its stream and a new watch was created later, the changes in between are not published.
+    /// Restarts the log at the revision after which the member publishes changes, if there is a gap. A gap arises when
+    /// the last watch was closed with its stream and a new watch was created later, because the changes in between are
+    /// not published.
     private mutating func follow(from published: Int64) {
         let former = log.last
         guard !isSubscribed || published > former else { return }

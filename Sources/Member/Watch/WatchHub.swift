@@ -23,7 +23,7 @@ public import MartletMVCC
 /// is `log.last + 1`; (3) all matching changes below a watch's cursor have been passed to its stream.
 public struct WatchHub: Sendable {
     var limits: WatchLimits
-    /// Cluster, member and term, for every response; the revision is filled in.
+    /// The cluster ID, member ID and term for every response. The revision is filled in for each response.
     var header: ResponseHeader
     var log: EventLog
     /// The last compaction revision that the member has reported.
@@ -32,7 +32,7 @@ public struct WatchHub: Sendable {
     var freeStreams: [Int] = []
     var watchers: [Watcher?] = []
     var freeWatchers: [Int] = []
-    /// Watches of the same subject.
+    /// The groups of watches that have the same subject, indexed by group number.
     var groups: [WatchGroup] = []
     var freeGroups: [Int] = []
     var groupNumbers: [WatchSubject: Int] = [:]
@@ -41,7 +41,7 @@ public struct WatchHub: Sendable {
     var future = IndexedPriorityQueue<Int64>()
     /// Watches that catch up, in the order in which they are served.
     var lagging = WatcherQueue()
-    /// Watches that wait for changes from the store, in the same order.
+    /// Watches that wait for changes from the store, in the order in which they are served.
     var unread = WatcherQueue()
     /// The first revision of the store read in progress.
     var readingFrom: Int64?
@@ -52,7 +52,7 @@ public struct WatchHub: Sendable {
     var held: HeldBatches = HeldBatches()
     /// Whether this hub is subscribed to the member's changes.
     var isSubscribed = false
-    /// Number of waiting requests of all streams.
+    /// The number of waiting requests of all streams.
     var waitingRequests = 0
     var feedRequests: [FeedRequest] = []
     var lastRequestNumber: UInt64 = 0
@@ -66,7 +66,7 @@ public struct WatchHub: Sendable {
     var awaitingProgress: [Int] = []
     /// Groups with matching events in the batch that is being published.
     var touched: [Int] = []
-    /// Events sent, counted once for each watch that received them.
+    /// The number of events sent, counted once for each watch that received them.
     public internal(set) var eventsSent: UInt64 = 0
 
     /// - Parameter header: cluster, member and term.
@@ -76,15 +76,15 @@ public struct WatchHub: Sendable {
         log = EventLog(after: 0, byteLimit: limits.logBytes)
     }
 
-    /// Watches that have been created and not cancelled.
+    /// The number of watches that have been created and not cancelled.
     public var watcherCount: Int { watchers.count - freeWatchers.count }
     public var streamCount: Int { streams.count - freeStreams.count }
-    /// Number of unsynced watches.
+    /// The number of unsynced watches.
     public var unsyncedCount: Int { watcherCount - groups.reduce(0) { $0 + $1.synced.count } }
     /// Whether ``work(limit:reserve:)`` or ``takeFailures()`` has work.
     public var hasWork: Bool { !lagging.isEmpty || history != nil || !revoked.isEmpty }
 
-    /// Sets how many bytes each stream may have in memory. The owner lowers that when memory is scarce.
+    /// Sets how many unsent bytes each stream may have in memory. The owner lowers this limit when memory is scarce.
     public mutating func setWindow(_ bytes: Int) {
         limits.unsentBytes = bytes
         limits.responseBytes = bytes / 4
@@ -93,8 +93,8 @@ public struct WatchHub: Sendable {
     // MARK: Streams
 
     /// Opens a stream.
-    /// - Parameter takesPieces: whether its output may end inside a message; see ``WatchOutput/left``.
-    /// - Returns: its number, which is reused after ``close(_:)``.
+    /// - Parameter takesPieces: whether the stream's output may end inside a message; see ``WatchOutput/left``.
+    /// - Returns: the stream's number, which is reused after ``close(_:)``.
     public mutating func open(takesPieces: Bool = false) -> Int {
         var stream = WatchStream()
         stream.takesPieces = takesPieces
@@ -121,7 +121,8 @@ public struct WatchHub: Sendable {
     /// - Returns: whether the stream was blocked or took no requests; otherwise nothing has changed.
     @discardableResult
     public mutating func drained(_ stream: Int) -> Bool {
-        // The window may have grown since the watches were parked.
+        // The limit on unsent bytes may have grown since the watches were parked, so parked watches count as blocked
+        // too.
         guard let isBlocked = streams[stream].map({ $0.isBlocked(limits) || !$0.parked.isEmpty }) else { return false }
         let tookRequests: Bool = takesRequests(stream)
         streams[stream]?.unsentBytes = 0
@@ -136,17 +137,18 @@ public struct WatchHub: Sendable {
         return true
     }
 
-    /// Asks the owner for room for responses with events: their bytes and the stream. After a refusal the stream's
-    /// watches stay where they are until ``resume(_:)``.
+    /// A function that asks the owner to reserve memory for a response with events, and returns whether it did. After a
+    /// refusal the stream's watches make no progress until ``resume(_:)`` is called.
     public typealias Reserve = (_ bytes: Int, _ stream: Int) -> Bool
 
-    /// Reports that there is room for the response that was refused.
+    /// Resumes the watches of a stream, after memory has become available for the response that `Reserve` refused.
     public mutating func resume(_ stream: Int) {
         streams[stream]?.awaitsMemory = false
         for watcher in streams[stream]?.parked.removeAll() ?? [] { place(watcher) }
     }
 
-    /// The memory that a stream needs for the rest of a long response: the next part, and the batches that it pays for.
+    /// Returns the memory that a stream needs for the rest of a long response: the next part, and the batches that are
+    /// charged to the stream.
     public func heldBytes(of stream: Int) -> Int {
         streams[stream]?.longResponse.map { $0.outputBytes(limits) + held.bytes(paidBy: stream) } ?? 0
     }
@@ -159,8 +161,8 @@ public struct WatchHub: Sendable {
         if streams[stream]?.longResponse == nil { held.release(stream) }
     }
 
-    /// Back-pressure: whether a stream accepts further requests. If not, check again after its output has been sent or
-    /// the member has answered. A backlog of events does not count: it may never end.
+    /// Returns whether a stream accepts further requests, for backpressure. If not, check again after its output has
+    /// been sent or the member has answered. A backlog of events does not block requests, because it may never end.
     public func takesRequests(_ stream: Int) -> Bool {
         guard let stream = streams[stream] else { return false }
         return stream.requests.count < limits.queuedRequests && stream.unsentAnswers < limits.queuedRequests
@@ -192,7 +194,8 @@ public struct WatchHub: Sendable {
 
     // MARK: Places of watches
 
-    /// Moves a watch to the place that its cursor determines. It must not be in any place.
+    /// Puts a watch into the place that its cursor calls for: future, parked, synced or lagging. The watch must not be
+    /// in any place yet.
     mutating func place(_ number: Int) {
         guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
         if watcher.cursor > log.last + 1 {
@@ -286,25 +289,26 @@ public struct WatchHub: Sendable {
 /// Encoded `WatchResponse`s for one stream.
 public struct WatchOutput: Sendable {
     public let bytes: [UInt8]
-    /// The range of each in `bytes`. The first continues the former output's last one, if that had bytes left.
+    /// The range of each message in `bytes`. If the previous output ended inside a message, the first range continues
+    /// that message.
     public let messages: [Range<Int>]
-    /// The bytes of the last message that later output has.
+    /// The number of bytes of the last message that will follow in later output.
     public let left: Int
 }
 
 /// The limits for the watches of one owner.
 public struct WatchLimits: Sendable {
-    /// Bytes of the newest changes that are kept for watches that are slightly behind.
+    /// The number of bytes of the newest changes that are kept for watches that are slightly behind.
     public var logBytes = 8 << 20
-    /// Unsent bytes of a stream above which its watches are parked. Also the size of a piece of a long message,
-    /// and of a read from the store for few watches.
+    /// The number of unsent bytes of a stream above which its watches are parked. It is also the size of a piece of a
+    /// long message, and of a read from the store for few watches.
     public var unsentBytes = 1 << 20
-    /// Maximum number of waiting requests of a stream, and of its unsent answers.
+    /// The maximum number of a stream's waiting requests, and also of its unsent answers.
     public var queuedRequests = 1000
-    /// Size in bytes from which a response is split into fragments, if the client allows it. etcd:
+    /// The size in bytes from which a response is split into fragments, if the client allows it. etcd uses
     /// `--max-request-bytes` + 512 KiB.
     public var fragmentBytes = 1_572_864 + 524_288
-    /// Bytes of changes in one response to an unsynced watch; a revision is never divided.
+    /// The size limit in bytes of one response to an unsynced watch. A revision is never split to meet it.
     public var responseBytes = 256 << 10
     #if DEBUG
         /// An injected fault, for the tests of the watch checker.

@@ -23,7 +23,7 @@ public struct WatchDescription: Sendable, Equatable {
 /// Which events a watch delivers and in what form. Watches of the same subject share the encoded events.
 public struct WatchSubject: Hashable, Sendable {
     private let key: [UInt8]
-    /// As in a request: empty for a single key, which then needs no memory.
+    /// The range end as in a request. It is empty for a single key, which saves an allocation.
     private let rangeEnd: [UInt8]
     public var omitsPuts = false
     public var omitsDeletions = false
@@ -37,13 +37,13 @@ public struct WatchSubject: Hashable, Sendable {
         rangeEnd = range.isSingleKey ? [] : range.end ?? [0]
     }
 
-    /// O(length) for one key.
+    /// The watched key range. For a single key, building it takes O(length of the key).
     public var range: KeyRange { KeyRange(key: key, rangeEnd: rangeEnd) }
 
     func admits(_ event: EventBatch.Event) -> Bool { event.isDeletion ? !omitsDeletions : !omitsPuts }
 }
 
 extension WatchSubject {
-    /// Whether its watches want previous values that the batch was read without.
+    /// Returns whether watches of this subject want previous values that the batch does not contain.
     func lacksPrevious(in batch: EventBatch) -> Bool { hasPrevious && !batch.withPrevious.covers(range) }
 }

@@ -1,8 +1,8 @@
 internal import MartletEtcdProto
 internal import MartletMVCC
 
-/// Encodes `WatchResponse`s. The fields that differ from watch to watch come last, so that all before them is encoded
-/// once for a group; readers take fields in any order.
+/// Encodes `WatchResponse` messages. The fields that differ from watch to watch come last, so that everything before
+/// them is encoded once for a group. Protobuf readers accept fields in any order.
 enum WatchResponse {
     private enum Field {
         static let watchID = 2

@@ -2,9 +2,9 @@ internal import Base
 internal import MartletAuth
 internal import MartletMVCC
 
-/// One watch.
+/// The state of one watch in a ``WatchHub``: its stream, its group, and how far it has received events.
 struct Watcher: Sendable {
-    /// Its place; see invariant 1 of ``WatchHub``.
+    /// The collection of the hub in which a watch currently is; see invariant 1 of ``WatchHub``.
     enum Place: Sendable {
         case none
         case synced(position: Int)
@@ -18,7 +18,7 @@ struct Watcher: Sendable {
     private let streamNumber: UInt32
     private let groupNumber: UInt32
     let id: Int64
-    /// The next revision that it needs.
+    /// The next revision that the watch needs.
     var cursor: Int64
     var place = Place.none
     let notifiesProgress: Bool
@@ -40,16 +40,16 @@ struct Watcher: Sendable {
 /// The watches of one subject. The synced ones share their responses.
 struct WatchGroup: Sendable {
     let subject: WatchSubject
-    /// Number of watches of the subject, in any place.
+    /// The number of watches with this subject, whether synced or not.
     var users = 0
     var synced = SyncedWatchers()
-    /// Matching events of the batch that is being published.
+    /// The positions of the matching events in the batch that is being published.
     var matches: [Int] = []
 }
 
-/// The numbers of watches. The most common case, a single watch of a subject, needs no heap memory.
+/// The numbers of a group's synced watches. The most common case, a single watch of a subject, needs no heap memory.
 ///
-/// Invariant: without `single` there is no `rest`.
+/// Invariant: `rest` is empty if `single` is nil.
 struct SyncedWatchers: Sendable, RandomAccessCollection {
     private var single: Int?
     private var rest: [Int] = []
@@ -75,34 +75,36 @@ struct SyncedWatchers: Sendable, RandomAccessCollection {
     }
 }
 
-/// A stream of responses to one client.
+/// The state of one client's watch stream: its watches, its pending requests and its unsent responses.
 struct WatchStream: Sendable {
     /// Requests that wait for the member or for an earlier request, in order.
     var requests = PendingWatchRequests()
-    /// By their IDs.
+    /// The hub's number for each watch of this stream, keyed by watch ID.
     var watchers: [Int64: Int] = [:]
     /// IDs of watches that ended because of a compaction and that the client has not cancelled yet.
     var compacted: Set<Int64> = []
     /// Watches that continue after the output has been sent.
     var parked = WatcherQueue()
-    /// Bytes of output since the last report that all output was sent.
+    /// The number of bytes of output since the owner last reported that all output was sent.
     var unsentBytes = 0
-    /// Responses without events since then.
+    /// The number of responses without events since the owner last reported that all output was sent.
     var unsentAnswers: Int = 0
-    /// As whom its client was last found to be permitted to read its ranges; anonymous while authentication is off.
+    /// The identity under which the client was last permitted to read its ranges; anonymous while authentication is
+    /// off.
     var reader: ClientIdentity = .anonymous
-    /// Its client has lost its access, and it is about to be ended. It has no watches, and gets no more responses.
+    /// Whether the client has lost its access. Such a stream has no watches, gets no more responses, and is about to be
+    /// ended.
     var isRevoked: Bool = false
-    /// The owner has had no room for a response.
+    /// Whether the owner has refused to reserve memory for a response, and has not resumed the stream since.
     var awaitsMemory = false
-    /// The owner can send a message in pieces.
+    /// Whether the owner can send a message in pieces.
     var takesPieces: Bool = false
     /// The revision at which a requested progress notification for the whole stream is sent.
     var awaitedProgress: Int64?
     private var bytes: [UInt8] = []
     private var messages: [Range<Int>] = []
-    /// A long response that is being sent, and the responses behind it. etcd's client loses the fragments that it has
-    /// if another response comes between them.
+    /// A long response that is being sent, and the responses queued after it. They must wait, because etcd's client
+    /// drops the fragments that it has received if another response comes between them.
     private var unfinished: (response: LongResponse, behind: [[UInt8]])?
     private var nextID: Int64 = 0
 
@@ -144,7 +146,7 @@ struct WatchStream: Sendable {
         unfinished = (response, [])
     }
 
-    /// Appends the next part of the long response, and behind its last part the responses that have waited.
+    /// Appends the next part of the long response. After the last part, also appends the responses that were queued.
     /// - Returns: whether it is the first waiting output.
     mutating func appendNextPart(_ limits: WatchLimits) -> Bool {
         guard var rest = unfinished.take() else { return false }
@@ -168,15 +170,16 @@ struct WatchStream: Sendable {
 
 struct PendingRequest: Sendable {
     var request: WatchRequest
-    /// ID of the request to the member; 0 for none.
+    /// The number of the request to the member whose answer this request needs, or 0 if it needs none.
     var feedRequest: UInt64
     var answer: FeedResponse?
 }
 
-/// A queue of requests; a client may send tens of thousands at once. Amortised O(1) for each change.
+/// The queue of a stream's unanswered requests. A client may send tens of thousands at once, so each change takes
+/// amortised O(1).
 struct PendingWatchRequests: Sendable {
     private var items: [PendingRequest] = []
-    /// Index of the first request; earlier elements have been removed.
+    /// The index of the first pending request. Earlier elements have already been dequeued.
     private var head = 0
 
     var count: Int { items.count - head }
@@ -224,19 +227,20 @@ struct WatcherQueue: Sendable {
 
     private var items: [Int] = []
     private var head = 0
-    /// Number of elements removed from the front of `items`.
+    /// The number of elements removed from the front of `items`.
     private var dropped = 0
 
     var isEmpty: Bool { head == items.count }
     var first: Int? { isEmpty ? nil : items[head] }
-    /// All watches, the first one first.
+    /// All watches in the queue, from front to back.
     var all: [Int] { items[head...].filter { $0 != Self.removed } }
     /// The position of the first watch.
     var startPosition: Int { dropped + head }
     /// The position that the next watch will get.
     var endPosition: Int { dropped + items.count }
 
-    /// - Returns: its position, which is needed to remove it.
+    /// Adds a watch to the back of the queue.
+    /// - Returns: the watch's position, which is needed to remove it.
     mutating func append(_ watcher: Int) -> Int {
         items.append(watcher)
         return endPosition - 1
@@ -305,7 +309,7 @@ struct RangeIndex: Sendable {
         if others[range.start]?.isEmpty ?? false { others[range.start] = nil }
     }
 
-    /// O(log ranges + found), expected.
+    /// Calls `body` for each group that watches `key`. Takes O(log ranges + groups found), expected.
     func forEachGroup(of key: ArraySlice<UInt8>, _ body: (Int) -> Void) {
         if !keys.isEmpty {
             let key = Array(key)

@@ -7,13 +7,14 @@ package import MartletWAL
 package import Platform
 package import RaftCore
 
-/// Writes the backend file: owned by the backend thread, or by the simulator.
+/// Performs all work on the backend file: commits, copies, defragmentation and replacement. It is owned by the backend
+/// thread, or by the simulator.
 ///
-/// Invariant: work is done in its order, and nothing is done after an error that is final. A copy of the file would
-/// otherwise lack the changes of the commit that failed before it.
+/// Invariant: work is done in order, and nothing is done after a fatal error. A copy of the file would otherwise lack
+/// the changes of the commit that failed before it.
 package struct BackendWriter {
-    /// At most one commit, segment, copy for peers and replacement of the file at a time, and
-    /// `ClientLimits.awaitedCopies` copies for clients.
+    /// A job for the backend thread. The queue is bounded: at most one commit, one segment preparation, one copy for
+    /// peers and one replacement of the file are in flight, plus `ClientLimits.awaitedCopies` copies for clients.
     package enum Work: Sendable {
         case commit(CommitBatch)
         case copy
@@ -21,11 +22,11 @@ package struct BackendWriter {
         case defragment
         case scrub
         case install(Snapshot)
-        /// Follows `install`, and is retried while the disk is full.
+        /// Opens the database that `install` has renamed into place. This step is retried while the disk is full.
         case openInstalled(Snapshot)
         case replace(FetchedDatabase)
         case remove(String)
-        /// Creates an empty file.
+        /// Creates an empty marker file at this path.
         case mark(String)
         case prepareSegment
     }
@@ -42,7 +43,8 @@ package struct BackendWriter {
     private var defragmenter: Defragmenter
     private var scrub: Scrub = Scrub()
 
-    /// - Parameter pipeline: the log's, whose next segment is created here, and whose removed ones are freed.
+    /// - Parameter pipeline: the WAL's segment pipeline. This writer creates its next segment and frees its removed
+    ///   segments.
     package init(
         _ slot: BackendSlot, _ installer: SnapshotInstaller, pipeline: SegmentPipeline, clock: any Clock
     ) {
@@ -56,7 +58,7 @@ package struct BackendWriter {
     /// Whether a commit waits for space on the disk.
     package var holdsCommit: Bool { waiting.contains { if case .commit = $0 { true } else { false } } }
 
-    /// Whether work waits for space on the disk, or puts are refused for lack of it.
+    /// Whether work waits for disk space, or puts are refused because the WAL has no space for its next segment.
     package var waitsForSpace: Bool { !hasFailed && (!waiting.isEmpty || pipeline.isOverdue) }
 
     /// Performs the waiting work, and all of a batch.
@@ -65,7 +67,7 @@ package struct BackendWriter {
     package mutating func perform(_ batch: [Work], report: (MemberEvent) -> Void) -> Instant? {
         if hasFailed { return nil }
         waiting += batch
-        // Their space may be what a commit waits for.
+        // Close replaced files first, because a waiting commit may need the space that this frees.
         _ = defragmenter.closeReplacedFiles()
         var hasFreedSpace = false
         while let work = waiting.first {
@@ -99,8 +101,8 @@ package struct BackendWriter {
         return isReplacedFileOpen ? clock.now() + .milliseconds(100) : nil
     }
 
-    /// Puts stay refused until the log has its next segment again, so that the room which is left serves deletions and
-    /// compactions.
+    /// Retries allocating the WAL's next segment if it is overdue, and returns whether it is still missing. Puts stay
+    /// refused until then, so that the remaining disk space serves deletions and compactions.
     private mutating func lacksNextSegment(_ report: (MemberEvent) -> Void) -> Bool {
         guard pipeline.isOverdue else { return false }
         if clock.now() < nextAttempt { return true }
@@ -111,7 +113,8 @@ package struct BackendWriter {
         return pipeline.isOverdue
     }
 
-    /// A backup needs no space, and the member has decided which version it may have.
+    /// Starts the copies for clients ahead of the work that waits for disk space. A backup needs no space, and the
+    /// member has already decided which version of the file it may get.
     private mutating func copyForClients(_ report: (MemberEvent) -> Void) {
         for case .copyForClient(let order) in waiting { copy(for: order, report) }
         waiting.removeAll { if case .copyForClient = $0 { true } else { false } }
@@ -124,7 +127,8 @@ package struct BackendWriter {
         report(.copiedForClient(order, copy))
     }
 
-    /// - Returns: the second step of the work, if it has one.
+    /// Performs one job.
+    /// - Returns: the job's second step, if it has one.
     private mutating func perform(_ work: Work, _ report: (MemberEvent) -> Void) throws -> Work? {
         switch work {
         case .commit(let changes):
@@ -144,7 +148,8 @@ package struct BackendWriter {
             installer.received.release(behind: slot.file)
         case .defragment: report(.defragmented(try defragmenter.step(slot)))
         case .scrub:
-            // The member learns of damage from the file. After any other error the step is repeated.
+            // The error is dropped: the file itself reports damage to the member, and after any other error the step is
+            // retried.
             let isComplete: Bool? = try? slot.file.step(&scrub, bytes: MemberLimits.scrubStepBytes)
             report(.scrubbed(isComplete: isComplete ?? false))
         case .copy: report(.copied(try slot.file.beginCopy(named: "snapshot for a peer")))
@@ -158,9 +163,9 @@ package struct BackendWriter {
             defragmenter.startOver()
             report(.replaced(try installer.replace(with: fetched, in: slot)))
         case .remove(let path): installer.remove(path)
-        // If this fails, the next start that has the same reason tries again.
+        // If the marker cannot be created, the next start that has the same reason for it tries again.
         case .mark(let path): try? installer.disk.createMarker(path)
-        // If this fails, the log creates the segment itself.
+        // If the preparation fails, the WAL creates the segment itself when it needs one.
         case .prepareSegment: if !pipeline.isOverdue { try? pipeline.prepare() }
         }
         return nil

@@ -13,7 +13,7 @@ public struct BootstrappedMember {
 
     public var memberID: MemberID { restored.localID }
     public var clusterID: ClusterID { restored.clusterID }
-    /// According to this member's own data: empty for a new member.
+    /// The other members according to this member's own data. The list is empty for a new member.
     public var otherMembers: [ClusterMember] {
         restored.applier.cluster.members.filter { $0.id != restored.localID }
     }

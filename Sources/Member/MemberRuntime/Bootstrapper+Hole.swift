@@ -4,16 +4,19 @@ internal import MartletMemberCore
 internal import MartletMembership
 internal import MartletWAL
 
-// A log whose disk has lost synced entries, which the backend lacks, too: it is only a checkpoint.
+// Detects a hole in the WAL: synced entries that the disk has lost. The backend may lack them too, because it holds
+// only the state of its last checkpoint.
 extension Bootstrapper {
-    /// To be called before the log is opened, which erases the proof.
+    /// Refuses to start if the WAL has lost synced entries that the backend lacks. Call this before opening the WAL,
+    /// which erases the evidence.
     mutating func checkForHole(beside backend: ExistingBackend) throws(MemberError) {
         guard walOptions.syncs else { return }
         let hole: WALHole?
         do { hole = try WriteAheadLog.findHole(on: disk, directory: walDirectory) } catch { throw logError(error) }
         guard let hole, hole.durableIndex.rawValue > backend.schema.consistentIndex else { return }
         let isAlone: Bool = (try? BufferedBackend(try backend.file.read()))?.hasOneMember ?? false
-        // It could elect a leader that lacks these entries as well. A lone member has no better copy.
+        // This member could help to elect a leader that lacks these entries as well. A lone member may start, because
+        // no better copy exists.
         guard isAlone || configuration.forcesNewCluster else {
             throw MemberError(
                 .corruption,
@@ -27,7 +30,7 @@ extension Bootstrapper {
 }
 
 extension BufferedBackend {
-    /// False if the members cannot be read.
+    /// Whether the backend lists exactly one member. The result is false if the members cannot be read.
     var hasOneMember: Bool {
         (try? RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: self))?.members.count == 1
     }

@@ -3,9 +3,10 @@ internal import MartletMemberCore
 internal import MartletMembership
 internal import RaftCore
 
-// A member that joins a running cluster.
+// Sets up a new member that joins a running cluster.
 extension Bootstrapper {
-    /// The cluster to join, without members: these come from the log or a snapshot.
+    /// Validates the flags against the running cluster, and returns that cluster without members. The members come
+    /// later from the log or a snapshot.
     func joinedCluster(_ joining: JoinedCluster) throws(MemberError) -> RaftCluster {
         let learners = joining.members.count(where: \.isLearner)
         guard learners <= configuration.learnerLimit else {
@@ -27,7 +28,8 @@ extension Bootstrapper {
                 "error validating peerURLs \(describe(joining)): unmatched member while checking PeerURLs "
                     + "(\(list(member.peerURLs.sorted())))")
         }
-        // The member is identified by its name: its advertised URLs only count once it has published them.
+        // This member's URLs are looked up by its name in `--initial-cluster`. Its advertised URLs count only once it
+        // has published them.
         let own = try configuration.localURLs()
         guard let local = joining.members.first(where: { configuration.isSame($0.peerURLs, own) }) else {
             throw MemberError(
@@ -42,7 +44,7 @@ extension Bootstrapper {
             + "]}"
     }
 
-    /// A raft node without a log: a leader sends it the state.
+    /// Returns a raft node with an empty log, which waits for a leader to send it the state.
     func blankNode(_ cluster: RaftCluster) throws(MemberError) -> RawNode<MemoryStorage> {
         do { return try RawNode(raftConfiguration(cluster.localID), storage: MemoryStorage()) } catch {
             throw MemberError(.configuration, "cannot start raft: \(error)")

@@ -6,11 +6,11 @@ internal import MartletMembership
 internal import MartletWAL
 internal import RaftCore
 
-// `--force-new-cluster`: the last resort when most members of a cluster are permanently lost.
+// Implements `--force-new-cluster`, the last resort when most members of a cluster are permanently lost.
 extension Bootstrapper {
-    /// Adds changes that leave only this member in the configuration. They count as committed, without a quorum, and so
-    /// do the entries behind the log's commit index: that is written late, and clients may have had their responses.
-    /// Only a change of the membership among them ends the log, since it could remove this member.
+    /// Appends configuration changes that leave only this member, and commits them without a quorum. Entries after the
+    /// WAL's commit index are committed too, because that index is written late and clients may have had their
+    /// responses. The log is cut only at the first uncommitted membership change, which could remove this member.
     mutating func removeOtherMembers(
         _ log: inout WriteAheadLog, _ contents: inout WALContents, _ hardState: inout HardState, _ applier: Applier
     ) throws(MemberError) {
@@ -54,8 +54,8 @@ extension Bootstrapper {
                 ]))
     }
 
-    /// The members that a forced start cuts off, ordered by ID. An addition counts although the log's commit index may
-    /// not cover it, and a removal only if it does.
+    /// Returns the members that a forced start cuts off, ordered by ID. An added member is included even if its
+    /// addition is not known to be committed. A removed member is left out only if its removal is committed.
     private func otherMembers(in contents: WALContents, _ applier: Applier) -> [ClusterMember] {
         var replay = MembershipReplay(from: applier.cluster, learnerLimit: configuration.learnerLimit)
         var members: [MemberID: ClusterMember] = [:]
@@ -68,8 +68,8 @@ extension Bootstrapper {
         return members.values.filter { $0.id != applier.cluster.localID }.sorted { $0.id < $1.id }
     }
 
-    /// The changes that make the local member the only one, and a voter. Its promotion comes first: there is always a
-    /// voter.
+    /// Returns the changes that make the local member the only member, and a voter. Its promotion comes first, so that
+    /// the configuration always has a voter.
     private func removalsOfOthers(_ cluster: RaftCluster) -> [ConfChange] {
         let id = cluster.localID
         var changes: [ConfChange] = []

@@ -10,16 +10,18 @@ internal import RaftCore
 
 /// The point at which a restart begins.
 struct StartPoint {
-    /// In the log.
+    /// The snapshot record in the WAL from which the log is read.
     var snapshot: WALSnapshot
-    /// The membership at that point, if the backend's does not count.
+    /// The membership at that snapshot, if the backend's membership is not authoritative (up to version 3.5).
     var cluster: RaftCluster?
-    /// The membership at that point according to the snapshot file, if the backend's counts: the two are compared.
+    /// The membership in the snapshot file, if the backend's membership is authoritative. It is used only to
+    /// cross-check the backend.
     var snapshotMembership: RaftCluster?
     var hasV2Keys: Bool = false
 }
 
-// A member with existing data, written by Martlet or by etcd. Order: docs/formats/backend.md, "Start".
+// Restarts a member from existing data, written by Martlet or by etcd. The order of the steps is in
+// docs/formats/backend.md, "Start".
 extension Bootstrapper {
     mutating func restart(_ existing: ExistingBackend?) throws(MemberError) -> (RestoredMember, OpenFiles) {
         let valid = try validSnapshots(reaching: existing.map { LogIndex($0.schema.consistentIndex) })
@@ -55,7 +57,7 @@ extension Bootstrapper {
         if configuration.forcesNewCluster, !isBlank {
             try removeOtherMembers(&log, &contents, &hardState, applier)
         } else if applier.cluster.isRemoved(applier.cluster.localID) {
-            // Entry scripts wait for these words.
+            // Entrypoint scripts look for the exact words of this message.
             throw MemberError(
                 .removed,
                 "the member has been permanently removed from the cluster (ID \(applier.cluster.localID)); remove "
@@ -79,15 +81,16 @@ extension Bootstrapper {
         )
     }
 
-    /// The member stopped after it had created its log and before it had written its first entry.
+    /// Bootstraps raft again for a member that stopped after it had created its WAL but before it had written its first
+    /// entry.
     private mutating func repeatBootstrap(_ log: WALMetadata) throws(MemberError) -> RawNode<MemoryStorage> {
         let members = configuration.foundingMembers()
         if members.contains(where: { $0.id == log.memberID }), ClusterID(foundedBy: members.map(\.id)) == log.clusterID
         {
             return try bootstrap(try initialCluster())
         }
-        // The ID of a member that joins a running cluster also depends on the time. The cluster sends all data that it
-        // needs.
+        // The flags do not reproduce the member's ID. That is expected for a member that joins a running cluster,
+        // because its ID also depends on the time. The leader sends such a member all the data that it needs.
         lines.append(
             LogLine(
                 .warn, "the log has no entries, and the configuration founds another member; waiting for a leader",
@@ -135,7 +138,8 @@ extension Bootstrapper {
 
     // MARK: Raft
 
-    /// Log, snapshot and backend must be consistent: the backend's last entry must be in the log or in the snapshot.
+    /// Checks that log, snapshot and backend are consistent, and returns the hard state to start from. The backend's
+    /// last entry must be in the log or in the snapshot.
     private func check(
         _ contents: WALContents, _ snapshot: WALSnapshot, _ applier: Applier
     ) throws(MemberError) -> HardState {
@@ -154,13 +158,14 @@ extension Bootstrapper {
                 "the log in \(walDirectory) ends at entry \(last), but \(hardState.commit) were committed; start from a "
                     + "snapshot of the backend file")
         }
-        // A new commit index alone is not synced; applied entries were committed.
+        // The WAL's commit index may be stale, because a new commit index alone is not synced. Every applied entry was
+        // committed.
         hardState.commit = max(hardState.commit, snapshot.index, consistent)
         return hardState
     }
 
-    /// Raft continues after the last entry that the backend has applied, with the configuration as of that entry:
-    /// earlier changes must not be applied twice.
+    /// Returns a raft node that continues after the last entry that the backend has applied, with the configuration as
+    /// of that entry. Earlier configuration changes must not be applied twice.
     private func resume(
         _ applier: Applier, _ hardState: HardState, _ start: StartPoint, _ contents: WALContents
     ) throws(MemberError) -> RawNode<MemoryStorage> {

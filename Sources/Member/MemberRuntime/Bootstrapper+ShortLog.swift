@@ -6,12 +6,13 @@ internal import MartletSnapshotStore
 internal import MartletWAL
 internal import RaftCore
 
-// A log that ends before the backend's last entry, as in a copy of a running member's directory. Beside another
-// member's backend it may instead end with entries that were never committed.
+// Handles a WAL that ends before the backend's last entry, as in a copy of a running member's directory. If the backend
+// came from another member, the WAL may instead end with entries that were never committed.
 extension Bootstrapper {
-    /// Records the backend's state as a snapshot, behind which the log continues: as if a leader had sent it.
+    /// Records the backend's state as a snapshot, as if a leader had sent it, so that the log continues after that
+    /// snapshot.
     ///
-    /// The entries behind it must come from other voters, so a member without any does not start.
+    /// The later entries must come from other voters, so a member that is the only voter does not start.
     /// - Returns: nil if the log is not short, or cannot be continued.
     mutating func continueShortLog(
         _ log: WriteAheadLog, _ contents: inout WALContents, _ start: StartPoint, _ file: BackendFile
@@ -23,7 +24,8 @@ extension Bootstrapper {
         else { return nil }
         let index = backend.consistentIndex
         let term = backend.consistentTerm
-        // etcd stores the term since 3.5, and 3.4 leaves an old one in place.
+        // The backend's term must be plausible. etcd stores the term only since 3.5, and 3.4 leaves an old value in
+        // place.
         let isShort: Bool = index > last && term >= max(Term(1), contents.entries.last?.term ?? start.snapshot.term)
         let isReplaced: Bool =
             index > contents.hardState.commit && term > .zero && !file.isCommittedByEtcd
@@ -34,7 +36,7 @@ extension Bootstrapper {
         else { return nil }
         let point: WALSnapshot = WALSnapshot(
             index: backend.consistentIndex, term: backend.consistentTerm, confState: cluster.confState)
-        // A forgotten vote in that term does no harm: no other candidate has an entry of it.
+        // Forgetting a vote in the backend's term does no harm, because no other candidate has an entry of that term.
         if contents.hardState.term < point.term {
             contents.hardState = HardState(term: point.term, vote: .none, commit: point.index)
         }

@@ -8,11 +8,11 @@ internal import MartletWAL
 internal import Platform
 internal import RaftCore
 
-// Chooses the snapshot at which a restart begins, and the membership that counts:
+// Chooses the snapshot at which a restart begins, and which record of the membership is authoritative. See
 // docs/internals/storage.md.
 extension Bootstrapper {
     /// The snapshots from which the log can be opened, oldest first.
-    /// - Parameter index: one at or before it is sufficient; nil for all of them.
+    /// - Parameter index: the search may stop at a snapshot at or before this index. Pass nil to find all snapshots.
     func validSnapshots(reaching index: LogIndex? = nil) throws(MemberError) -> [WALSnapshot] {
         let recorded: [WALSnapshot]
         do {
@@ -25,7 +25,8 @@ extension Bootstrapper {
         return recorded.sorted { $0.index < $1.index }
     }
 
-    /// The backend; or the one that a leader sent, if the member stopped before that was installed.
+    /// Returns the backend to start from. If the member stopped before it had installed the database of a leader's
+    /// snapshot, that database is installed now and returned.
     mutating func upToDate(
         _ backend: ExistingBackend, _ valid: [WALSnapshot]
     ) throws(MemberError) -> ExistingBackend {
@@ -79,26 +80,28 @@ extension Bootstrapper {
         return try withMembership(backend, usable, last)
     }
 
-    /// Up to 3.5 the membership in the snapshot files counts; since then the backend's does.
+    /// Returns the start point with its membership. Up to version 3.5 the membership in the snapshot files is
+    /// authoritative, and from 3.6 on the backend's is.
     private mutating func withMembership(
         _ backend: ExistingBackend, _ usable: [WALSnapshot], _ last: WALSnapshot
     ) throws(MemberError) -> StartPoint {
         guard backend.version.assumed < DirectoryVersion.modern else {
             let loaded = try loadSnapshot(usable)
-            // If an older file was loaded, the log is not read from its index.
+            // An older snapshot file cannot be cross-checked, because the log is read only from the last snapshot on.
             let isLast = loaded?.metadata.index == last.index
             return StartPoint(snapshot: last, snapshotMembership: isLast ? loaded.flatMap { membership(in: $0) } : nil)
         }
         var usable = usable
         var loaded = try loadSnapshot(usable)
         if loaded == nil {
-            // Older snapshots are acceptable.
+            // No file of the recent snapshots could be loaded, so search the whole WAL for older snapshots.
             usable = try validSnapshots().filter { $0.index.rawValue <= backend.schema.consistentIndex }
             loaded = try loadSnapshot(usable)
         }
         guard let loaded else {
-            // Without a file the membership is in the log, if that reaches back to the founding. Raft must
-            // not get the log of a restored member from its first entry: it would send a new member that log alone.
+            // Without a snapshot file the membership is replayed from the log, if the log reaches back to the cluster's
+            // bootstrap. That excludes a member restored from a backup: raft would send a new member only its log,
+            // which lacks the restored keys.
             return usable.first?.index == .zero && !usable.contains(where: \.isRestore)
                 ? StartPoint(snapshot: usable[0], cluster: RaftCluster(id: ClusterID(0), localID: .none))
                 : StartPoint(snapshot: last)
@@ -109,7 +112,7 @@ extension Bootstrapper {
             snapshot: start, cluster: cluster, hasV2Keys: RaftCluster.hasClientKeys(inV2StoreSnapshot: loaded.data))
     }
 
-    /// Returns nil, and logs a warning, when it cannot be read.
+    /// Returns the membership in a snapshot's payload. Logs a warning and returns nil if the payload cannot be parsed.
     private mutating func membership(in snapshot: Snapshot) -> RaftCluster? {
         // The snapshots of etcd 3.8 have no payload.
         if snapshot.data.isEmpty { return nil }
@@ -180,7 +183,8 @@ extension Bootstrapper {
         return replay.cluster
     }
 
-    /// Since 3.6 the backend's membership counts. Comparing it with that of the snapshot and the log checks both.
+    /// Warns if the backend's membership, which is authoritative since 3.6, differs from the one that the snapshot and
+    /// the log give.
     mutating func compareMembership(of applier: Applier, _ start: StartPoint, _ contents: WALContents) {
         guard let snapshotMembership = start.snapshotMembership else { return }
         let expected = replay(contents, through: applier.backend.consistentIndex, on: snapshotMembership, version: nil)
@@ -196,7 +200,8 @@ extension Bootstrapper {
         }
     }
 
-    /// Corrects the backend's list of members if an older program left a different one.
+    /// Corrects the backend's list of members and its raft configuration, if an older version or a restore left
+    /// different ones.
     mutating func reconcile(_ applier: Applier, with start: StartPoint) throws(MemberError) {
         if start.cluster != nil {
             let differences: [String]
@@ -222,7 +227,7 @@ extension Bootstrapper {
 }
 
 extension WALSnapshot {
-    /// A restore writes the founding entries and a snapshot behind them. A running member takes none before a leader
-    /// has been elected, whose term is above 1.
+    /// Whether a restore from a backup wrote this snapshot. A restore writes the bootstrap entries and a snapshot after
+    /// them, in term 1. A running member takes no snapshot before a leader has been elected, whose term is above 1.
     fileprivate var isRestore: Bool { index > .zero && term == Term(1) }
 }

@@ -23,8 +23,8 @@ struct DirectoryVersion: Equatable {
 
     init(_ schema: BackendSchema) throws(MembershipError) {
         cluster = try schema.clusterVersion.map { text throws(MembershipError) in try SemanticVersion(parsing: text) }
-        // A leader sets this while a founding member has not reported its version: it does not show the directory's
-        // age.
+        // A leader sets the `undecided` version while an initial member has not reported its own. That value says
+        // nothing about the directory's age.
         if cluster == ServerVersion.undecided { cluster = nil }
         isBootstrappedByMartlet = schema.founder != nil
         if let text = schema.storageVersion {
@@ -36,8 +36,8 @@ struct DirectoryVersion: Equatable {
         }
     }
 
-    /// The version assumed for a cluster without an agreed one, chosen so that the program that wrote the directory can
-    /// use it again.
+    /// The cluster version to assume. If none has been agreed on, it is chosen so that the binary that wrote the
+    /// directory can use it again.
     var assumed: SemanticVersion {
         if let cluster { return cluster.majorMinor }
         if isBootstrappedByMartlet { return ServerVersion.etcd.majorMinor }
@@ -46,7 +46,8 @@ struct DirectoryVersion: Equatable {
 
     var isNewer: Bool { [cluster, storage].contains { ($0 ?? Self.oldest).majorMinor > ServerVersion.etcd } }
 
-    /// Why this program must not use the directory, in etcd's words where etcd has an error for it.
+    /// Returns why a server of version `own` must not use the directory, or nil if it may. The text is etcd's where
+    /// etcd has such an error.
     func refusal(by own: SemanticVersion) -> String? {
         if let cluster, cluster.majorMinor > own.majorMinor {
             return "invalid downgrade; server version is lower than determined cluster version: this server is \(own), "

@@ -10,7 +10,7 @@ internal import MartletWAL
 package import Platform
 package import RaftCore
 
-/// A member's files, open and locked.
+/// A member's open and locked files, which `Bootstrapper` hands to the threads that write them.
 package struct OpenFiles {
     let log: WriteAheadLog
     let snapshots: Snapshotter
@@ -28,7 +28,7 @@ package struct OpenFiles {
 /// Restores a member from its data directory, or creates a new one there. Formats and order: docs/formats/backend.md,
 /// "Start".
 package struct Bootstrapper {
-    /// Gets the members that a forced start is about to remove, and throws to refuse the start.
+    /// A function that receives the members that a forced start is about to remove, and throws to refuse the start.
     package typealias ForcedStartCheck = ([ClusterMember], ClusterID) throws(MemberError) -> Void
 
     let configuration: MemberConfiguration
@@ -38,9 +38,9 @@ package struct Bootstrapper {
     let passwords: any Passwords
     let raftLog: LogSink?
     var checkForcedStart: ForcedStartCheck?
-    /// Lines for the log of the process.
+    /// The messages that the caller should write to the process's log.
     package internal(set) var lines: [LogLine] = []
-    /// Of the backend file that was opened last.
+    /// The rows that were collected while the most recent backend file was opened, for building the key index.
     private var rows: IndexedRows?
 
     package init(
@@ -55,6 +55,7 @@ package struct Bootstrapper {
         self.raftLog = raftLog
     }
 
+    /// Opens the data directory, and restarts the member in it or creates a new one.
     /// - Throws: why the member cannot start. The directory then has no irreversible changes, and no changes at all if
     ///   a newer version wrote it.
     package mutating func open() throws(MemberError) -> (RestoredMember, OpenFiles) {
@@ -68,7 +69,8 @@ package struct Bootstrapper {
         do { (member, files) = try hasLog ? restart(existing) : create(existing) } catch {
             throw namingReplacedFiles(error)
         }
-        // Only a restart proves that the file in place is the member's: etcd creates an empty one if it finds none.
+        // The set-aside files are removed only after a successful restart, which proves that the current file is the
+        // member's own. etcd creates an empty file if it finds none.
         if hasLog { database.removeReplaced() }
         member.wasDamaged = (try? disk.exists(configuration.damageMarkerPath)) == true
         if let bytes = files.log.directSectorBytes {
@@ -96,7 +98,8 @@ package struct Bootstrapper {
         lines.append(LogLine(.warn, "put the backend file back after an interrupted replacement", ["path": aside]))
     }
 
-    /// A start of etcd after an interrupted replacement leaves an empty database beside the member's own.
+    /// Adds advice to a corruption error if a set-aside database exists. Starting etcd after an interrupted replacement
+    /// leaves an empty database next to the member's real one.
     private func namingReplacedFiles(_ error: MemberError) -> MemberError {
         let names: [String] = ((try? disk.list(configuration.snapshotDirectory)) ?? [])
             .filter { $0.hasPrefix("db.martlet-aside.") }
@@ -107,7 +110,7 @@ package struct Bootstrapper {
                 + "has left the database as \(names.joined(separator: " or "))")
     }
 
-    /// An empty member would pass for the restored one.
+    /// Refuses to start after an unfinished restore, because a new empty member would be mistaken for the restored one.
     private func refuseUnfinishedRestore() throws(MemberError) {
         var directory: String = configuration.dataDirectory
         while directory.hasSuffix("/") { directory.removeLast() }
@@ -128,12 +131,13 @@ package struct Bootstrapper {
                 try disk.open(probe, .truncate).close()
                 try disk.remove(probe)
             } catch {
-                // Another member that starts here has the same probe. A full XFS creates no file; a restart needs none.
+                // Two errors are harmless. Another member starting in this directory may have removed the probe file. A
+                // full XFS cannot create a file, but a restart needs no new file.
                 guard error.reason == .noSpace || error.reason == .notFound else { throw error }
             }
             // If a member has lost its backend, a file that was about to replace it is the only copy of the data.
             if !hasBackend, try WriteAheadLog.exists(on: disk, directory: walDirectory) { return }
-            // Incomplete databases from peers, and those of interrupted defragmentations.
+            // Remove incomplete databases from peers, and the files of interrupted defragmentations.
             for name in try disk.list(configuration.snapshotDirectory)
             where name.hasPrefix("tmp") || name.hasPrefix("db.tmp.") && name.dropFirst(7).first?.isNumber == true {
                 try disk.remove("\(configuration.snapshotDirectory)/\(name)")
@@ -213,7 +217,8 @@ package struct Bootstrapper {
 
     func list(_ urls: [String]) -> String { urls.joined(separator: ",") }
 
-    /// A raft node whose log begins with the additions of the founding members.
+    /// Returns a raft node whose log begins with the additions of the initial members, or an empty one for a member
+    /// that joins.
     func bootstrap(_ cluster: RaftCluster) throws(MemberError) -> RawNode<MemoryStorage> {
         if configuration.joining != nil { return try blankNode(cluster) }
         let peers = configuration.foundingMembers().sorted { $0.id < $1.id }.map {
@@ -309,7 +314,8 @@ package struct Bootstrapper {
     func prepare(_ file: BackendFile) throws(MemberError) {
         do {
             try file.createBuckets()
-            // All of them, because the sync that should have made a name durable may have failed before this start.
+            // Sync all these directories, because the sync that should have made a file name durable may have failed
+            // before this start.
             for directory in [
                 configuration.snapshotDirectory, configuration.memberDirectory, configuration.dataDirectory,
             ] { try disk.syncDirectory(directory) }

@@ -9,20 +9,21 @@ internal import MartletWAL
 package import Platform
 internal import RaftCore
 
-/// The data directory of a member that cannot start, because its backend file is damaged. Its log brings another
-/// member's file up to date. No server can start in the directory while this exists.
+/// The data directory of a member that cannot start because its backend file is damaged. Use it to install another
+/// member's database, which the member's own log then brings up to date. No server can start in the directory while
+/// this value exists.
 package struct DamagedMember {
     package let memberID: MemberID
     package let clusterID: ClusterID
-    /// Of the other members, as far as the file and the flags name them.
+    /// The peer URLs of the other members, as far as the damaged file and the flags name them.
     package let peerURLs: [String]
 
     private let configuration: MemberConfiguration
     private let disk: any Disk
-    /// Holds the lock.
+    /// The damaged file, which is kept open to hold its lock.
     private let database: any DiskFile
 
-    /// Nil if the backend file is not what is wrong, or the log cannot be read either.
+    /// Fails if the backend file is not damaged, or if the WAL cannot be read either.
     /// - Complexity: O(size of the file).
     package init?(_ configuration: MemberConfiguration, on disk: any Disk) {
         guard Self.hasDamagedFile(configuration, on: disk),
@@ -40,7 +41,8 @@ package struct DamagedMember {
         self.database = database
     }
 
-    /// Pages that etcd wrote have no checksum, so their damage shows only when the records are read.
+    /// Returns whether the backend file is damaged. It reads all records, because pages that etcd wrote have no
+    /// checksum.
     private static func hasDamagedFile(_ configuration: MemberConfiguration, on disk: any Disk) -> Bool {
         var options: BackendFile.Options = configuration.backendFileOptions
         options.isReadOnly = true
@@ -59,7 +61,7 @@ package struct DamagedMember {
         }
     }
 
-    /// Those of the members' records that can be read.
+    /// Returns the peer URLs from those member records of a damaged file that can still be read.
     private static func peerURLs(in path: String, on disk: any Disk) -> [String] {
         guard let database = try? DamagedDatabase(path, on: disk) else { return [] }
         defer { database.close() }
@@ -84,7 +86,8 @@ package struct DamagedMember {
         return nil
     }
 
-    /// Puts another member's database in the place of the damaged one, or removes it if it cannot be used.
+    /// Replaces the damaged database with another member's database at `path`. Removes the file at `path` if it cannot
+    /// be used.
     /// - Complexity: O(size of that database).
     package func replaceDatabase(by path: String) throws {
         do {

@@ -2,7 +2,8 @@ internal import MartletBackend
 internal import MartletMemberCore
 internal import Platform
 
-/// The backend thread's part of a defragmentation.
+/// Runs a defragmentation on the backend thread. It copies the backend file in steps, applies the commits made in
+/// between to the copy, and then replaces the file with the copy.
 struct Defragmenter {
     private let disk: any Disk
     private let stepBytes: Int
@@ -17,7 +18,8 @@ struct Defragmenter {
         stepBytes = configuration.defragmentationStepBytes
     }
 
-    /// - Throws: only when it is unknown which file a restart finds.
+    /// Copies the next part of the file, and replaces the file once the copy is complete.
+    /// - Throws: only if it is unknown which of the two files a restart would find.
     mutating func step(_ slot: BackendSlot) throws -> DefragmentationProgress {
         if let failure = failure.take() { return .failed(failure) }
         let file: BackendFile
@@ -40,7 +42,7 @@ struct Defragmenter {
     }
 
     /// Removes the copy, and fails the next step.
-    /// - Returns: false if there was none.
+    /// - Returns: false if no copy was in progress.
     @discardableResult
     mutating func giveUp(_ error: BackendError) -> Bool {
         guard copy != nil else { return false }
@@ -54,8 +56,9 @@ struct Defragmenter {
         failure = nil
     }
 
-    /// Closes the replaced files that nobody reads. That frees their blocks, which takes too long for other threads.
-    /// - Returns: whether some are left.
+    /// Closes the replaced files that have no readers left. Closing frees their blocks, which would block other threads
+    /// for too long.
+    /// - Returns: whether any replaced files are still open.
     mutating func closeReplacedFiles() -> Bool {
         replaced.removeAll { $0.readers.isEmpty }
         return !replaced.isEmpty

@@ -4,9 +4,9 @@ package import MartletMembership
 internal import MartletWAL
 public import Platform
 
-// Checks of `--initial-cluster` before a member founds or joins a cluster, with etcd's error texts.
+// Checks `--initial-cluster` before a member bootstraps or joins a cluster, with etcd's error texts.
 extension MemberConfiguration {
-    /// Checks that need no other member.
+    /// Performs the checks of `--initial-cluster` that need no other member.
     /// - Throws: `.configuration`.
     public func validateInitialCluster(joins: Bool) throws(MemberError) {
         _ = try localURLs()
@@ -17,8 +17,8 @@ extension MemberConfiguration {
         }
     }
 
-    /// Whether the advertised peer URLs and this member's own in the initial cluster are equal as text; otherwise they
-    /// may still be the same addresses.
+    /// Whether the advertised peer URLs equal, as text, this member's URLs in the initial cluster. If not, they may
+    /// still resolve to the same addresses.
     public var advertisesAsListed: Bool {
         initialCluster.filter { $0.name == name }.map(\.peerURL).sorted() == peerURLs.sorted()
     }
@@ -62,7 +62,7 @@ extension MemberConfiguration {
     }
 
     private func resolved(_ url: String) -> String {
-        // The members' URLs may be spelled differently.
+        // Normalise the URL first, because members may spell the same URL differently.
         let url = (try? ServerURL(url))?.description ?? url
         return resolvedURLs[url] ?? url
     }
@@ -87,7 +87,8 @@ extension MemberConfiguration {
                 urls.append((pair.name, [pair.peerURL]))
             }
         }
-        // Sorted, as etcd logs them: the entries that members create independently must be equal.
+        // The URLs are sorted as etcd sorts them, because the bootstrap entries that members create independently must
+        // be equal.
         return urls.map { name, urls in
             ClusterMember(
                 id: MemberID(peerURLs: urls, token: initialClusterToken),
@@ -97,11 +98,12 @@ extension MemberConfiguration {
 }
 
 extension MemberConfiguration {
-    /// The name of a directory that a restore is filling: in the data directory, or as the end of its name.
+    /// The name that marks the directory of an unfinished restore. It is either a subdirectory of the data directory,
+    /// or a suffix of the data directory's name.
     package static let unfinishedRestore: String = ".restoring"
 
-    /// Whether the member has been started before, with the same data: the settings for founding and joining are then
-    /// ignored.
+    /// Returns whether the member has a WAL from an earlier start. If so, the settings for bootstrapping and joining
+    /// are ignored.
     public func hasLog(on disk: any Disk) throws(MemberError) -> Bool {
         do { return try WriteAheadLog.exists(on: disk, directory: effectiveWALDirectory) } catch {
             throw MemberError(.dataDirectory, "cannot look for a log: \(error)")

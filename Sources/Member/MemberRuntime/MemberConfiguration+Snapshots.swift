@@ -11,13 +11,13 @@ struct ReceivedDatabaseError: Error, CustomStringConvertible {
 }
 
 extension MemberConfiguration {
-    /// Reads the database of a received snapshot in the same way as its installation: once raft has accepted the
-    /// snapshot, the member's own log and database are gone, and an unreadable one would make the member unusable.
-    /// Blocks; may be called on any thread.
+    /// Verifies the database of a received snapshot by reading it in the same way as its installation will. Once raft
+    /// has accepted the snapshot, the member's own log and database are gone, so an unreadable database would make the
+    /// member unusable. This method blocks, and may be called on any thread.
     /// - Parameters:
-    ///   - index: of the snapshot.
+    ///   - index: the log index of the snapshot.
     ///   - received: keeps the key index for the installation.
-    /// - Throws: why it cannot be installed.
+    /// - Throws: why the database cannot be installed.
     /// - Complexity: O(size of the database).
     public func checkReceivedDatabase(
         _ path: String, of index: LogIndex, on disk: any Disk, passwords: any Passwords,

@@ -9,8 +9,8 @@ internal import Platform
 internal import RaftCore
 internal import Synchronization
 
-/// Drives a `Member`: passes events to it, and processes its output. Owned by the thread that runs the current
-/// iteration.
+/// Drives a `Member`: passes events to it, and hands its output to the network, the disk threads and the clients. The
+/// thread that runs the current iteration owns the driver.
 final class MemberDriver {
     private let core: Member
     private let clock: any Clock

@@ -15,7 +15,8 @@ public struct MemberPlatform: Sendable {
     public var threads: any Threads
     public var entropy: any Entropy
     public var passwords: any Passwords
-    /// Shared with the network, which checks the snapshots that arrive.
+    /// The key index of a received snapshot. It is shared with the network, which builds it when it checks the
+    /// snapshot.
     public let received: ReceivedIndex = ReceivedIndex()
 
     public init(
@@ -29,17 +30,17 @@ public struct MemberPlatform: Sendable {
     }
 }
 
-/// A running member: its state, which one thread at a time processes, a thread that writes its log, and one that writes
-/// its backend file. All calls may come from any thread, and each may run an iteration of the member on it, in which
-/// responses are delivered.
+/// A running member. It has the member's state machine, which one thread at a time runs, a thread that writes the WAL,
+/// and a thread that writes the backend file. Any thread may call its methods. A call may run an iteration of the
+/// member on the calling thread, and responses are delivered during that iteration.
 public final class MemberLoop: PeerHost {
     private let worker: FlatCombiner<MemberDriver, LoopEvent>
     private let log: FlatCombiner<WALWriter, WALWork>
     private let inbox: LoopInbox
     private let network: (any PeerNetwork)?
-    /// Signalled when leadership has been transferred before the end.
+    /// The parker on which `stop()` waits until the member has handed over its leadership.
     private let left: any Parking
-    /// Written in each iteration.
+    /// The member's state for other threads, updated in each iteration.
     private let serving: ServingFlag
     public let memberID: MemberID
     public let clusterID: ClusterID
@@ -79,7 +80,7 @@ public final class MemberLoop: PeerHost {
         }
     }
 
-    /// How long to wait until another process releases the data directory, and the interval between attempts.
+    /// How long to wait for another process to release the data directory.
     private static let lockTimeout: Duration = .seconds(10)
     private static let lockRetryInterval: Duration = .milliseconds(50)
 
@@ -159,7 +160,7 @@ public final class MemberLoop: PeerHost {
         return true
     }
 
-    /// As above, for a caller that does not wait.
+    /// Submits requests for a caller that has other work, and therefore does not sync the log itself.
     public func submit(_ requests: [ClientRequest], sink: any ResponseSink) -> Bool {
         submit(requests, sink: sink, isIdle: false)
     }
@@ -171,7 +172,8 @@ public final class MemberLoop: PeerHost {
         worker.offer(.member(.statistics(body)))
     }
 
-    /// False until the member has caught up after its start, in quarantine, and when it stops.
+    /// Whether the member serves clients. It does not while it catches up after its start, in quarantine, or while it
+    /// stops.
     public var servesClients: Bool { serving.state.servesClients }
 
     /// The member's state after its last iteration.
@@ -179,7 +181,8 @@ public final class MemberLoop: PeerHost {
 
     /// Accepts a report of the network from or about the other members.
     /// - Parameter isIdle: the caller has no other work, and sends the iteration's messages at once.
-    /// - Returns: false when the mailbox is full or the member has stopped; only for reports that may be dropped.
+    /// - Returns: false if the report was dropped because the mailbox is full or the member has stopped. Only reports
+    ///   that may get lost are dropped.
     @discardableResult
     public func report(_ report: PeerReport, isIdle: Bool) -> Bool {
         let load: CallerLoad = isIdle ? .idle : .busy
@@ -248,7 +251,8 @@ final class LoopInbox: Sendable {
 
     func close() { state.withLock { $0 = .closed } }
 
-    /// Reports of the member's threads are never refused: their number is limited by the work that the threads get.
+    /// Passes a report of one of the member's threads to the loop. Such reports are never refused, because the work
+    /// that the threads get limits their number.
     func post(_ event: LoopEvent, at place: IterationPlace) {
         let worker = state.withLock { state -> FlatCombiner<MemberDriver, LoopEvent>? in
             switch state {

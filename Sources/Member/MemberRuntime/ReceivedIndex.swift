@@ -5,7 +5,8 @@ internal import Synchronization
 
 /// The key index that the check of a received snapshot has built, kept for its installation.
 public final class ReceivedIndex: Sendable {
-    /// Tells one received file from another: two leaders' snapshots of one entry may differ in compacted rows.
+    /// Identifies a received database file. The applied index is not enough, because two leaders' snapshots at the same
+    /// index may differ in compacted rows.
     struct Origin: Equatable {
         let applied: UInt64
         let version: [UInt64]
@@ -26,7 +27,8 @@ public final class ReceivedIndex: Sendable {
 
     func take() -> (origin: Origin, rows: RestoredRows)? { kept.withLock { $0.take() } }
 
-    /// Frees the index of a snapshot that raft has ignored, once the member's own file is as new.
+    /// Frees the key index of a snapshot that raft has ignored, once the member's own file has reached the snapshot's
+    /// applied index.
     func release(behind file: BackendFile) {
         guard !isEmpty, let applied = try? file.schema().consistentIndex else { return }
         kept.withLock { if let origin = $0?.origin, origin.applied <= applied { $0 = nil } }

@@ -11,7 +11,8 @@ package import Platform
 package import RaftCore
 internal import Synchronization
 
-/// The backend file in use: replaced on the backend thread when a leader's snapshot is installed.
+/// Holds the backend file that is in use. The backend thread swaps the file, for example when it installs a leader's
+/// snapshot.
 package final class BackendSlot: Sendable {
     private let current: Mutex<BackendFile>
 
@@ -19,7 +20,8 @@ package final class BackendSlot: Sendable {
 
     package var file: BackendFile { current.withLock { $0 } }
 
-    /// - Returns: the file that was in use.
+    /// Puts `file` into use.
+    /// - Returns: the file that was in use before.
     func replace(with file: BackendFile) -> BackendFile {
         current.withLock { current in
             let former = current
@@ -55,7 +57,7 @@ package struct SnapshotInstaller: Sendable {
     private var database: ReplaceableFile { ReplaceableFile(configuration.backendPath, on: disk) }
 
     /// Renames the snapshot's database to the backend's path. Call ``openDatabase(of:in:)`` afterwards.
-    /// - Throws: `.noSpace` when the disk is full: nothing has changed, and the call may be repeated.
+    /// - Throws: `.noSpace` when the disk is full. Nothing has changed then, and the call may be retried.
     package func renameDatabase(of snapshot: Snapshot) throws(MemberError) {
         let action = "install the database of the snapshot at \(snapshot.metadata.index)"
         do { try database.replace(by: snapshots.databasePath(snapshot.metadata.index)) } catch {
@@ -64,8 +66,8 @@ package struct SnapshotInstaller: Sendable {
         }
     }
 
-    /// Opens the renamed database and reads its state. Blocks; for the backend thread.
-    /// - Throws: `.noSpace` when the disk is full: the call may be repeated.
+    /// Opens the renamed database and reads its state. This method blocks, so call it on the backend thread.
+    /// - Throws: `.noSpace` when the disk is full. The call may then be retried.
     /// - Complexity: O(size of the database).
     package func openDatabase(of snapshot: Snapshot, in slot: BackendSlot) throws(MemberError) -> InstalledSnapshot {
         let index = snapshot.metadata.index
@@ -89,8 +91,9 @@ package struct SnapshotInstaller: Sendable {
         }
     }
 
-    /// Replaces the member's database by another member's, if it is sound and consistent with the log. Blocks; for the
-    /// backend thread. After a crash either database may be there, and the log brings both up to date.
+    /// Replaces the member's database with another member's, if that database is intact and consistent with the log.
+    /// This method blocks, so call it on the backend thread. After a crash either database may be in place, and the log
+    /// can bring either up to date.
     /// - Complexity: O(size of the database).
     package func replace(with fetched: FetchedDatabase, in slot: BackendSlot) throws(MemberError) -> ReplacedDatabase {
         let index: LogIndex
@@ -115,7 +118,7 @@ package struct SnapshotInstaller: Sendable {
             return .replaced(
                 InstalledSnapshot(applier: try openReplacement(in: slot, "another member"), index: index))
         } catch {
-            // The database has been renamed, so this call cannot be repeated. The next start opens it.
+            // The database has been renamed, so this call cannot be retried. The next start opens the database.
             throw error.kind == .noSpace ? MemberError(.disk, error.description) : error
         }
     }
@@ -133,7 +136,8 @@ package struct SnapshotInstaller: Sendable {
 }
 
 extension SnapshotInstaller {
-    /// Opens the database, which checks every page. The same pass builds the index, unless there is one for this file.
+    /// Opens the database, which checks every page. The same pass builds the key index, unless the check of the
+    /// received snapshot has already built it.
     private func open() throws -> (BackendFile, Applier) {
         let path = configuration.backendPath
         let options = configuration.backendFileOptions
@@ -158,10 +162,12 @@ extension SnapshotInstaller {
 extension MemberConfiguration {
     var backendFileOptions: BackendFile.Options {
         var options = BackendFile.Options()
-        // Free pages, and a leader with a larger quota, take the file beyond the quota.
+        // The mapping is larger than the quota, because free pages or a leader with a larger quota can take the file
+        // beyond it.
         options.mapCapacity =
             backendMapCapacity ?? quotaBytes.map { max(32 << 30, 4 * Int(min($0, 1 << 42))) } ?? 1 << 38
-        // The transfer of a full store takes long enough for clients to write as much again.
+        // A reader may pin up to a quota's worth of pages, because the transfer of a full store takes long enough for
+        // clients to write as much again.
         options.maxHeldBytes = max(options.maxHeldBytes, Int(quotaBytes ?? .max))
         options.cacheBytes = memoryBytes / 2
         options.syncs = !unsafeNoSync
@@ -169,9 +175,10 @@ extension MemberConfiguration {
         return options
     }
 
-    /// What collects a file's rows for ``openApplier(_:rows:scansForQuota:_:cluster:)`` while the file is opened.
+    /// Returns a reader that collects a file's rows while the file is opened, for
+    /// ``openApplier(_:rows:scansForQuota:_:cluster:)``.
     func rowReader(for path: String, on disk: any Disk) -> IndexedRows {
-        // The caller's own attempt reports a file that cannot be opened.
+        // An error is ignored here, because the caller opens the same file and reports it.
         guard reserveBytes > 0, let file = try? disk.open(path, .read) else { return IndexedRows() }
         defer { try? file.close() }
         return IndexedRows(notesSizes: maySurvey(fileBytes: (try? file.size()) ?? 0))
@@ -186,7 +193,8 @@ extension MemberConfiguration {
         var limits = ApplyLimits(quotaBytes: alarmBytes ?? 0)
         limits.minimumLeaseTTL = minimumLeaseTTL
         limits.persistsLeaseCheckpoints = persistsLeaseCheckpoints
-        // etcd's default cost: entries do not contain the one that their member used.
+        // Clear-text passwords are hashed with etcd's default bcrypt cost, because entries do not record the cost that
+        // their proposer used.
         let applier = try Applier(
             KeyValueStore(backend, rows: rows), cluster: cluster(backend), limits: limits,
             hashPassword: { password, salt in passwords.bcrypt(password, salt: salt, cost: 10) })

@@ -5,7 +5,8 @@ package import MartletWAL
 package import Platform
 internal import RaftCore
 
-/// Writes the log: owned by the WAL thread, or by the simulator.
+/// Writes raft's entries, hard states and snapshots to the WAL, and removes old files. It is owned by the WAL thread,
+/// or by the simulator.
 package final class WALWriter {
     private let log: WriteAheadLog
     private let snapshots: Snapshotter
@@ -30,7 +31,7 @@ package final class WALWriter {
         self.keptSnapshots = keptSnapshots
     }
 
-    /// Creates the next segment in advance; may be called on any thread.
+    /// The pipeline that creates the WAL's next segment in advance. Any thread may use it.
     package var pipeline: SegmentPipeline { log.pipeline }
 
     /// Whether there is work that waits for space on the disk.
@@ -40,16 +41,17 @@ package final class WALWriter {
     /// allows.
     /// - Parameters:
     ///   - completed: called for each step as soon as it is durable.
-    ///   - cut: called when a new segment was begun or is overdue, so that the next one can be created, and when
-    ///     removed ones are to be freed.
-    /// - Throws: `.noSpace` when the disk is full: the rest waits for the next call. Any other error is final.
+    ///   - cut: called when the segment pipeline has work: a new segment was begun or is overdue, so the next one must
+    ///     be created, or removed segments must be freed.
+    /// - Throws: `.noSpace` when the disk is full; the remaining work then waits for the next call. Any other error is
+    ///   fatal.
     package func perform(
         _ batch: [WALWork], completed: (WALCompletion) -> Void, cut: () -> Void
     ) throws(MemberError) {
         let work = waiting.isEmpty ? batch : waiting + batch
         waiting = []
         var merged = MergedAppend()
-        /// How much of `work` is done or merged.
+        /// The number of elements of `work` that are done or merged.
         var taken = 0
         do throws(MemberError) {
             while taken < work.count {
@@ -71,13 +73,14 @@ package final class WALWriter {
             try append(&merged, completed, cut)
         } catch {
             if error.kind == .noSpace {
-                // The log keeps the entries that it was given. Snapshots are written again; duplicate records are
-                // harmless.
+                // After ENOSPC the WAL still buffers the merged entries, so the retry passes none. Snapshots are
+                // written again, and duplicate records are harmless.
                 if !merged.isEmpty {
                     waiting = [.append(sequence: merged.sequence, hardState: nil, entries: [], sync: merged.sync)]
                 }
                 waiting += work[taken...]
-                // A prepared segment lends only once.
+                // Retry at once if the pipeline can free space. The recursion ends, because a prepared segment gives up
+                // space only once.
                 if pipeline.lendRoom() { return try perform([], completed: completed, cut: cut) }
                 if pipeline.makeRoom() { cut() }
             }
@@ -117,7 +120,7 @@ package final class WALWriter {
             index: snapshot.metadata.index, totalSeconds: (clock.now() - start).inSeconds,
             syncSeconds: saved.syncDuration.inSeconds)
         completed(completion)
-        // A leader's snapshot that is still to be installed is newer.
+        // This keeps the database of a leader's snapshot that is still to be installed, because its index is higher.
         do { _ = try snapshots.releaseSnapDBs(below: snapshot.metadata.index.next()) } catch { throw notRemoved(error) }
         try purge(cut)
     }
@@ -160,8 +163,8 @@ package final class WALWriter {
         }
     }
 
-    /// A leader's snapshot replaces the log up to its index: its record is written first, then the entries that follow
-    /// it.
+    /// Writes a leader's snapshot, which replaces the log up to its index. The snapshot's record is written first, then
+    /// the entries that follow it.
     private func receive(
         _ snapshot: Snapshot, _ hardState: HardState?, _ entries: [Entry], _ sequence: UInt64,
         _ completed: (WALCompletion) -> Void, _ cut: () -> Void
@@ -199,6 +202,7 @@ package final class WALWriter {
 }
 
 extension DiskError {
-    /// The backend thread has removed the file to make room, or it belongs to another user. The next purge goes on.
+    /// Whether a purge may ignore this error: the backend thread has already removed the file to free space, or the
+    /// file belongs to another user. The next purge continues the work.
     fileprivate var isHarmlessToPurge: Bool { reason == .notFound || reason == .permissionDenied }
 }

@@ -36,7 +36,7 @@ public struct ClientAccount: Sendable {
 
         var waitsForCredit: Bool { request.arrived >= credit && request.arrived < request.length }
         var awaitsInput: Bool { input + credit > 0 && !waitsForCredit && !request.isComplete }
-        var room: Int { min(granted, output) + reserved }
+        var responseBytes: Int { min(granted, output) + reserved }
         var unasked: Int { max(0, input - credit) + max(0, output - granted) }
 
         func isStalled(at now: Int64) -> Bool { (output > 0 || awaitsInput) && now - since >= ClientLimits.patience }
@@ -63,10 +63,11 @@ public struct ClientAccount: Sendable {
     private var tickets: Int = 0
     private var received: Int = 0
     /// The response of a stream that holds none has found no room.
-    private var lacksRoom: Bool = false
+    private var lacksResponseCapacity: Bool = false
 
     public init(_ budget: ClientLimits.Budget, largestMessage: Int) {
-        (self.budget, self.largestMessage) = (budget, largestMessage)
+        self.budget = budget
+        self.largestMessage = largestMessage
     }
 
     // MARK: Accounting
@@ -79,9 +80,13 @@ public struct ClientAccount: Sendable {
     public mutating func update(_ slot: Int, input: Int, output: Int, moved: Int = 0, at now: Int64) {
         change(slot) {
             $0.moved += moved
-            if $0.moved >= ClientLimits.frameBytes || $0.input + $0.output == 0 { ($0.since, $0.moved) = (now, 0) }
+            if $0.moved >= ClientLimits.frameBytes || $0.input + $0.output == 0 {
+                $0.since = now
+                $0.moved = 0
+            }
             if output < $0.output { $0.granted = min($0.granted, output) }
-            ($0.input, $0.output) = (input, output)
+            $0.input = input
+            $0.output = output
         }
     }
 
@@ -102,16 +107,18 @@ public struct ClientAccount: Sendable {
 
     @inline(__always)
     private func holdings(of stream: Stream) -> Holdings {
-        let oversized: Int = stream.room > budget.largestResponse ? stream.room : 0
+        let oversized: Int = stream.responseBytes > budget.largestResponse ? stream.responseBytes : 0
         return Holdings(
-            requests: stream.credit, responses: stream.room - oversized, unasked: stream.unasked, oversized: oversized)
+            requests: stream.credit, responses: stream.responseBytes - oversized, unasked: stream.unasked,
+            oversized: oversized)
     }
 
     private mutating func change(_ slot: Int, _ body: (inout Stream) -> Void) {
         var stream: Stream = streams[slot]
         let others: Holdings = held - holdings(of: stream)
         body(&stream)
-        (streams[slot], held) = (stream, others + holdings(of: stream))
+        streams[slot] = stream
+        held = others + holdings(of: stream)
     }
 
     // MARK: Requests
@@ -139,11 +146,13 @@ public struct ClientAccount: Sendable {
     public mutating func receive(_ request: Request, in slot: Int, at now: Int64) {
         let lane: Int = Self.lane(of: size(of: request))
         received += request.arrived - streams[slot].request.arrived
-        (streams[slot].request, lanes[lane].since) = (request, now)
+        streams[slot].request = request
+        lanes[lane].since = now
         guard streams[slot].ticket == 0 else { return }
         if lanes[lane].queue.count > 2 * streams.count { lanes[lane].queue = lanes[lane].queue.filter(isQueued) }
         tickets += 1
-        (streams[slot].ticket, streams[slot].credited) = (tickets, (now, received))
+        streams[slot].ticket = tickets
+        streams[slot].credited = (now, received)
         lanes[lane].queue.append((slot, tickets))
     }
 
@@ -154,23 +163,31 @@ public struct ClientAccount: Sendable {
         var level: MemoryLevel = level
         for lane in 0..<2 where lanes[lane].isWaiting || !lanes[lane].queue.isEmpty {
             // What the older requests hold once they have arrived, and the part of it that `level` lacks.
-            var (begun, promised): (Int, Int) = (lanes[lane].work, 0)
-            var (seen, lacksCredit): (Int, Bool) = (0, false)
+            var begun: Int = lanes[lane].work
+            var promised = 0
+            var seen = 0
+            var lacksCredit = false
             while let place = lanes[lane].queue[seen...].firstIndex(where: isQueued) {
                 let slot: Int = lanes[lane].queue[place].slot
-                let (request, credit): (Request, Int) = (streams[slot].request, streams[slot].credit)
+                let request: Request = streams[slot].request
+                let credit: Int = streams[slot].credit
                 let share: Int = max(level.share(level.held.requests + promised), lane == 0 ? level.shortShare : 0)
                 let isWithinShare: Bool = begun + size(of: request) <= share
                 let mayGoOn: Bool = (isWithinShare || begun == 0) && !(request.isCompressed && lanes[0].work > share)
                 guard mayGoOn || credit > 0 else { break }
                 let wanted: Int = level.credit(for: request, after: credit)
                 let rest: Double = wanted == request.length ? 0 : 1 - Double(wanted) / Double(largestMessage)
-                let hasRoom: Bool = isWithinShare && rest == 0 || level.hasRoom(forRequest: wanted - credit, rest: rest)
-                if request.isComplete, !request.isCompressed || mayGoOn && hasRoom {
+                let hasCapacity: Bool =
+                    isWithinShare && rest == 0 || level.hasCapacity(forRequest: wanted - credit, rest: rest)
+                if request.isComplete, !request.isCompressed || mayGoOn && hasCapacity {
                     withdraw(slot)
                     slots.append(slot)
-                } else if wanted > credit, mayGoOn, hasRoom {
-                    change(slot) { [received] in ($0.credit, $0.credited, $0.since) = (wanted, (now, received), now) }
+                } else if wanted > credit, mayGoOn, hasCapacity {
+                    change(slot) { [received] in
+                        $0.credit = wanted
+                        $0.credited = (now, received)
+                        $0.since = now
+                    }
                     level.held.requests += wanted - credit
                     slots.append(slot)
                 } else if request.isComplete || wanted > credit {
@@ -188,7 +205,12 @@ public struct ClientAccount: Sendable {
     }
 
     /// The request leaves its lane.
-    public mutating func withdraw(_ slot: Int) { change(slot) { ($0.ticket, $0.credit) = (0, 0) } }
+    public mutating func withdraw(_ slot: Int) {
+        change(slot) {
+            $0.ticket = 0
+            $0.credit = 0
+        }
+    }
 
     private static func lane(of bytes: Int) -> Int { bytes <= ClientLimits.frameBytes ? 0 : 1 }
     private func size(of request: Request) -> Int { request.isCompressed ? largestMessage : request.length }
@@ -199,16 +221,17 @@ public struct ClientAccount: Sendable {
     /// Keeps room for a stream's next output, in place of what was kept before.
     /// - Returns: false when the output has to wait; nothing has changed then.
     public mutating func reserve(_ bytes: Int, for slot: Int, _ level: MemoryLevel) -> Bool {
-        let (former, others): (Int, Holdings) = (streams[slot].reserved, level.held - held)
+        let former: Int = streams[slot].reserved
+        let others: Holdings = level.held - held
         hold(0, for: slot)
         let level = MemoryLevel(budget, held: others + held)
-        let hasRoom: Bool =
-            streams[slot].room + bytes > budget.largestResponse
+        let hasCapacity: Bool =
+            streams[slot].responseBytes + bytes > budget.largestResponse
             ? level.held.oversized < (held.oversized == 0 ? budget.pool : budget.pool / 2 - bytes)
             : fits(response: bytes, level)
-        hold(hasRoom ? bytes : min(bytes, former), for: slot)
-        if bytes > former, !hasRoom, streams[slot].output == 0 { lacksRoom = true }
-        return hasRoom || bytes <= former
+        hold(hasCapacity ? bytes : min(bytes, former), for: slot)
+        if bytes > former, !hasCapacity, streams[slot].output == 0 { lacksResponseCapacity = true }
+        return hasCapacity || bytes <= former
     }
 
     /// The same for bytes that are in memory already.
@@ -223,14 +246,17 @@ public struct ClientAccount: Sendable {
         let stream: Stream = streams[slot]
         if stream.reserved == 0, stream.output + bytes <= stream.granted { return true }
         // The long response to a change cannot be made again, so it may exceed its connection's share.
-        let hasRoom: Bool =
+        let hasCapacity: Bool =
             bytes > budget.largestResponse
             ? level.held.oversized < budget.bytes
-            : stream.room + bytes <= budget.largestResponse
+            : stream.responseBytes + bytes <= budget.largestResponse
                 && (fits(response: bytes, level)
                     || bytes > ClientLimits.frameBytes && level.free(level.held.responses) - bytes >= budget.unshared)
-        guard hasRoom || stream.reserved > 0 else { return held.unasked + bytes <= level.unaskedShare }
-        change(slot) { ($0.granted, $0.reserved) = (min($0.granted, $0.output) + max($0.reserved, bytes), 0) }
+        guard hasCapacity || stream.reserved > 0 else { return held.unasked + bytes <= level.unaskedShare }
+        change(slot) {
+            $0.granted = min($0.granted, $0.output) + max($0.reserved, bytes)
+            $0.reserved = 0
+        }
         return true
     }
 
@@ -256,14 +282,15 @@ public struct ClientAccount: Sendable {
     /// The stalled streams that hold bytes of a pool which has run out. O(streams).
     public func stalled(_ level: MemoryLevel, at now: Int64) -> (slots: [Int], bytes: Int) {
         func bytes(_ slot: Int) -> Int { level.scarce(of: holdings(of: streams[slot])) }
-        let slots: [Int] = streams.indices.filter { givesWay(streams[$0], at: now) && bytes($0) > 0 }
+        let slots: [Int] = streams.indices.filter { isEvictable(streams[$0], at: now) && bytes($0) > 0 }
         return (slots, slots.reduce(0) { $0 + bytes($1) })
     }
 
     /// Where memory has run out, a request on a connection that only trickles has to get to its next credit. That may
     /// take longer than etcd gives a change, since the server may in turn wait for its disk.
-    private func givesWay(_ stream: Stream, at now: Int64) -> Bool {
-        let (time, bytes): (Int64, Int) = (now - stream.credited.time, received - stream.credited.received)
+    private func isEvictable(_ stream: Stream, at now: Int64) -> Bool {
+        let time: Int64 = now - stream.credited.time
+        let bytes: Int = received - stream.credited.received
         let trickles: Bool = time >= 2 * ClientLimits.patience && bytes < time / ClientLimits.slowestByte
         return stream.isStalled(at: now) || stream.ticket != 0 && !stream.request.isComplete && trickles
     }
@@ -279,8 +306,8 @@ public struct ClientAccount: Sendable {
     /// - Parameter isReading: whether the connection as a whole takes output.
     public mutating func takeBlockers(isReading: @autoclosure () -> Bool, at now: Int64) -> [Int] {
         let requests: [Int] = (0..<2).flatMap { blockers(in: lanes[$0], at: now - 2 * ClientLimits.patience) }
-        guard exchange(&lacksRoom, with: false), isReading() else { return requests }
-        let holders: [Int] = streams.indices.filter { streams[$0].room > ClientLimits.frameBytes }
+        guard exchange(&lacksResponseCapacity, with: false), isReading() else { return requests }
+        let holders: [Int] = streams.indices.filter { streams[$0].responseBytes > ClientLimits.frameBytes }
         return holders.allSatisfy { streams[$0].isStalled(at: now) } ? requests + holders : requests
     }
 

@@ -10,7 +10,10 @@ public struct Holdings: Equatable, Sendable {
     public var oversized: Int
 
     @inlinable public init(requests: Int = 0, responses: Int = 0, unasked: Int = 0, oversized: Int = 0) {
-        (self.requests, self.responses, self.unasked, self.oversized) = (requests, responses, unasked, oversized)
+        self.requests = requests
+        self.responses = responses
+        self.unasked = unasked
+        self.oversized = oversized
     }
 
     @inlinable public static func == (a: Holdings, b: Holdings) -> Bool {
@@ -35,7 +38,10 @@ public struct MemoryLevel: Sendable {
     public let budget: ClientLimits.Budget
     public var held: Holdings
 
-    @inlinable public init(_ budget: ClientLimits.Budget, held: Holdings) { (self.budget, self.held) = (budget, held) }
+    @inlinable public init(_ budget: ClientLimits.Budget, held: Holdings) {
+        self.budget = budget
+        self.held = held
+    }
 
     /// - Parameter pool: the bytes in that pool, here and below.
     func free(_ pool: Int) -> Int {
@@ -74,7 +80,7 @@ public struct MemoryLevel: Sendable {
     /// Whether a request's buffer may grow. The further a request has come, the less it must leave free, so the one
     /// that has grown last can always grow again.
     /// - Parameter rest: the part of the largest message that may still follow, from 0 to 1.
-    func hasRoom(forRequest more: Int, rest: Double) -> Bool {
+    func hasCapacity(forRequest more: Int, rest: Double) -> Bool {
         free(held.requests) - more >= budget.lastReserve + Int(rest * Double(budget.shortage - budget.lastReserve))
     }
 

@@ -40,8 +40,10 @@ public enum Base64 {
         var index = 0
         out.reserveCapacity(out.count + count / 4 * 3 + 2)
         while index + 4 <= count {
-            let (a, b) = (values[Int(text[index])], values[Int(text[index + 1])])
-            let (c, d) = (values[Int(text[index + 2])], values[Int(text[index + 3])])
+            let a = values[Int(text[index])]
+            let b = values[Int(text[index + 1])]
+            let c = values[Int(text[index + 2])]
+            let d = values[Int(text[index + 3])]
             found |= a | b | c | d
             out.append(a << 2 | b >> 4)
             out.append(b << 4 | c >> 2)
@@ -49,7 +51,8 @@ public enum Base64 {
             index += 4
         }
         if index < count {
-            let (a, b) = (values[Int(text[index])], values[Int(text[index + 1])])
+            let a = values[Int(text[index])]
+            let b = values[Int(text[index + 1])]
             let c = index + 2 < count ? values[Int(text[index + 2])] : 0
             found |= a | b | c
             out.append(a << 2 | b >> 4)

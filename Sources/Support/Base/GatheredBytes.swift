@@ -108,18 +108,21 @@
     /// Passes the number of each piece that has some of these bytes, and their offsets in it.
     @inlinable @inline(__always)
     func forEachSealed(in range: Range<Int>, _ body: (Int, Range<Int>) -> Void) {
-        var (offset, piece): (Int, Int) = (range.lowerBound, position(of: range.lowerBound))
+        var offset: Int = range.lowerBound
+        var piece: Int = position(of: range.lowerBound)
         while offset < min(range.upperBound, sealedCount) {
             let start: Int = pieces[piece].start
             let end: Int = min(range.upperBound, start + pieces[piece].bytes.count)
             body(piece, offset - start..<end - start)
-            (offset, piece) = (end, piece + 1)
+            offset = end
+            piece += 1
         }
     }
 
     /// The last piece that begins at or before `offset`.
     @inlinable func position(of offset: Int) -> Int {
-        var (first, count): (Int, Int) = (0, pieces.count)
+        var first = 0
+        var count: Int = pieces.count
         // The halves are chosen without a branch, which the processor could not predict.
         while count > 1 {
             let half: Int = count / 2

@@ -17,10 +17,18 @@ package enum GoLiteral {
         guard let first = digits.first, first.isASCII, first.isNumber else { return nil }
         let radix: Int
         switch digits.prefix(2).lowercased() {
-        case "0x": (radix, digits) = (16, digits.dropFirst(2))
-        case "0o": (radix, digits) = (8, digits.dropFirst(2))
-        case "0b": (radix, digits) = (2, digits.dropFirst(2))
-        case let prefix where prefix.count == 2 && prefix.first == "0": (radix, digits) = (8, digits.dropFirst(1))
+        case "0x":
+            radix = 16
+            digits = digits.dropFirst(2)
+        case "0o":
+            radix = 8
+            digits = digits.dropFirst(2)
+        case "0b":
+            radix = 2
+            digits = digits.dropFirst(2)
+        case let prefix where prefix.count == 2 && prefix.first == "0":
+            radix = 8
+            digits = digits.dropFirst(1)
         default: radix = 10
         }
         guard !digits.hasSuffix("_"), !digits.contains("__") else { return nil }

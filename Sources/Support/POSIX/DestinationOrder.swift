@@ -17,7 +17,9 @@ package enum DestinationOrder {
 
         init(_ prefix: String, _ bits: Int, precedence: Int, label: Int) {
             self.prefix = SystemLookups.bytes(of: prefix) ?? []
-            (self.bits, self.precedence, self.label) = (bits, precedence, label)
+            self.bits = bits
+            self.precedence = precedence
+            self.label = label
         }
     }
 
@@ -60,7 +62,9 @@ package enum DestinationOrder {
 
     /// Section 3.1.
     private static func scope(of address: [UInt8]) -> Int {
-        let (linkLocal, siteLocal, global): (Int, Int, Int) = (2, 5, 14)
+        let linkLocal = 2
+        let siteLocal = 5
+        let global = 14
         if address.count == 4 { return address[0] == 127 || address.starts(with: [169, 254]) ? linkLocal : global }
         switch (address[0], address[1] & 0xC0) {
         case (0xFF, _): return Int(address[1] & 0x0F)
@@ -79,7 +83,8 @@ package enum DestinationOrder {
     /// The kernel chooses the local address when a UDP socket is connected, which sends nothing.
     static func source(for destination: String) -> String? {
         var hints: addrinfo = addrinfo()
-        (hints.ai_flags, hints.ai_socktype) = (AI_NUMERICHOST | AI_NUMERICSERV, martlet_datagram_socket)
+        hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV
+        hints.ai_socktype = martlet_datagram_socket
         // SAFETY: on success it stays valid until `freeaddrinfo`. Its address has the size of the socket's own, which
         // replaces it.
         var list: UnsafeMutablePointer<addrinfo>?

@@ -46,7 +46,8 @@ package struct NameService: Sendable {
     package let names: SharedLookups<[String]>
 
     package init(addresses: SharedLookups<[String]>, names: SharedLookups<[String]>) {
-        (self.addresses, self.names) = (addresses, names)
+        self.addresses = addresses
+        self.names = names
     }
 
     /// The SRV records of a name, by ascending priority, then descending weight. Blocks.

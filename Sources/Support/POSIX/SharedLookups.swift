@@ -6,9 +6,9 @@ internal import Synchronization
 /// Invariants:
 /// 1. No name waits for another while threads can be made. Those who ask for one name at a time share a lookup.
 /// 2. Everyone gets a reply by the deadline. The next one to ask then starts a new lookup.
-/// 3. An answer is kept for twice the time that it took, so that a slow one serves the next try of whoever gave up on
+/// 3. An answer is cached for twice the time that it took, so that a slow one serves the next try of whoever gave up on
 ///    it. Once would not do, since both ends of a connection need their answers at the same time.
-/// 4. A kept answer only stands in for a new lookup that is slow too, or fails. So one lost query does not hide a
+/// 4. A cached answer only stands in for a new lookup that is slow too, or fails. So one lost query does not hide a
 ///    change of the record.
 package final class SharedLookups<Answer: Sendable>: Sendable {
     package typealias Reply = @Sendable (Result<Answer, NameServiceError>) -> Void
@@ -20,15 +20,15 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
         /// When the last lookup began; nil once it has ended, or has passed its deadline.
         var began: ContinuousClock.Instant?
         var running: Int = 0
-        var kept: (answer: Answer, until: ContinuousClock.Instant)?
+        var cached: (answer: Answer, until: ContinuousClock.Instant)?
 
-        var keptAnswer: Answer? { kept.flatMap { $0.until > .now ? $0.answer : nil } }
+        var cachedAnswer: Answer? { cached.flatMap { $0.until > .now ? $0.answer : nil } }
     }
 
-    private enum Step { case wait, start(attempt: Int, standIn: Answer?), reply(Result<Answer, NameServiceError>) }
+    private enum Step { case wait, start(attempt: Int, fallback: Answer?), reply(Result<Answer, NameServiceError>) }
 
     /// For one name, since a module of nsswitch.conf may never return.
-    private static var mostThreads: Int { 4 }
+    private static var threadLimit: Int { 4 }
 
     private let deadline: Duration
     private let staleAfter: Duration
@@ -38,50 +38,53 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
     private let attempts: Atomic<Int> = Atomic(0)
     private let timers: DispatchQueue = DispatchQueue(label: "lookups")
 
-    /// - Parameter staleAfter: how long a lookup may take before a kept answer stands in. Far below a dial's timeout.
+    /// - Parameter staleAfter: how long a lookup may take before a cached answer stands in. Far below a dial's timeout.
     package init(
         deadline: Duration = .seconds(30), staleAfter: Duration = .milliseconds(200),
         _ lookUp: @escaping @Sendable (String) -> Result<Answer, NameServiceError>
     ) {
-        (self.deadline, self.staleAfter, self.lookUp) = (deadline, staleAfter, lookUp)
+        self.deadline = deadline
+        self.staleAfter = staleAfter
+        self.lookUp = lookUp
     }
 
     /// - Parameter reply: called once, on any thread.
     package func ask(_ name: String, _ reply: @escaping Reply) {
         let step: Step = entries.withLock { entries in
-            entries = entries.filter { $1.running > 0 || $1.keptAnswer != nil }
+            entries = entries.filter { $1.running > 0 || $1.cachedAnswer != nil }
             var entry: Entry = entries[name] ?? Entry()
             defer { entries[name] = entry }
-            let kept: Answer? = entry.keptAnswer
+            let cached: Answer? = entry.cachedAnswer
             if let began = entry.began {
-                if let kept, began + staleAfter <= .now || entry.waiting.isEmpty { return .reply(.success(kept)) }
+                if let cached, began + staleAfter <= .now || entry.waiting.isEmpty { return .reply(.success(cached)) }
                 entry.waiting.append(reply)
                 return .wait
             }
-            guard entry.running < Self.mostThreads else {
-                return .reply(kept.map { .success($0) } ?? .failure(.timeout(name)))
+            guard entry.running < Self.threadLimit else {
+                return .reply(cached.map { .success($0) } ?? .failure(.timeout(name)))
             }
             entry.waiting.append(reply)
             entry.attempt = attempts.add(1, ordering: .relaxed).newValue
-            (entry.running, entry.began) = (entry.running + 1, .now)
-            return .start(attempt: entry.attempt, standIn: kept)
+            entry.running += 1
+            entry.began = .now
+            return .start(attempt: entry.attempt, fallback: cached)
         }
         switch step {
         case .wait: break
-        case .start(let attempt, let standIn):
-            if let standIn { replyIfSlow(name, attempt, with: standIn) }
+        case .start(let attempt, let fallback):
+            if let fallback { replyIfSlow(name, attempt, with: fallback) }
             start(name, attempt)
         case .reply(let result): reply(result)
         }
     }
 
-    private func replyIfSlow(_ name: String, _ attempt: Int, with kept: Answer) {
+    private func replyIfSlow(_ name: String, _ attempt: Int, with cached: Answer) {
         timers.asyncAfter(deadline: .now() + staleAfter / .seconds(1)) { [self] in
             let waiting: [Reply] = entries.withLock { entries in
                 guard entries[name]?.attempt == attempt else { return [] }
                 return exchange(&entries[name, default: Entry()].waiting, with: [])
             }
-            for reply in waiting { reply(.success(kept)) }
+            for reply in waiting { reply(.success(cached)) }
         }
     }
 
@@ -138,12 +141,12 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
             entry.running -= 1
             if entry.attempt == attempt { entry.began = nil }
             switch result {
-            case .success(let answer): entry.kept = (answer, .now + min(time, deadline) * 2)
+            case .success(let answer): entry.cached = (answer, .now + min(time, deadline) * 2)
             case .failure where entry.attempt != attempt: return ([], result)
-            case .failure(let error): if error.isUnknownHost { entry.kept = nil }
+            case .failure(let error): if error.isUnknownHost { entry.cached = nil }
             }
-            let kept: Answer? = entry.keptAnswer
-            return (exchange(&entry.waiting, with: []), kept.map { .success($0) } ?? result)
+            let cached: Answer? = entry.cachedAnswer
+            return (exchange(&entry.waiting, with: []), cached.map { .success($0) } ?? result)
         }
         for reply in waiting { reply(outcome) }
     }

@@ -43,7 +43,8 @@ package enum SystemFiles {
         let descriptor: Int32 = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw lastError("open", path) }
         defer { close(descriptor) }
-        var (bytes, piece): ([UInt8], [UInt8]) = ([], [UInt8](repeating: 0, count: 64 << 10))
+        var bytes: [UInt8] = []
+        var piece = [UInt8](repeating: 0, count: 64 << 10)
         while bytes.count < limit {
             let count: Int = readBytes(descriptor, &piece, min(piece.count, limit - bytes.count))
             if count == 0 { break }

@@ -117,7 +117,8 @@ package enum SystemLookups {
         of host: String, family: CInt = AF_UNSPEC, flags: CInt
     ) -> Result<Texts, NameServiceError> {
         var hints: addrinfo = addrinfo()
-        (hints.ai_family, hints.ai_flags) = (family, AI_CANONNAME)
+        hints.ai_family = family
+        hints.ai_flags = AI_CANONNAME
         hints.ai_socktype = martlet_stream_socket
         // SAFETY: on success it is a linked list that stays valid until `freeaddrinfo`.
         var list: UnsafeMutablePointer<addrinfo>?

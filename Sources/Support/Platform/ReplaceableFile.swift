@@ -20,7 +20,9 @@ package struct ReplaceableFile {
 
     /// All files named `path.martlet-aside.NUMBER` count as set aside, and a replacement removes them.
     package init(_ path: String, on disk: any Disk) {
-        (self.path, self.disk, directory) = (path, disk, parent(of: path))
+        self.path = path
+        self.disk = disk
+        directory = parent(of: path)
         asidePrefix = "\(path.split(separator: "/").last ?? "").martlet-aside."
     }
 

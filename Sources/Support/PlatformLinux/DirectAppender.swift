@@ -29,7 +29,8 @@ final class DirectAppender: GatheringAppender {
     private var isRefused: Bool = false
 
     init(_ direct: DirectFile) {
-        (file, sector) = (direct.file, direct.sector)
+        file = direct.file
+        sector = direct.sector
         buffer = .allocate(byteCount: Self.longestWrite + 2 * Self.pageSize, alignment: Self.pageSize)
     }
 
@@ -48,7 +49,8 @@ final class DirectAppender: GatheringAppender {
         _ count: Int, at offset: Int64, limit: Int64, _ fill: (_ put: (RawSpan) -> Void) -> Void
     ) throws(DiskError) -> Bool {
         let head: Int = Int(offset) % sector
-        let (start, used): (Int64, Int) = (offset - Int64(head), head + count)
+        let start: Int64 = offset - Int64(head)
+        let used: Int = head + count
         var stop: Int64 = start + Int64((used + sector - 1) / sector * sector)
         guard !isRefused, count <= Self.longestWrite, stop <= limit else { return false }
         mean += (count - mean) / 32
@@ -78,7 +80,8 @@ final class DirectAppender: GatheringAppender {
         }
         // SAFETY: both ranges are within `sectors`; they may overlap.
         sectors.copyMemory(from: UnsafeRawBufferPointer(rebasing: sectors[(used - used % sector)..<used]))
-        (end, filled) = (offset + Int64(count), max(filled, stop))
+        end = offset + Int64(count)
+        filled = max(filled, stop)
         return true
     }
 

@@ -13,7 +13,8 @@ final class DirectFile: UncachedReader {
     /// Nil unless the file is on ext4 or XFS. Other file systems ignore the flag, copy on write, or are remote.
     /// - Parameter access: `O_RDONLY` or `O_RDWR`.
     init?(of descriptor: Int32, path: String, access: Int32) {
-        var (status, other): (stat, stat) = (stat(), stat())
+        var status = stat()
+        var other = stat()
         guard fstat(descriptor, &status) == 0, let sector = Self.sectorSize(of: status.st_dev) else { return nil }
         let direct: Int32 = retryingInterrupts { open(path, access | O_CLOEXEC | directFlag) }
         guard direct >= 0 else { return nil }
@@ -21,7 +22,8 @@ final class DirectFile: UncachedReader {
         guard fstat(direct, &other) == 0, (other.st_dev, other.st_ino) == (status.st_dev, status.st_ino) else {
             return nil
         }
-        (self.file, self.sector) = (file, sector)
+        self.file = file
+        self.sector = sector
     }
 
     func read(at offset: Int64, count: Int) throws(DiskError) -> [UInt8] {

@@ -37,7 +37,8 @@ extension LinuxDisk {
 
     /// Whether a directory is on another file system than its parent. False for a symbolic link.
     package func isMountPoint(_ path: String) -> Bool {
-        var (own, parent): (stat, stat) = (stat(), stat())
+        var own = stat()
+        var parent = stat()
         return lstat(path, &own) == 0 && own.st_mode & S_IFMT == S_IFDIR && stat(path + "/..", &parent) == 0
             && own.st_dev != parent.st_dev
     }

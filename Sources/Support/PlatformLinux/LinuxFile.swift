@@ -162,7 +162,8 @@ final class LinuxFile: GatheringFile, UncachedFile {
     /// Advances the vectors as it writes them.
     private func write(_ vectors: UnsafeMutableBufferPointer<iovec>, at offset: Int64) throws(DiskError) {
         try use("write") { descriptor throws(DiskError) in
-            var (next, done): (Int, Int) = (0, 0)
+            var next = 0
+            var done = 0
             while next < vectors.count {
                 // SAFETY: the call reads no more vectors than are left.
                 let rest: UnsafeMutableBufferPointer<iovec> = vectors.extracting(next...)
@@ -175,7 +176,8 @@ final class LinuxFile: GatheringFile, UncachedFile {
                 }
                 done += written
                 while next < vectors.count, written >= vectors[next].iov_len {
-                    (written, next) = (written - vectors[next].iov_len, next + 1)
+                    written -= vectors[next].iov_len
+                    next += 1
                 }
                 // SAFETY: fewer bytes were written than this vector has.
                 if written > 0 {
@@ -292,7 +294,8 @@ final class LinuxFile: GatheringFile, UncachedFile {
     /// Whether the file has been replaced or removed since it was opened, as the former holder of its lock may do. The
     /// lock then guards nothing.
     private func hasLostPath(_ descriptor: Int32) -> Bool {
-        var (own, named): (stat, stat) = (stat(), stat())
+        var own = stat()
+        var named = stat()
         guard stat(path, &named) == 0 else { return errno == ENOENT }
         return fstat(descriptor, &own) == 0 && own.st_ino != named.st_ino
     }

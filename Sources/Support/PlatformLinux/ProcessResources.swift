@@ -14,7 +14,8 @@ public struct ProcessResources: Sendable, Equatable {
             String(decoding: (try? disk.open(path, .read).read(at: 0, count: 1 << 16)) ?? [], as: UTF8.self)
         }
         func numbers(_ path: String) -> [Int?] { text(path).split(whereSeparator: \.isWhitespace).map { Int($0) } }
-        var (processors, memory): ([Int], [Int]) = ([], [])
+        var processors: [Int] = []
+        var memory: [Int] = []
         for line in text("/proc/self/status").split(separator: "\n") where line.hasPrefix("Cpus_allowed:") {
             processors.append(line.dropFirst(13).compactMap(\.hexDigitValue).reduce(0) { $0 + $1.nonzeroBitCount })
         }

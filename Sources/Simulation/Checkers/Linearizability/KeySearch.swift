@@ -177,14 +177,16 @@ struct KeySearch {
     }
 
     private mutating func unlink(_ event: Int) {
-        let (previous, next) = (events[event].previous, events[event].next)
+        let previous = events[event].previous
+        let next = events[event].next
         events[previous].next = next
         if next >= 0 { events[next].previous = previous }
     }
 
     /// Undoes `unlink`; the last unlinked first.
     private mutating func link(_ event: Int) {
-        let (previous, next) = (events[event].previous, events[event].next)
+        let previous = events[event].previous
+        let next = events[event].next
         events[previous].next = event
         if next >= 0 { events[next].previous = event }
     }

@@ -20,7 +20,7 @@ package struct WatchChecker: Sendable {
 
     private var writes: [Int64: [ObservedChange]] = [:]
     /// Writes without a response.
-    private var doubtful: [[ObservedChange]] = []
+    private var unacknowledged: [[ObservedChange]] = []
     /// The revision that two writes returned.
     private var collision: Int64?
     private var compacted: Int64 = 0
@@ -38,7 +38,7 @@ package struct WatchChecker: Sendable {
 
     /// Records a write with an unknown result.
     /// - Parameter changes: including all deletions that it may have made.
-    package mutating func mayHaveWritten(_ changes: [ObservedChange]) { doubtful.append(changes) }
+    package mutating func mayHaveWritten(_ changes: [ObservedChange]) { unacknowledged.append(changes) }
 
     /// Records a requested compaction: events up to that revision may lack the previous values.
     package mutating func compact(_ revision: Int64) { compacted = max(compacted, revision) }
@@ -65,7 +65,7 @@ package struct WatchChecker: Sendable {
         seenBy traces: [WatchTrace]
     ) throws(Violation) -> (events: [ObservedEvent], unseen: Set<ObservedChange>) {
         var all = writes
-        let unseen = try addDoubtful(seenBy: traces, to: &all)
+        let unseen = try addUnacknowledged(seenBy: traces, to: &all)
         var values: [String: String] = [:]
         var history: [ObservedEvent] = []
         history.reserveCapacity(all.count)
@@ -81,7 +81,7 @@ package struct WatchChecker: Sendable {
 
     /// Events at revisions that no response contains belong to writes without a response.
     /// - Returns: the changes of the other writes without a response.
-    private func addDoubtful(
+    private func addUnacknowledged(
         seenBy traces: [WatchTrace], to all: inout [Int64: [ObservedChange]]
     ) throws(Violation) -> Set<ObservedChange> {
         var seen: [Int64: (changes: Set<ObservedChange>, watch: String)] = [:]
@@ -90,7 +90,7 @@ package struct WatchChecker: Sendable {
                 seen[event.revision, default: ([], trace.name)].changes.insert(event.change)
             }
         }
-        var left = doubtful
+        var left = unacknowledged
         // A value tells its write, and a deletion fits many: those come last, and take the write with the fewest puts.
         func puts(_ changes: some Sequence<ObservedChange>) -> Int { changes.count { $0.value != nil } }
         let ordered = seen.sorted { (-puts($0.value.changes), $0.key) < (-puts($1.value.changes), $1.key) }
@@ -144,7 +144,8 @@ package struct WatchChecker: Sendable {
 
     /// The position of the first event at or after a revision.
     private static func place(of revision: Int64, in history: [ObservedEvent]) -> Int {
-        var (low, high) = (0, history.count)
+        var low = 0
+        var high = history.count
         while low < high {
             let middle = (low + high) / 2
             if history[middle].revision < revision { low = middle + 1 } else { high = middle }

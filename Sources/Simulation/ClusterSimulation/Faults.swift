@@ -177,7 +177,11 @@ package final class Faults {
         for item in active {
             let i = item.target
             switch item.fault.kind {
-            case .isolate: for j in 0..<count { cut(i, j); cut(j, i) }
+            case .isolate:
+                for j in 0..<count {
+                    cut(i, j)
+                    cut(j, i)
+                }
             case .deaf: for j in 0..<count { cut(j, i) }
             case .mute: for j in 0..<count { cut(i, j) }
             case .cutLink:
@@ -185,7 +189,10 @@ package final class Faults {
                 cut(item.other, i)
             case .split:
                 for j in 0..<count where j != i && j != item.other {
-                    for inside in [i, item.other] { cut(inside, j); cut(j, inside) }
+                    for inside in [i, item.other] {
+                        cut(inside, j)
+                        cut(j, inside)
+                    }
                 }
             case .slowNetwork:
                 for j in 0..<count {

@@ -185,8 +185,10 @@ package struct Scenario: Codable, Sendable {
         }
         if workloads[.flood] != nil { Flood.configure(&configuration) }
         if workloads[.runaway] != nil {
-            (configuration.quotaBytes, configuration.smallestReserve) = (Runaway.quota, Runaway.reserve)
-            (configuration.hasReserve, configuration.shortestHistory) = (true, .seconds(3))
+            configuration.quotaBytes = Runaway.quota
+            configuration.smallestReserve = Runaway.reserve
+            configuration.hasReserve = true
+            configuration.shortestHistory = .seconds(3)
         }
     }
 

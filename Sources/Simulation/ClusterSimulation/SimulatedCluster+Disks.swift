@@ -24,7 +24,8 @@ extension SimulatedCluster {
             path = "\(directory)/\(segments[choose(segments.count)])"
         }
         let used = (try disks[i].contents(of: path).lastIndex { $0 != 0 } ?? 0) + 1
-        let (offset, bit) = (choose(used), choose(8))
+        let offset = choose(used)
+        let bit = choose(8)
         try disks[i].flipBit(bit, at: Int64(offset), of: path)
         return ("\(bit) of byte \(offset) of \(path)", copy)
     }

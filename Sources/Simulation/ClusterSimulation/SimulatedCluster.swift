@@ -60,8 +60,8 @@ package final class SimulatedCluster {
     /// Raft's messages of all types.
     package private(set) var messagesSent: [MessageType: Int] = [:]
     /// What each member said last of its windows of the log, and what each other was told of it, as probes do.
-    private var effects: [Int: PeerChecksums] = [:]
-    private var effectsTold: [[Int]: PeerChecksums] = [:]
+    private var latestChecksums: [Int: PeerChecksums] = [:]
+    private var deliveredChecksums: [[Int]: PeerChecksums] = [:]
     private var nextProbe = Instant(nanoseconds: 0)
     /// Requests that members have forwarded to their leader, by the callID there.
     private var forwardedCalls: [UInt64: ForwardedCall] = [:]
@@ -93,12 +93,12 @@ package final class SimulatedCluster {
 
     package init(_ count: Int, seed: UInt64 = 1, configure: (inout MemberConfiguration) -> Void = { _ in }) throws {
         self.seed = seed
-        let founders = (1...count).map { FoundingMember(name: "m\($0)", peerURL: "http://m\($0):2380") }
+        let initialMembers = (1...count).map { FoundingMember(name: "m\($0)", peerURL: "http://m\($0):2380") }
         for i in 0..<count {
             var configuration = SimulatedMember.configuration()
-            configuration.name = founders[i].name
-            configuration.peerURLs = [founders[i].peerURL]
-            configuration.initialCluster = founders
+            configuration.name = initialMembers[i].name
+            configuration.peerURLs = [initialMembers[i].peerURL]
+            configuration.initialCluster = initialMembers
             configure(&configuration)
             configurations.append(configuration)
             addDisk()
@@ -159,7 +159,7 @@ package final class SimulatedCluster {
         members[i] = nil
         disks[i].releaseLocks()
         dropUnread(i)
-        forgetEffects(i)
+        forgetChecksums(i)
         for (callID, call) in forwardedCalls.sorted(by: { $0.key < $1.key }) where call.leader == i {
             forwardedCalls[callID] = nil
             members[call.sender]?.receive(call.report(nil))
@@ -171,9 +171,9 @@ package final class SimulatedCluster {
         }
     }
 
-    private func forgetEffects(_ i: Int) {
-        effects[i] = nil
-        effectsTold = effectsTold.filter { $0.key[0] != i }
+    private func forgetChecksums(_ i: Int) {
+        latestChecksums[i] = nil
+        deliveredChecksums = deliveredChecksums.filter { $0.key[0] != i }
     }
 
     /// Stops a member in an orderly way.
@@ -234,9 +234,9 @@ package final class SimulatedCluster {
     package func exchangeChecksums() {
         for asking in ids.indices where members[asking] != nil {
             for asked in ids.indices where asked != asking && responder(ids[asked], for: asking) != nil {
-                let account = effects[asked] ?? PeerChecksums()
-                guard account != effectsTold[[asking, asked]] ?? PeerChecksums() else { continue }
-                effectsTold[[asking, asked]] = account
+                let account = latestChecksums[asked] ?? PeerChecksums()
+                guard account != deliveredChecksums[[asking, asked]] ?? PeerChecksums() else { continue }
+                deliveredChecksums[[asking, asked]] = account
                 members[asking]?.receive(.effects(of: ids[asked], account))
             }
         }
@@ -260,7 +260,7 @@ package final class SimulatedCluster {
                 members[sender]?.receive(.unreachable(message.to))
             }
         }
-        if let account = work.effects { effects[sender] = account }
+        if let account = work.effects { latestChecksums[sender] = account }
         for snapshot in work.snapshots {
             let target = snapshot.message.to
             guard let receiver = reachable(target, from: sender), !losesSnapshots,

@@ -160,7 +160,8 @@ package final class SimulatedMember {
     package func readPlans(limit: Int = .max) {
         for (callID, plan) in plans {
             if let (response, next) = plan.read(limit: limit) {
-                (responses[callID], cursors[callID]) = (.success(response), next)
+                responses[callID] = .success(response)
+                cursors[callID] = next
             } else {
                 post([ClientRequest(callID: callID, body: .rangePart(plan.beginning))])
             }

@@ -109,7 +109,9 @@ package final class SimulationRun {
         var outcome = run.outcome(since: start, violation)
         if violation == nil, scenario.workloads[.delays] != nil, options.followsHealthPolicy {
             var control = Options()
-            (control.seconds, control.bug, control.followsHealthPolicy) = (options.seconds, options.bug, false)
+            control.seconds = options.seconds
+            control.bug = options.bug
+            control.followsHealthPolicy = false
             outcome.violation = SharedDelays.compare(
                 outcome.counts, with: Self.run(scenario, seed: seed, control).counts)
         }

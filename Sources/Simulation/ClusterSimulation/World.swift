@@ -133,7 +133,8 @@ package final class World {
     }
 
     func draw(_ range: ClosedRange<Duration>) -> Duration {
-        let (least, greatest) = (range.lowerBound.inNanoseconds, range.upperBound.inNanoseconds)
+        let least = range.lowerBound.inNanoseconds
+        let greatest = range.upperBound.inNanoseconds
         return .nanoseconds(least + Int64(random.next(below: Int(greatest - least) + 1)))
     }
 
@@ -189,7 +190,8 @@ package final class World {
         if member.waitingLogWork > 0, !machines[i].logIsBusy {
             machines[i].logIsBusy = true
             // What arrives during a sync waits for the next one.
-            let (start, count) = (now, member.waitingLogWork)
+            let start = now
+            let count = member.waitingLogWork
             finishLater(i, .log, member.logWorkSyncs ? machines[i].logLatency : Self.usualLogLatency) {
                 [unowned self] in
                 machines[i].logIsBusy = false
@@ -240,7 +242,8 @@ package final class World {
     // MARK: Network
 
     private func transmit(_ transmission: Transmission) throws {
-        let (from, to) = (transmission.from, transmission.to)
+        let from = transmission.from
+        let to = transmission.to
         var delays = network.delays(from: from, to: to, at: now)
         switch transmission.content {
         case .message(let message):
@@ -438,7 +441,8 @@ package final class World {
     // MARK: Invariants
 
     private func watchLeader(_ i: Int, _ member: SimulatedMember) throws {
-        let (term, commit) = (member.core.term, member.core.committedIndex.rawValue)
+        let term = member.core.term
+        let commit = member.core.committedIndex.rawValue
         committed = max(committed, member.core.committedIndex)
         if commit >= machines[i].reportedCommit + 20 {
             machines[i].reportedCommit = commit

@@ -12,10 +12,10 @@ package final class Flood: Workload {
     private static let keys: Int = 32
     private static let batchesPerCompaction: Int = 20
     /// The rows of five intervals between compactions.
-    private static let mostRows: Int = 5 * batchesPerCompaction * keys
+    private static let recordLimit: Int = 5 * batchesPerCompaction * keys
     private static let timeToLive: Int64 = 2
     /// The grants of about eight seconds. A lease lasts for two, and starts over with a new leader.
-    private static let mostLeases: Int = 300
+    private static let leaseLimit: Int = 300
 
     package let group: ClientGroup
     private let world: World
@@ -63,10 +63,10 @@ package final class Flood: Workload {
         for case let member? in world.cluster.members {
             let store: KeyValueStore = member.core.applier.store
             let rows: Int = store.counters.puts - store.counters.compactedRows
-            guard rows <= Self.mostRows else {
+            guard rows <= Self.recordLimit else {
                 throw Violation("compaction keeps pace with the writes", "a member has \(rows) rows")
             }
-            guard store.leasesByID.count <= Self.mostLeases else {
+            guard store.leasesByID.count <= Self.leaseLimit else {
                 throw Violation("expiry keeps pace with the grants", "a member has \(store.leasesByID.count) leases")
             }
         }

@@ -43,8 +43,12 @@ package final class Holders: Workload {
 
     private func grant() {
         lastLease += 1
-        let (lease, sent) = (lastLease, now)
-        let request = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (lease, Self.timeToLive) }
+        let lease = lastLease
+        let sent = now
+        let request = Etcdserverpb_LeaseGrantRequest.with {
+            $0.id = lease
+            $0.ttl = Self.timeToLive
+        }
         group.call(.leaseGrant(Requests.encoded(request))) { [unowned self] result in
             guard case .success = result else { return again() }
             let put = Requests.putOperation("held/\(lease)", "", lease: lease).requestPut

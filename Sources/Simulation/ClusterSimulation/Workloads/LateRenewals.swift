@@ -40,8 +40,12 @@ package final class LateRenewals: Workload {
         guard let member = world.leader else { return again() }
         let leader: Leader = (member, world.cluster[member].core.term)
         lastLease += 1
-        let (lease, sent) = (LeaseID(lastLease), world.now)
-        let request = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (lease.rawValue, Self.timeToLive) }
+        let lease = LeaseID(lastLease)
+        let sent = world.now
+        let request = Etcdserverpb_LeaseGrantRequest.with {
+            $0.id = lease.rawValue
+            $0.ttl = Self.timeToLive
+        }
         group.call(.leaseGrant(Requests.encoded(request)), at: member, timeout: .seconds(1)) { [unowned self] result in
             guard case .success = result else { return again() }
             group.wait(Self.interval - (world.now - sent)) { [unowned self] in try renew(lease, at: leader) }

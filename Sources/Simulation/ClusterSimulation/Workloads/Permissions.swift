@@ -66,7 +66,8 @@ package final class Permissions: Workload {
     }
 
     private func act() {
-        let (expectation, generation) = (checker.expectation, generation)
+        let expectation = checker.expectation
+        let generation = generation
         let credentials = ClientCredentials.certificate(commonName: Self.user)
         group.call(Requests.put(key, "v"), credentials: credentials) { [unowned self] result in
             switch result {

@@ -29,7 +29,8 @@ final class Priorities: Workload {
     private var judged: Instant?
 
     init(_ group: ClientGroup, _ world: World, mayBeFar: Bool) {
-        (self.group, self.world) = (group, world)
+        self.group = group
+        self.world = world
         timeout = world.cluster.configuration(of: 0).electionTimeout
         if mayBeFar { world.farMember = (group.anyMember(), timeout * group.random.next(below: 4) / 20) }
     }
@@ -47,7 +48,8 @@ final class Priorities: Workload {
     }
 
     private func write() {
-        let (sent, snapshots): (Instant, Int) = (world.now, world.cluster.snapshotsSent)
+        let sent: Instant = world.now
+        let snapshots: Int = world.cluster.snapshotsSent
         for member in world.members {
             group.call(Requests.put("priority", "v"), at: member, timeout: .seconds(10)) { [unowned self] result in
                 if case .success = result { served[member] = max(sent, served[member] ?? sent) }
@@ -83,7 +85,8 @@ final class Priorities: Workload {
     }
 
     private func checkBound(_ pair: Pair) throws {
-        let (own, other) = (world.cluster.configuration(of: pair.leader), world.cluster.configuration(of: pair.target))
+        let own = world.cluster.configuration(of: pair.leader)
+        let other = world.cluster.configuration(of: pair.target)
         let text: String = "from m\(pair.leader) to m\(pair.target)"
         guard other.leaderPriority > own.leaderPriority else { throw Violation("leadership moves upwards", text) }
         let first: Duration = own.electionTimeout * own.priorityWaitTimeouts * Self.tolerance

@@ -24,7 +24,8 @@ package final class Runaway: Workload {
     private var number: Int = 0
 
     package init(_ group: ClientGroup, _ world: World) {
-        (self.group, self.world) = (group, world)
+        self.group = group
+        self.world = world
         kind = Kind.allCases[group.random.next(below: Kind.allCases.count)]
     }
 
@@ -75,19 +76,22 @@ package final class Runaway: Workload {
 
     package func readFinalState() {
         let deletion: Etcdserverpb_DeleteRangeRequest = .with {
-            ($0.key, $0.rangeEnd) = (.init("flood".utf8), .init("flooe".utf8))
+            $0.key = .init("flood".utf8)
+            $0.rangeEnd = .init("flooe".utf8)
         }
-        group.callUntilAnswered(.deleteRange(Requests.encoded(deletion))) { [unowned self] _ in awaitRoom(tries: 60) }
+        group.callUntilAnswered(.deleteRange(Requests.encoded(deletion))) { [unowned self] _ in
+            awaitFreeSpace(tries: 60)
+        }
     }
 
-    private func awaitRoom(tries: Int) {
+    private func awaitFreeSpace(tries: Int) {
         group.wait(.milliseconds(500)) { [unowned self] in
             let stores: [KeyValueStore] = world.cluster.members.compactMap { $0?.core.applier.store }
             if stores.allSatisfy({ $0.bytesForQuota < Self.quota && !$0.isCompacting }) { return }
             guard tries > 0 else {
                 throw Violation("deleting makes room", "bytes in use: \(stores.map(\.bytesForQuota))")
             }
-            awaitRoom(tries: tries - 1)
+            awaitFreeSpace(tries: tries - 1)
         }
     }
 }

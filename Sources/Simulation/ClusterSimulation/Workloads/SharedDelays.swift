@@ -15,7 +15,9 @@ final class SharedDelays: Workload {
 
     private static let progress: String = "puts under a delay"
     /// Times are in election timeouts.
-    private static let (onset, duration, settling): (Int, Int, Int) = (4, 40, 24)
+    private static let onset: Int = 4
+    private static let duration: Int = 40
+    private static let settling: Int = 24
 
     let group: ClientGroup
     private let world: World
@@ -29,7 +31,8 @@ final class SharedDelays: Workload {
     private var lastPut: Instant?
 
     init(_ group: ClientGroup, _ world: World) {
-        (self.group, self.world) = (group, world)
+        self.group = group
+        self.world = world
         configuration = world.cluster.configuration(of: 0)
         kind = Kind.allCases[group.random.next(below: Kind.allCases.count)]
         delay = configuration.electionTimeout * (1 + group.random.next(below: 30)) / 10
@@ -38,7 +41,8 @@ final class SharedDelays: Workload {
 
     /// Judges a run by the counts of its control.
     static func compare(_ counts: [String: Int], with control: [String: Int]) -> Violation? {
-        let (own, other): (Int, Int) = (counts[progress, default: 0], control[progress, default: 0])
+        let own: Int = counts[progress, default: 0]
+        let other: Int = control[progress, default: 0]
         guard own * 10 < other * 9 else { return nil }
         return Violation("the health policy does no harm", "\(own) puts succeed with it, \(other) without")
     }
@@ -74,7 +78,8 @@ final class SharedDelays: Workload {
     private func begin() {
         guard !group.isStopped else { return }
         let spared: Int? = group.random.chance(1, in: 3) ? group.anyMember() : nil
-        (slow, began) = (world.members.filter { $0 != spared }, (world.now, term))
+        slow = world.members.filter { $0 != spared }
+        began = (world.now, term)
         world.log.note("the delay begins: \(summary)")
         if kind == .pauses { pause() } else { setDelay(delay) }
         group.wait(timeout * 4) { [unowned self] in
@@ -93,7 +98,8 @@ final class SharedDelays: Workload {
             var link = SimulatedNetwork.Link()
             if let delay { link.latency = (delay / 2)...(delay * 0.51) }
             for other in world.members {
-                (world.network[from: i, to: other], world.network[from: other, to: i]) = (link, link)
+                world.network[from: i, to: other] = link
+                world.network[from: other, to: i] = link
             }
         }
     }

@@ -35,7 +35,7 @@ package final class Sicknesses: Workload {
     private static let quick: Duration = .milliseconds(100)
     /// For an election or a transfer of leadership.
     private static let grace: Duration = .seconds(4)
-    private static let window: Duration = .seconds(10)
+    private static let checkInterval: Duration = .seconds(10)
 
     package let group: ClientGroup
     private let world: World
@@ -51,7 +51,7 @@ package final class Sicknesses: Workload {
 
     package func start() {
         probe(round: 0)
-        group.wait(.seconds(2)) { [unowned self] in fallSick() }
+        group.wait(.seconds(2)) { [unowned self] in degradeMember() }
     }
 
     // MARK: Clients
@@ -98,11 +98,12 @@ package final class Sicknesses: Workload {
 
     // MARK: Sicknesses
 
-    private func fallSick() {
+    private func degradeMember() {
         guard !group.isStopped else { return }
         let member: Int = (group.random.chance(1, in: 2) ? world.leader : nil) ?? group.anyMember()
         let kind: Kind = Kind.allCases[group.random.next(below: Kind.allCases.count)]
-        (sick, tallies) = ((member, kind, world.now), tallies.map { _ in Tally() })
+        sick = (member, kind, world.now)
+        tallies = tallies.map { _ in Tally() }
         world.log.note("m\(member) falls sick: \(kind)")
         group.count("sicknesses")
         world.calmSince = nil
@@ -118,7 +119,7 @@ package final class Sicknesses: Workload {
         case .starvation: starve(member, since: world.now)
         case .freeze: world.machines[member].isPaused = true
         }
-        group.wait(Self.grace) { [unowned self] in judge(windows: 5 + group.random.next(below: 7)) }
+        group.wait(Self.grace) { [unowned self] in judge(intervals: 5 + group.random.next(below: 7)) }
     }
 
     private func starve(_ member: Int, since: Instant) {
@@ -130,8 +131,8 @@ package final class Sicknesses: Workload {
         }
     }
 
-    private func judge(windows: Int) {
-        group.wait(Self.window) { [unowned self] in
+    private func judge(intervals: Int) {
+        group.wait(Self.checkInterval) { [unowned self] in
             guard let sick else { return }
             let context: String = "m\(sick.member) has had \(sick.kind) for \(world.now - sick.since)"
             for (member, tally) in tallies.enumerated() where tally.bad * 10 > tally.calls && !group.isStopped {
@@ -146,7 +147,7 @@ package final class Sicknesses: Workload {
                     if case .success = $0 { throw Violation("a ready member counts for a quorum", context) }
                 }
             }
-            if windows > 1, !group.isStopped { return judge(windows: windows - 1) }
+            if intervals > 1, !group.isStopped { return judge(intervals: intervals - 1) }
             try recover(sick.member)
         }
     }
@@ -161,7 +162,8 @@ package final class Sicknesses: Workload {
 
     /// Every other sickness ends with a loss of power.
     private func recover(_ member: Int) throws {
-        (sick, world.calmSince) = (nil, world.now)
+        sick = nil
+        world.calmSince = world.now
         world.log.note("m\(member) recovers")
         if group.random.chance(1, in: 2) { world.crash(member, .loseUnsynced) }
         world.machines[member].stalled = []
@@ -179,7 +181,7 @@ package final class Sicknesses: Workload {
                 throw Violation(
                     "a member recovers by itself", "m\(member): \(world.cluster[member].core.state.conditions)")
             }
-            fallSick()
+            degradeMember()
         }
     }
 }

@@ -53,11 +53,14 @@ struct CrashFilter {
     init(_ policy: CrashPolicy, sequence: [Int]) {
         switch policy {
         case .loseUnsynced:
-            (rule, random) = (.all(false), SeededGenerator(seed: 0))
+            rule = .all(false)
+            random = SeededGenerator(seed: 0)
         case .keepUnsynced:
-            (rule, random) = (.all(true), SeededGenerator(seed: 0))
+            rule = .all(true)
+            random = SeededGenerator(seed: 0)
         case .partial(let seed, .scattered):
-            (rule, random) = (.scattered, SeededGenerator(seed: seed))
+            rule = .scattered
+            random = SeededGenerator(seed: seed)
         case .partial(let seed, let order):
             random = SeededGenerator(seed: seed)
             guard let first = sequence.first, let last = sequence.last else {

@@ -45,7 +45,8 @@ struct FileNode: Sendable {
     var isOpen: Bool { !descriptions.isEmpty || !mappedDescriptions.isEmpty }
 
     mutating func endProcess() {
-        (descriptions, locks) = ([], [])
+        descriptions = []
+        locks = []
         for index in mappings.indices { mappings[index].description = nil }
     }
 

@@ -22,7 +22,8 @@ public struct RunHash: Sendable, Hashable, CustomStringConvertible {
             filled += 1
             if filled == 8 {
                 combine(word)
-                (word, filled) = (0, 0)
+                word = 0
+                filled = 0
             }
         }
         if filled > 0 { combine(word) }

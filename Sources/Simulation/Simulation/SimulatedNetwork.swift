@@ -72,7 +72,8 @@ public struct SimulatedNetwork: Sendable {
         if link.isCut || happens(link.lost) { return [] }
         let copies = happens(link.duplicated) ? 2 : 1
         return (0..<copies).map { _ in
-            let (least, greatest) = (link.latency.lowerBound.inNanoseconds, link.latency.upperBound.inNanoseconds)
+            let least = link.latency.lowerBound.inNanoseconds
+            let greatest = link.latency.upperBound.inNanoseconds
             var latency = least + Int64(random.next(below: Int(greatest - least) + 1))
             if link.hasLongTail { latency *= Int64(random.longTailedFactor(for: link.latency)) }
             var arrival = now.nanoseconds + UInt64(latency)

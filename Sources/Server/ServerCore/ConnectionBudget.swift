@@ -3,21 +3,21 @@ internal import MartletPeerTransport
 
 /// The limits for accepted connections, which reserve file descriptors for the log, snapshots and peers.
 package struct ConnectionBudget: Equatable, Sendable {
-    /// File descriptors reserved in addition to those open at the start; the same number as in etcd.
+    /// The number of file descriptors reserved in addition to those open at the start. etcd reserves the same number.
     package static let reservedFiles = 150
     /// The minimum number of connections with which a member can work.
     static let fewestConnections = 16
-    /// Peers get one in this many connections, but at least ``fewestForPeers`` if there are twice as many.
+    /// Peers get one in this many connections. They get at least ``fewestForPeers``, if twice that number is available.
     private static let peerShare = 8
     private static let fewestForPeers = 32
 
-    /// For all client and metrics URLs together.
+    /// The most connections for all client and metrics URLs together.
     package var clients: Int
-    /// For all peer URLs together. Clients cannot use these, so peers can always connect.
+    /// The most connections for all peer URLs together. Clients cannot use this share, so peers can always connect.
     package var peers: Int
 
     /// - Parameters:
-    ///   - fileLimit: of the process.
+    ///   - fileLimit: the process's limit on open files.
     ///   - openFiles: file descriptors that are permanently open.
     /// - Throws: when the limit is too low.
     package init(fileLimit: Int, openFiles: Int) throws(ValueError) {
@@ -33,7 +33,8 @@ package struct ConnectionBudget: Equatable, Sendable {
         clients = available - peers
     }
 
-    /// For a member that shares the process's descriptors with its host, and perhaps with other members.
+    /// Creates the budget of an embedded member, which shares the process's descriptors with its host program and
+    /// perhaps with other members.
     package init(sharing fileLimit: Int, clients: Int?) {
         self.clients = clients ?? max(fileLimit / 8, Self.fewestConnections)
         peers = min(max(fileLimit / 32, Self.fewestForPeers), PeerLimits.connections)

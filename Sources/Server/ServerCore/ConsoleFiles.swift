@@ -1,8 +1,8 @@
 internal import CMartletConsole
 
-/// The files of the web console, which are part of the program.
+/// The files of the web console, which are compiled into the binary.
 enum ConsoleFiles {
-    /// By their paths in `Sources/Server/Console/Web`.
+    /// The contents of the files, keyed by their paths in `Sources/Server/Console/Web`.
     static var all: [String: String] {
         Dictionary(
             uniqueKeysWithValues: (0..<martlet_console_count()).map {

@@ -7,8 +7,8 @@ internal import MartletPlatformLinux
 internal import NIOCore
 internal import Platform
 
-/// Guards against a `--force-new-cluster` that stays in the settings. It acts at every start, and would split a cluster
-/// that has grown again. An empty file records that the last start had the flag; etcd ignores it.
+/// Guards against a `--force-new-cluster` that was left in the settings. The flag acts at every start, and would split
+/// a cluster that has grown again. An empty marker file, which etcd ignores, records that the last start had the flag.
 struct ForcedStart {
     private let isForced: Bool
     private let marker: String
@@ -21,9 +21,9 @@ struct ForcedStart {
         marker = dataDirectory + "/member/forced-new-cluster"
     }
 
-    /// Refuses a repeated forced start while a member runs that has joined since the last one. If none does, the start
-    /// goes on, because agents recover from the loss of a second member in that way. Blocks until the members have
-    /// answered or their time is over.
+    /// Refuses a second forced start in a row if a member that has joined since the first is running. If none is
+    /// running, the start continues, because automation recovers from the loss of a second member in that way. Blocks
+    /// until the members have answered or timed out.
     /// - Parameter others: the members that this start would remove. The last forced start has removed all older ones.
     func check(_ others: [ClusterMember], in cluster: ClusterID, asking directory: ClusterDirectory) throws(MemberError)
     {
@@ -46,7 +46,7 @@ struct ForcedStart {
             """)
     }
 
-    /// The member has started. A failure here costs the next start its check.
+    /// Records whether this start had the flag. If the marker cannot be written, the next start skips its check.
     func record() {
         guard isForced else {
             try? disk.remove(marker)

@@ -19,6 +19,7 @@ struct InitialCheck {
         self.logger = logger
     }
 
+    /// Runs the check.
     /// - Throws: if the data differ. With resynchronisation enabled the member instead starts in quarantine if a
     ///   majority confirms the state divergence.
     func run(_ member: BootstrappedMember) async throws {
@@ -26,7 +27,8 @@ struct InitialCheck {
         logger.info("starting initial corruption check", metadata: ["local-member-id": "\(id)"])
         let start: ContinuousClock.Instant = .now
         let own = try member.hash()
-        // A peer that runs reads as much, between its clients' requests. One that hangs must not get that time.
+        // A running peer hashes as much data as this member did, while it also serves clients, so it gets a long
+        // timeout. A probe with the short timeout comes first, so that a hung peer does not delay the start that long.
         let probing: ClusterDirectory = directory(settings.requestTimeout)
         let hashing: ClusterDirectory = directory(settings.requestTimeout + (.now - start) * 10)
         let hashes: [PeerHash] = await withTaskGroup(of: [PeerHash].self) { [cluster = member.clusterID] group in

@@ -9,24 +9,27 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import SwiftProtobuf
 
-/// `--initial-root-password-file`: a member sets root's password and enables authentication before it listens for
-/// clients. Each member that does so proposes the same ordinary entries, and the first one's count.
+/// Implements `--initial-root-password-file`: a member sets root's password and enables authentication before it
+/// listens for clients. Each member with the flag proposes the same ordinary entries, and those of the first member
+/// take effect.
 ///
-/// A member leaves the cluster as it is if it has joined it, or has seen authentication enabled: then somebody has
-/// decided otherwise. An empty file in its directory records each of the two, with or without the flag.
+/// A member changes nothing if it joined an existing cluster, or has ever seen authentication enabled, because the
+/// current setting is then an operator's decision. A marker file in the member's directory records each of these two
+/// facts, with or without the flag.
 struct InitialRoot {
-    /// bcrypt ignores further bytes.
+    /// The longest password in bytes. bcrypt ignores any further bytes.
     private static let longestPassword: Int = 72
 
     private let path: String
     private let cost: Int
     private let logger: Logger
     private var hashedPassword: String?
-    /// A root that exists already may have any password.
+    /// Whether this member has set root's password. Until then, an existing root user may have any password.
     private var hasSetPassword: Bool = false
 
-    /// Nil if there is nothing to do. To be called before the member opens its data directory.
-    /// - Throws: if a new member's file holds no password. A member with data starts, since the others may need it.
+    /// Returns nil if there is nothing to set up. Call this before the member opens its data directory.
+    /// - Throws: if the member is new and the file holds no password. A member with data starts anyway, because the
+    ///   others may need it for a quorum.
     init?(_ path: String, _ settings: MemberConfiguration, cost: Int, logger: Logger) throws {
         let disk: LinuxDisk = LinuxDisk()
         guard !path.isEmpty, settings.joining == nil, try !disk.exists(Self.joinMarker(of: settings)),
@@ -38,7 +41,8 @@ struct InitialRoot {
         if try !settings.hasLog(on: disk) { hashedPassword = try hashPassword() }
     }
 
-    /// To be called when the member has opened its data directory.
+    /// Writes the marker file if this member joins an existing cluster. Call this after the member has opened its data
+    /// directory.
     static func recordJoin(_ settings: MemberConfiguration) throws {
         if settings.joining != nil { try LinuxDisk().createMarker(joinMarker(of: settings)) }
     }
@@ -53,7 +57,7 @@ struct InitialRoot {
         return Data(hash).base64EncodedString()
     }
 
-    /// The file's one line, without its end.
+    /// Returns the password in the file: its only line, without the line ending.
     private static func password(in path: String) throws(ValueError) -> [UInt8] {
         var bytes: [UInt8]
         do throws(DiskError) { bytes = try LinuxDisk().contents(of: path, limit: 4 * longestPassword) } catch {
@@ -61,7 +65,7 @@ struct InitialRoot {
         }
         if bytes.starts(with: "\u{FEFF}".utf8) { bytes.removeFirst(3) }
         while bytes.last.map("\n\r".utf8.contains) == true { bytes.removeLast() }
-        // Nobody would know why the log-in fails.
+        // Refuse stray white space and further lines, which would make logins fail for no visible reason.
         guard (1...longestPassword).contains(bytes.count), !bytes.contains(where: "\n\r".utf8.contains),
             let text = String(validating: bytes, as: UTF8.self), text.trimmingWhitespace == text
         else {
@@ -72,7 +76,8 @@ struct InitialRoot {
         return bytes
     }
 
-    /// Waits for a quorum, and for a file that holds a password, as long as it takes.
+    /// Sets up root and enables authentication. Waits without a timeout for a quorum, and for the file to hold a
+    /// password.
     /// - Returns: false if the member has ended first.
     mutating func enableAuthentication(at member: any MemberHandle, unless hasEnded: () -> Bool) async throws -> Bool {
         var lastWarning: ContinuousClock.Instant = .now
@@ -81,7 +86,7 @@ struct InitialRoot {
             do {
                 if try await performNextStep(member) { return true }
             } catch  where error is EtcdError || error is ValueError {
-                // Another member may have been quicker with a step: the next round sees that.
+                // Another member may have performed this step first. The next attempt sees its result.
                 if lastWarning.duration(to: .now) > .seconds(5) {
                     lastWarning = .now
                     let need: String = error is ValueError ? "root's password" : "a quorum"
@@ -96,10 +101,11 @@ struct InitialRoot {
         return false
     }
 
-    /// Takes the next step.
-    /// - Returns: whether none is left.
+    /// Performs the next step of setting up root and enabling authentication.
+    /// - Returns: whether the setup is complete.
     private mutating func performNextStep(_ member: any MemberHandle) async throws -> Bool {
-        // What the member knows by itself needs no quorum. Only a member that has joined can be a learner.
+        // Check the member's local state first, which needs no quorum. A learner has nothing to do, because it must
+        // have joined the cluster.
         let before: MemberStatistics = try await member.statistics()
         if before.hasSeenAuthentication || before.isLearner { return true }
         // This read waits until the member has caught up.
@@ -130,7 +136,7 @@ struct InitialRoot {
             }
             return (.authUserAdd, addition)
         }
-        // Such a user cannot be given a password.
+        // A user that was created without a password cannot be given one, so root is deleted and added again.
         if known.rootTakesNoPassword {
             return (.authUserDelete, Etcdserverpb_AuthUserDeleteRequest.with { $0.name = "root" })
         }
@@ -159,7 +165,7 @@ struct InitialRoot {
 }
 
 extension MemberHandle {
-    /// Returns at once when the task is cancelled.
+    /// Returns the member's current statistics. Throws at once when the task is cancelled.
     fileprivate func statistics() async throws -> MemberStatistics {
         let (stream, continuation) = AsyncStream<MemberStatistics>.makeStream()
         guard withStatistics({ continuation.yield($0) }) else { throw EtcdError.tooManyRequests }
@@ -171,7 +177,8 @@ extension MemberHandle {
         try await Response(serializedBytes: response(to: .auth(operation)))
     }
 
-    /// Asks as a client without credentials. Returns at once when the task is cancelled.
+    /// Sends a request as a client without credentials, and returns the response. Throws at once when the task is
+    /// cancelled.
     fileprivate func response(to body: ClientRequest.Body) async throws -> [UInt8] {
         let sink: SingleResponse = SingleResponse()
         let deadline: Instant = LinuxClock().now() + .seconds(5)

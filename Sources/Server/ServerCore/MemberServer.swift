@@ -12,15 +12,15 @@ internal import NIOPosix
 internal import Platform
 internal import Synchronization
 
-/// A member with its listeners, from its start until its task is cancelled. It changes nothing of the process, and
+/// Runs a member with its listeners, from its start until its task is cancelled. It changes no process-wide state, and
 /// leaves no thread, file or socket behind.
 package struct MemberServer: Sendable {
-    /// What the member may use of the process.
+    /// The resources of the process that the member may use.
     package struct Allowance: Sendable {
         package var eventLoops: Int
         /// How long open calls may take when the member stops.
         package var drain: Duration
-        /// Called when the event loops have opened their files.
+        /// Returns the connection limits. It is called after the event loops have opened their file descriptors.
         package var connections: @Sendable () throws(ValueError) -> ConnectionBudget
 
         package init(
@@ -33,11 +33,12 @@ package struct MemberServer: Sendable {
     }
 
     package enum Event: Sendable {
-        /// The cluster is known and the data directory is free. Until now there was nothing to close.
+        /// The cluster is known, and the member is about to open its data directory. Before this event there is nothing
+        /// to close.
         case opening
-        /// Clients are served.
+        /// The member has begun to serve clients.
         case ready(MemberID, ClusterID)
-        /// The member cannot continue; `run` throws this error when all is closed.
+        /// The member cannot continue. `run` throws this error after it has closed everything.
         case failed(MemberError)
         case stopping
     }
@@ -48,19 +49,20 @@ package struct MemberServer: Sendable {
         case removed
     }
 
-    /// Threads that read and write the databases of snapshots for peers.
+    /// The number of threads that read and write the databases of snapshots for peers.
     private static let diskThreads: Int = 2
-    /// Members of one process must not count on the same free descriptors.
+    /// Serialises the creation of event loop groups, so that two members of one process do not count on the same free
+    /// descriptors.
     private static let makingGroup: Mutex<Void> = Mutex(())
 
     private let configuration: ServerConfiguration
     private let allowance: Allowance
     private let logger: Logger
     private let report: @Sendable (Event) -> Void
-    /// Takes the lines of the audit log, and must not block; nil for none.
+    /// The function that receives each line of the audit log, or nil for no audit log. It must not block.
     package var audit: (@Sendable ([UInt8]) -> Void)?
 
-    /// - Parameter report: must not block.
+    /// - Parameter report: receives the events of the member's life cycle, and must not block.
     package init(
         _ configuration: ServerConfiguration, allowance: Allowance, logger: Logger,
         report: @escaping @Sendable (Event) -> Void
@@ -71,9 +73,10 @@ package struct MemberServer: Sendable {
         self.report = report
     }
 
+    /// Starts the member, and serves until the task is cancelled or the member is removed.
     /// - Throws: why the member could not start or continue.
     package func run() async throws -> End {
-        // Opening and closing the data directory block, for seconds if it is large.
+        // The member runs on its own thread, because opening and closing a large data directory blocks for seconds.
         let executor: ThreadExecutor = try ThreadExecutor(named: "lifecycle")
         defer { executor.stop() }
         let task: Task<End, any Error> = Task(executorPreference: executor) {
@@ -84,7 +87,7 @@ package struct MemberServer: Sendable {
                 result = .success(.cancelled)
             }
             let end: End? = try? result.get()
-            // A task of its own, because a cancelled one does not sleep.
+            // The shutdown runs in a separate task, because a cancelled task cannot sleep.
             await Task(executorPreference: executor) { await close(parts, after: end) }.value
             return try result.get()
         }
@@ -95,7 +98,7 @@ package struct MemberServer: Sendable {
         }
     }
 
-    /// What has been started, and must be stopped.
+    /// The components that have been started so far, and that `close` must stop.
     private final class Parts: @unchecked Sendable {
         // SAFETY: used on the executor's one thread.
         var group: MultiThreadedEventLoopGroup?
@@ -103,7 +106,7 @@ package struct MemberServer: Sendable {
         var member: ClusterMemberProcess?
         var tracer: OTLPTracer?
         var server: ClientServer?
-        /// Set on any thread, when the member has failed or been removed.
+        /// Whether the member has failed or been removed. Any thread may set it.
         let hasEnded: Atomic<Bool> = Atomic(false)
     }
 
@@ -193,10 +196,11 @@ package struct MemberServer: Sendable {
         return identity
     }
 
-    /// NIO traps if it cannot open the three descriptors of a loop.
+    /// Creates the event loops after checking that enough descriptors are free. NIO traps if it cannot open the three
+    /// descriptors of a loop.
     private static func makeGroup(loops: Int) throws -> MultiThreadedEventLoopGroup {
         try makingGroup.withLock { _ in
-            // Some are left for what other threads open meanwhile.
+            // The extra 16 descriptors are headroom for files that other threads open meanwhile.
             let open = ProcessStatistics.current().openDescriptors
             let limit = OpenFileLimit.current
             let needed: Int = open + 3 * loops + 16
@@ -220,8 +224,8 @@ package struct MemberServer: Sendable {
         }
     }
 
-    /// Stops the client listeners first, so that clients receive all remaining responses.
-    /// - Parameter end: nil after an error.
+    /// Stops all components. The client listeners stop first, so that clients receive all remaining responses.
+    /// - Parameter end: how the member ended, or nil after an error.
     private func close(_ parts: Parts, after end: End?) async {
         let hasRun: Bool = parts.member != nil
         if hasRun { report(.stopping) }
@@ -230,7 +234,7 @@ package struct MemberServer: Sendable {
         await parts.server?.failPendingCalls()
         await parts.tracer?.close()
         do {
-            // Their work ends on the event loops.
+            // The disk threads stop first, because their jobs complete on the event loops.
             try await parts.diskThreads?.shutdownGracefully()
             try await parts.group?.shutdownGracefully()
         } catch {

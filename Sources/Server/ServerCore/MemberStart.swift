@@ -14,7 +14,8 @@ internal import Platform
 
 extension MemberLoop: MemberHandle {}
 
-/// Starts the member. The only place that derives its settings from the flags.
+/// Starts a member and its peer transport. This file is the only place that derives the member's settings from the
+/// flags.
 enum MemberStart {
     /// The member's settings. A new member discovers its cluster first, which may wait for the other members. Nothing
     /// is written in the meantime.
@@ -41,7 +42,7 @@ enum MemberStart {
     /// Waits for as long as another process has the backend file locked, as etcd does: a side-car may be checking it.
     static func awaitDirectory(_ settings: MemberConfiguration, _ logger: Logger) async throws {
         func isLocked() -> Bool {
-            // Other errors are reported when the file is opened for good.
+            // Errors other than a lock are ignored here. They are reported when the member opens the file.
             let aside: String? = try? ReplaceableFile(settings.backendPath, on: LinuxDisk()).asidePath()
             guard let file = try? LinuxDisk().open(aside ?? settings.backendPath, .readWrite) else { return false }
             defer { try? file.close() }
@@ -93,7 +94,8 @@ enum MemberStart {
         network.reusesPorts = configuration.socketReusePort
         let transport = RaftTransport(network, eventLoop: eventLoop, logger: logger)
         if try !settings.hasLog(on: disk), !configuration.socketReusePort {
-            // A new log records the peer URL, which a start at another port would not correct.
+            // Fail before creating the WAL if a peer port is taken. A new WAL records the peer URL, and a later start
+            // at another port would not correct it.
             for url in configuration.listenPeerURLs
             where !url.isUnixSocket && PortReservation.isTaken(host: url.host, port: url.port) {
                 throw PeerListenError(url: url.description, reason: "address already in use")
@@ -149,7 +151,7 @@ enum MemberStart {
     }
 }
 
-/// A member with its transport.
+/// A running member together with its peer transport, as the client server uses them.
 struct ClusterMemberProcess: MemberHandle {
     let member: MemberLoop
     let transport: RaftTransport
@@ -161,7 +163,7 @@ struct ClusterMemberProcess: MemberHandle {
     var servesClients: Bool { member.servesClients }
     var currentState: MemberState { member.currentState }
 
-    /// The member's metrics with the transport's.
+    /// Passes the member's statistics, combined with those of the transport, to `body`.
     func withStatistics(_ body: @escaping @Sendable (MemberStatistics) -> Void) -> Bool {
         member.withStatistics { [transport] statistics in
             transport.withStatistics { network in
@@ -199,10 +201,11 @@ extension ServerConfiguration {
         }
     }
 
-    /// The part that concerns the member. Sizes fit: validation has bounded them.
+    /// The member's configuration, derived from the flags. The integer conversions cannot overflow, because validation
+    /// has bounded the values.
     package var member: MemberConfiguration {
         var member = MemberConfiguration()
-        // For fewer, waking a thread costs more than reading them.
+        // Ranges with fewer rows are not handed to another thread, because waking it costs more than reading them.
         member.plannedRangeRows = 64
         member.clientMemoryBytes = clientServer.memoryLimit
         member.maxWaitingRequests = ClientLimits.Budget(bytes: member.clientMemoryBytes).requests
@@ -213,7 +216,7 @@ extension ServerConfiguration {
         member.walDirectory = walDirectory.isEmpty ? nil : walDirectory
         member.peerURLs = initialAdvertisePeerURLs.map(\.description)
         member.clientURLs = advertiseClientURLs.map(\.description)
-        // The list is only used for the first start, so it may be invalid for a member with data.
+        // The initial cluster is used only at the first start, so it may be invalid for a member with data.
         member.initialCluster = (try? founders) ?? []
         member.initialClusterToken = initialClusterToken
         member.strictReconfigurationCheck = strictReconfigCheck
@@ -221,7 +224,7 @@ extension ServerConfiguration {
         member.electionTimeout = .milliseconds(Int64(clamping: electionMilliseconds))
         member.advancesInitialElectionTicks = initialElectionTickAdvance
         member.preVote = preVote
-        // Zero stands for the default in these.
+        // For the following flags, zero selects the default.
         if snapshotCount > 0 { member.snapshotCount = UInt64(snapshotCount.asLimit) }
         if quotaBackendBytes != 0 { member.quotaBytes = quotaBackendBytes < 0 ? nil : quotaBackendBytes }
         // With a negative interval or limit, etcd commits as often as it can.

@@ -6,12 +6,12 @@ internal import MartletPlatformLinux
 internal import MartletTLS
 internal import Platform
 
-/// The TLS settings of a member from the flags. Created before anything is opened, so that an invalid certificate is
-/// reported first.
+/// A member's TLS contexts for its listeners and for dialling peers. They are created from the flags before anything is
+/// opened, so that an invalid certificate is reported first.
 struct MemberTLS {
-    /// nil if no URL uses TLS.
+    /// The TLS context for the client URLs, or nil if none of them uses TLS.
     let clients: ServerTLS?
-    /// For `--listen-client-http-urls`, which only serve HTTP/1.1.
+    /// The TLS context for `--listen-client-http-urls`, which serve only HTTP/1.1.
     let plain: ServerTLS?
     let metrics: ServerTLS?
     let peers: ServerTLS?
@@ -42,7 +42,8 @@ struct MemberTLS {
             client, configuration.listenClientURLs,
             configuration.servesHTTPApart ? ClientServer.grpcProtocols : ClientServer.clientProtocols)
         plain = try server(client, configuration.listenClientHTTPURLs, ClientServer.plainProtocols)
-        // With the clients' settings etcd compares a certificate with its address there, as for peers.
+        // When the metrics URLs share the client TLS settings, etcd checks a client's certificate against its address,
+        // as it does for peers.
         var shared: TLSSettings = client
         shared.checksClientAddress = !configuration.clientSecurity.skipClientSANVerification
         metrics = try server(
@@ -63,8 +64,8 @@ struct MemberTLS {
         return reports
     }
 
-    /// Refuses a demand for certificates that no listener can make, if other hosts reach one of them. A plain listener
-    /// beside a secure one is the operator's choice.
+    /// Refuses a flag that requires client certificates if no listener uses TLS and other hosts can reach one of the
+    /// listeners. A plain listener next to a secure one is accepted as the operator's choice.
     private static func requireEffect(
         of options: SecurityOptions, at listeners: [ServerURL], flag: String, urls: String
     ) throws(TLSSetupError) {
@@ -76,8 +77,8 @@ struct MemberTLS {
         )
     }
 
-    /// Any host that can connect to such a URL can write to the cluster like a member, or stop it with a single
-    /// message.
+    /// Warns of peer URLs that accept unauthenticated connections. Any host that can connect to such a URL can write to
+    /// the cluster like a member, or stop it with a single message.
     private static func warnOfOpenPeerURLs(
         _ configuration: ServerConfiguration, isVerified: Bool, _ logger: Logger
     ) {
@@ -97,8 +98,8 @@ struct MemberTLS {
         }
     }
 
-    /// Members offer no ALPN protocols. Other clients must not negotiate HTTP/2, which etcd does not serve at peer
-    /// URLs.
+    /// The ALPN protocols of the peer URLs. Members offer none, and other clients must not negotiate HTTP/2, which etcd
+    /// does not serve at peer URLs.
     private static let peerProtocols = ["http/1.1"]
 
     /// The settings with a self-signed certificate if the flags request one.
@@ -190,7 +191,8 @@ extension ServerConfiguration {
         settings.trustedCAFile = options.trustedCAFile
         settings.demandsClientCertificates = options.clientCertAuth
         settings.revocationListFile = options.crlFile
-        // As in etcd: anybody can sign a certificate of any name, and ours have none of the listed ones.
+        // As in etcd, plain auto TLS ignores the allowed names. Anybody can self-sign a certificate with any name, and
+        // the generated certificates have none of the listed names.
         if !options.autoTLS || options.hasCertificate || options.clientCertAuth || !options.trustedCAFile.isEmpty {
             settings.allowedCommonNames = options.allowedCNs
             settings.allowedHostNames = options.allowedHostnames

@@ -6,9 +6,10 @@ internal import MartletMemberRuntime
 internal import MartletMembership
 internal import MartletPeerTransport
 
-/// `--resync-corrupt-member` for a member whose database is too damaged to be opened: it takes another member's first.
+/// Implements `--resync-corrupt-member` for a member whose database is too damaged to be opened. It fetches another
+/// member's database before the member starts.
 struct ResyncAtStart {
-    /// The other members may be starting, too.
+    /// How long to retry fetching a database, because the other members may be starting too.
     private static let timeout: Duration = .seconds(30)
 
     let member: DamagedMember
@@ -17,7 +18,7 @@ struct ResyncAtStart {
     let logger: Logger
 
     /// - Parameter damage: why the member could not start.
-    /// - Throws: that error with the reason why no database could be had. The directory is then unchanged.
+    /// - Throws: `damage`, extended by the reason why no database could be fetched. The directory is then unchanged.
     func run(as identity: PeerIdentity, after damage: MemberError) async throws {
         guard !member.peerURLs.isEmpty else { throw damage }
         logger.error("the database file is damaged; fetching another member's", metadata: ["reason": "\(damage)"])
@@ -31,7 +32,8 @@ struct ResyncAtStart {
         logger.info("replaced the damaged database file by another member's")
     }
 
-    /// - Returns: why no member has given a database; nil if one has.
+    /// Tries to fetch and install a database from each other member in turn.
+    /// - Returns: why no member provided a database, or nil on success.
     private func attempt(as identity: PeerIdentity) async -> String? {
         var others: [ClusterMember] = []
         for url in member.peerURLs where others.isEmpty {

@@ -3,12 +3,13 @@ internal import Logging
 internal import MartletClientAPI
 internal import MartletPlatformLinux
 
-/// What a member logs of its settings and its start. Messages that tools wait for are the same as etcd's.
+/// Writes the log messages about a member's settings and its start. Messages that tools wait for are the same as
+/// etcd's.
 struct StartLog {
     let configuration: ServerConfiguration
     let logger: Logger
 
-    /// Tools wait for these lines.
+    /// Logs that the member serves clients. Tools wait for these exact messages.
     func logReady() {
         logger.info("ready to serve client requests")
         let shared = configuration.servesHTTPApart ? "grpc" : "grpc+http"
@@ -30,7 +31,8 @@ struct StartLog {
         }
     }
 
-    /// With etcd's log message. Directories created by this server are only accessible to its user.
+    /// Warns, with etcd's message, if a directory's permissions are not 0700. Directories that Martlet creates have
+    /// those permissions.
     private func warnOfAccess(to directory: String) {
         let recommended: UInt32 = 0o700
         // A missing directory will be created. The bits above rwx, such as an inherited setgid, give no access.
@@ -54,11 +56,11 @@ struct StartLog {
             }.joined()
     }
 
-    /// Settings above which etcd warns.
+    /// Warns of risky settings, as etcd does.
     func warn() {
         warnOfAccess(to: configuration.resolvedDataDirectory)
         let recommendedRequestBytes: UInt64 = 10 << 20
-        // The size that docs/operating/sizing.md has figures for; etcd warns from 8 GiB on.
+        // This is the largest quota that docs/operating/sizing.md has figures for. etcd warns from 8 GiB on.
         let recommendedQuota: Int64 = 32 << 30
         if configuration.dataDirectory.isEmpty {
             logger.warning(
@@ -132,7 +134,7 @@ struct StartLog {
                 "quota-policy": "\(configuration.quotaPolicy)",
                 "max-request-bytes": .stringConvertible(configuration.maxRequestBytes),
                 "pre-vote": .stringConvertible(configuration.preVote),
-                // There is no v2 store.
+                // Martlet has no v2 store, so this value is constant.
                 "v2-deprecation": "write-only",
             ])
     }

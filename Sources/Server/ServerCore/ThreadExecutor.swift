@@ -1,7 +1,7 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Runs tasks on a thread of its own, which they may block.
+/// A task executor with a dedicated thread, which its tasks may block.
 final class ThreadExecutor: TaskExecutor {
     private let thread: WorkerThread<@Sendable () -> Void>
 
@@ -17,6 +17,6 @@ final class ThreadExecutor: TaskExecutor {
         thread.post { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
     }
 
-    /// Call it from elsewhere, when all its tasks have ended.
+    /// Stops the thread. Call this from another thread, after all tasks of the executor have ended.
     func stop() { thread.stop() }
 }

@@ -1,14 +1,14 @@
 internal import Base
 package import MartletTLS
 
-/// The flags that begin with `--discovery-`: how the founding members find each other when `--initial-cluster` does not
-/// name them.
+/// The flags that begin with `--discovery-`. They say how the initial members find each other when `--initial-cluster`
+/// does not name them.
 package struct DiscoveryConfiguration: Sendable, Equatable {
-    /// The domain with the SRV records of the members, and the suffix of the service's name.
+    /// The domain whose SRV records list the members.
     package var domain = ""
     package var serviceSuffix = ""
 
-    /// The token under which they register with a discovery service.
+    /// The token under which the members register with a discovery service.
     package var token = ""
     package var endpoints: [String] = []
     package var dialTimeout = Duration.seconds(2)
@@ -30,7 +30,8 @@ package struct DiscoveryConfiguration: Sendable, Equatable {
     /// Whether discovery by DNS or by a service is configured.
     package var isUsed: Bool { !domain.isEmpty || !endpoints.isEmpty }
 
-    /// User and password, which may both be in `--discovery-user`; nil unless both are given.
+    /// The user and password for the discovery service, or nil unless both are given. `--discovery-user` may hold both,
+    /// as `user:password`.
     package var credentials: (user: String, password: String)? {
         if !user.isEmpty && !password.isEmpty { return (user, password) }
         guard let colon = user.firstIndex(of: ":") else { return nil }
@@ -45,8 +46,8 @@ package struct DiscoveryConfiguration: Sendable, Equatable {
             || ![certFile, keyFile, authoritiesFile, serverName].allSatisfy(\.isEmpty)
     }
 
-    /// The client certificate and the trusted authorities. Without either of them, the service's certificate must be
-    /// signed by a system authority.
+    /// The TLS settings for the discovery service: the client certificate and the trusted authorities. Without either
+    /// of them, the service's certificate must be signed by a system authority.
     package var tls: TLSSettings {
         var settings = TLSSettings()
         settings.flags = .discovery
@@ -60,6 +61,7 @@ package struct DiscoveryConfiguration: Sendable, Equatable {
 }
 
 extension ServerConfiguration {
+    /// Checks the discovery flags.
     /// - Throws: etcd's error text for conflicting flags.
     func validateDiscovery() throws(ValueError) {
         let ways = [!resolvedInitialCluster.isEmpty, !discovery.domain.isEmpty, !discovery.endpoints.isEmpty]
@@ -80,7 +82,7 @@ extension ServerConfiguration {
         } catch {
             throw ValueError("--discovery-cert, --discovery-key: \(error)")
         }
-        // No request could succeed, in etcd either.
+        // With a timeout of zero or less no request could succeed, in etcd either.
         if !discovery.endpoints.isEmpty, discovery.requestTimeout <= .zero {
             throw ValueError(
                 "--discovery-request-timeout must be >0 (set to \(GoDuration.format(discovery.requestTimeout)))")

@@ -13,15 +13,15 @@ package struct FeatureGates: Sendable, Equatable {
         case stopServiceOnDefragmentation = "StopGRPCServiceOnDefrag"
         case sharedTransactionBuffer = "TxnModeWriteWithSharedBuffer"
 
-        /// Gates in beta are enabled by default.
+        /// Whether the gate is in beta, and therefore enabled by default.
         var isBeta: Bool { self == .fastLeaseKeepAlive || self == .sharedTransactionBuffer }
 
         /// The effect of the gate in Martlet.
         enum Effect { case asInEtcd, none }
 
-        /// Gates that tune etcd's internals have no effect: this server renews leases without waiting for the log,
-        /// revokes them regardless of the number of waiting requests, has no shared buffer, and serves clients during a
-        /// defragmentation.
+        /// The effect of this gate. Gates that tune etcd's internals have none, because Martlet renews leases without
+        /// waiting for the log, revokes them regardless of the number of waiting requests, has no shared buffer, and
+        /// serves clients during a defragmentation.
         var effect: Effect {
             switch self {
             case .compactHashCheck, .initialCorruptCheck, .leaseCheckpoint, .leaseCheckpointPersist,
@@ -38,7 +38,7 @@ package struct FeatureGates: Sendable, Equatable {
 
     package init() {}
 
-    /// - Parameter settings: `Name=true` or `Name=false` each.
+    /// Parses a list of settings, each of the form `Name=true` or `Name=false`.
     package init(_ settings: [String]) throws(ValueError) {
         for setting in settings {
             let parts = setting.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map {
@@ -62,7 +62,7 @@ package struct FeatureGates: Sendable, Equatable {
 
     package func isOn(_ gate: Gate) -> Bool { set[gate] ?? (gate.isBeta ? beta ?? true : alpha ?? false) }
 
-    /// Gates without effect that are set to a value other than their default.
+    /// The names of the gates that have no effect in Martlet but are set to a value other than their default.
     package var withoutEffect: [String] {
         Gate.allCases.filter { $0.effect == .none && (set[$0] ?? $0.isBeta) != $0.isBeta }.map(\.rawValue)
     }

@@ -21,12 +21,13 @@ extension ServerConfiguration {
         return listeners
     }
 
-    /// Calls that take longer are logged.
+    /// The duration above which a call is logged as slow.
     var slowRequest: Duration {
         warningUnaryRequestDuration == .zero ? .milliseconds(300) : warningUnaryRequestDuration
     }
 
-    /// The part that concerns clients. Sizes fit: validation has bounded them.
+    /// The configuration of the client server, derived from the flags. The integer conversions cannot overflow, because
+    /// validation has bounded the values.
     var clientServer: ClientServer.Configuration {
         var client = ClientServer.Configuration()
         client.maxRequestBytes = maxRequestBytes.asLimit
@@ -38,7 +39,7 @@ extension ServerConfiguration {
         if !explicit.contains("client-memory-bytes"), let limit = ProcessResources().memoryBytes {
             client.clientMemory = min(client.clientMemory, limit / 4)
         }
-        // etcd raises a shorter interval to this one.
+        // As in etcd, an interval below 100 ms is raised to 100 ms.
         if watchProgressNotifyInterval > .zero {
             client.watchProgressInterval = max(watchProgressNotifyInterval, .milliseconds(100))
         }

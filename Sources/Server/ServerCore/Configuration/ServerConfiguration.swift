@@ -5,9 +5,9 @@ package struct ServerConfiguration: Sendable, Equatable {
     // MARK: Member
 
     package var name = "default"
-    /// Empty means `<name>.etcd`; see `resolvedDataDirectory`.
+    /// The data directory. If it is empty, `resolvedDataDirectory` uses `<name>.etcd`.
     package var dataDirectory = ""
-    /// Empty means inside the data directory.
+    /// The directory of the WAL. If it is empty, the WAL is inside the data directory.
     package var walDirectory = ""
     package var snapshotCount: UInt64 = 10_000
     package var heartbeatMilliseconds: UInt64 = 100
@@ -15,14 +15,15 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var initialElectionTickAdvance = true
     package var listenPeerURLs: [ServerURL] = []
     package var listenClientURLs: [ServerURL] = []
-    /// Files kept; 0 keeps all.
+    /// The number of snapshot files to keep, or 0 to keep all.
     package var maxSnapshots: UInt64 = 5
     package var maxWALs: UInt64 = 5
-    /// 0 is 2 GiB, negative is none.
+    /// The backend's quota in bytes. 0 selects 2 GiB, and a negative value disables the quota.
     package var quotaBackendBytes: Int64 = 0
-    /// 0: by what has gathered.
+    /// The longest time that a change waits for a commit of the backend. 0 selects the default, which is under a
+    /// second.
     package var backendBatchInterval = Duration.zero
-    /// 0 is 10,000.
+    /// The number of changes after which the backend is committed. 0 selects 10,000.
     package var backendBatchLimit: Int64 = 0
     package var maxTxnOperations: UInt64 = 128
     package var maxRequestBytes: UInt64 = 1_572_864
@@ -36,7 +37,8 @@ package struct ServerConfiguration: Sendable, Equatable {
     // MARK: Cluster
 
     package var initialAdvertisePeerURLs: [ServerURL] = []
-    /// `name=URL` pairs, comma separated; empty means this member alone with its advertised peer URLs.
+    /// The initial members as comma-separated `name=URL` pairs. The default is this member alone, with its advertised
+    /// peer URLs.
     package var initialCluster = ""
     package var initialClusterState = "new"
     package var initialClusterToken = "etcd-cluster"
@@ -50,20 +52,20 @@ package struct ServerConfiguration: Sendable, Equatable {
 
     package var clientSecurity = SecurityOptions()
     package var peerSecurity = SecurityOptions()
-    /// Validity in years of certificates generated at the start.
+    /// The validity in years of the self-signed certificates that are generated at the start.
     package var selfSignedCertificateYears: UInt64 = 1
-    /// For clients and peers; empty is the library's choice.
+    /// The TLS cipher suites for clients and peers. An empty list leaves the choice to the TLS library.
     package var cipherSuites: [String] = []
     package var tlsMinimumVersion = "TLS1.2"
-    /// Empty is the newest.
+    /// The highest TLS version to use. An empty string selects the newest.
     package var tlsMaximumVersion = ""
 
     // MARK: Auth
 
-    /// See ``TokenOptions``.
+    /// The file with root's initial password, or empty for none. See ``InitialRoot``.
     package var initialRootPasswordFile: String = ""
     package var authToken = "simple"
-    /// Of simple tokens, in seconds; 0 is 300.
+    /// The time to live of simple tokens in seconds. 0 selects 300.
     package var authTokenTTL: UInt64 = 300
     package var bcryptCost: UInt64 = 10
 
@@ -71,13 +73,13 @@ package struct ServerConfiguration: Sendable, Equatable {
 
     package var corsOrigins: [String] = []
     package var hostWhitelist: [String] = []
-    /// Empty: HTTP requests are served at the gRPC addresses.
+    /// The URLs that serve only HTTP. If the list is empty, HTTP requests are served at the gRPC addresses.
     package var listenClientHTTPURLs: [ServerURL] = []
     package var servesHTTPApart: Bool { !listenClientHTTPURLs.isEmpty }
     package var grpcGateway = true
     package var enablesConsole: Bool = false
     package var listenMetricsURLs: [ServerURL] = []
-    /// `extensive` adds how long calls take; anything else is `basic`, as in etcd.
+    /// The TLS settings for the metrics URLs.
     package var metricsSecurity: SecurityOptions = SecurityOptions()
     /// `extensive` adds how long calls take; anything else is `basic`, as in etcd.
     package var metrics = "basic"
@@ -85,10 +87,10 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var clientMemoryBytes: UInt64 = 512 << 20
     package var logOutputs = ["default"]
     package var logLevel = "info"
-    /// `--debug` of etcd 3.4: as `--log-level=debug`.
+    /// The `--debug` flag of etcd 3.4, which has the same effect as `--log-level=debug`.
     package var logsDebug = false
     package var logFormat = "json"
-    /// Empty for none.
+    /// The path of the audit log, or empty to write none.
     package var auditLogPath = ""
     package var enableLogRotation = false
     package var logRotation = #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#
@@ -100,37 +102,39 @@ package struct ServerConfiguration: Sendable, Equatable {
     package var forceNewCluster = false
     package var raiseClusterVersion = false
     package var v2Deprecation: String = "write-only"
-    /// As in etcd, zero and negative values disable the check.
+    /// How often the leader checks whether a downgrade is complete. As in etcd, zero and negative values disable the
+    /// check.
     package var downgradeCheckTime: Duration = .seconds(5)
-    /// `alarm` or `reserve`.
+    /// The value of `--quota-policy`: `alarm` or `reserve`.
     package var quotaPolicy: String = "alarm"
     package var manualNoSpaceDisarm = false
     package var bufferedWAL: Bool = false
-    /// Negative values count as 0.
+    /// The most learners that the cluster may have. Negative values count as 0.
     package var maxLearners: Int64 = 1
-    /// Within the range of `Int16`, as which it travels.
+    /// This member's priority for leadership. It must fit an `Int16`, because it is sent to peers as one.
     package var leaderPriority: Int64 = 0
-    /// 0 is 5000.
+    /// The number of entries kept after a snapshot for lagging followers. 0 selects 5000.
     package var snapshotCatchUpEntries: UInt64 = 5000
     package var autoCompactionMode = "periodic"
-    /// See `historyRetention`.
+    /// The history that automatic compaction keeps, as the flag's text. `historyRetention` parses it.
     package var autoCompactionRetention = "0"
-    /// 0 selects the member's default; the same applies to the next one.
+    /// The batch size of a compaction. For this setting and for `compactionSleepInterval`, 0 selects the member's
+    /// default.
     package var compactionBatchLimit: Int64 = 0
     package var compactionSleepInterval = Duration.zero
-    /// 0 is 10 minutes.
+    /// The interval between progress notifications of watches. 0 selects 10 minutes.
     package var watchProgressNotifyInterval = Duration.zero
-    /// 0 is no limit.
+    /// The rate limit for sending snapshots, or 0 for no limit.
     package var snapshotSendBytesPerSecond: UInt64 = 0
 
     // MARK: Comparing the members' data
 
     package var featureGates = FeatureGates()
-    /// Gates enabled by the flags that they were before etcd 3.6.
+    /// The feature gates that were enabled through the separate flags that etcd had for them before 3.6.
     package var gatesByFormerFlag: Set<FeatureGates.Gate> = []
     package func isOn(_ gate: FeatureGates.Gate) -> Bool { featureGates.isOn(gate) || gatesByFormerFlag.contains(gate) }
 
-    /// 0 is never.
+    /// The interval of the periodic corruption check, or 0 to disable it.
     package var corruptCheckTime = Duration.zero
     package var compactHashCheckTime = Duration.seconds(60)
     package var resyncCorruptMember = false
@@ -158,8 +162,8 @@ package struct ServerConfiguration: Sendable, Equatable {
 
     package var resolvedDataDirectory: String { dataDirectory.isEmpty ? "\(name).etcd" : dataDirectory }
 
-    /// The founding members; if none are given, only this one with its advertised peer URLs. Empty if they will be
-    /// discovered.
+    /// The initial members. If none are given, this member is the only one, with its advertised peer URLs. The string
+    /// is empty if the members will be discovered.
     package var resolvedInitialCluster: String {
         if explicit.contains("initial-cluster") { return initialCluster }
         if discovery.isUsed { return "" }

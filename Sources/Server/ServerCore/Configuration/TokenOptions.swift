@@ -5,8 +5,8 @@ package import Base
 package enum TokenOptions: Sendable, Equatable {
     case simple
     /// - Parameters:
-    ///   - privateKey: a file; empty if tokens are only verified.
-    ///   - publicKey: a file, or empty.
+    ///   - privateKey: the path of the private key; empty if tokens are only verified.
+    ///   - publicKey: the path of the public key, or empty.
     ///   - unknown: names of options that have no effect.
     case signed(method: String, privateKey: String, publicKey: String, timeToLive: Duration, unknown: [String])
 
@@ -15,7 +15,7 @@ package enum TokenOptions: Sendable, Equatable {
     package init(_ text: String) throws(ValueError) {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         switch parts[0] {
-        // etcd ignores the options after it.
+        // etcd ignores any options after `simple`.
         case "", "simple": self = .simple
         case "jwt":
             var options: [String: String] = [:]

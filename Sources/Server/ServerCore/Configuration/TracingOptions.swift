@@ -19,7 +19,7 @@ package struct TracingOptions: Sendable, Equatable {
     package var collector: (host: String, port: Int)? {
         get throws(ValueError) {
             guard isEnabled else { return nil }
-            // In etcd's words.
+            // These error texts are the same as etcd's.
             if samplesPerMillion < 0 { throw ValueError("tracing sampling rate must be positive") }
             if samplesPerMillion > Self.million {
                 throw ValueError("tracing sampling rate must be less than \(Self.million)")

@@ -7,7 +7,7 @@ internal import Platform
 extension ServerConfiguration {
     private static let longestElection: UInt64 = 50_000
 
-    /// etcd's checks of the settings before it starts, with its error texts where they are known.
+    /// Checks the settings as etcd does before it starts, with etcd's error texts where they are known.
     /// - Parameter fromFile: with a configuration file, client listeners do not require advertised URLs.
     package func validate(fromFile: Bool) throws(ValueError) {
         for urls in [listenPeerURLs, listenClientURLs, listenClientHTTPURLs, listenMetricsURLs] {
@@ -31,7 +31,7 @@ extension ServerConfiguration {
         _ = try tracing.collector
     }
 
-    /// The checks that do not read files.
+    /// Performs the checks of the TLS flags that need to read no files.
     private func validateSecurity() throws(ValueError) {
         do throws(TLSSetupError) {
             try clientTLS.validate()
@@ -50,7 +50,8 @@ extension ServerConfiguration {
                     "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url")
             }
         }
-        // Either would be a guard without effect.
+        // Refuse a CA file or a revocation list that would have no effect, because the operator would rely on it for
+        // protection.
         if !metricsSecurity.trustedCAFile.isEmpty, !metricsSecurity.hasCertificate {
             throw ValueError("--metrics-trusted-ca-file needs --metrics-cert-file and --metrics-key-file")
         }
@@ -85,7 +86,8 @@ extension ServerConfiguration {
         }
     }
 
-    /// Listeners require addresses: a host name would have to be resolved, and its address could change.
+    /// Requires each listen URL to have an IP address or `localhost`. A host name would have to be resolved, and its
+    /// address could change.
     private func validateListeners(_ urls: [ServerURL]) throws(ValueError) {
         for url in urls where !url.isUnixSocket {
             guard url.host == "localhost" || IPAddress.isValid(url.host) else {
@@ -118,7 +120,7 @@ extension ServerConfiguration {
                     "--auto-compaction-retention=\(autoCompactionRetention): neither a number nor a duration such as 30m"
                 )
             }
-            // etcd takes the nanoseconds for a number of revisions.
+            // In revision mode, etcd reads a duration's nanoseconds as a number of revisions.
             guard isPeriodic else { return period == .zero ? nil : .revisions(period.inNanoseconds) }
             // The compactor counts in tenths of the period, and runs only once a tick.
             return period == .zero ? nil : .period(max(period, .milliseconds(1)))
@@ -146,6 +148,7 @@ extension ServerConfiguration {
 }
 
 extension BinaryInteger {
-    /// The value as a limit that can be added to others without overflow. Nothing reaches 2^31 - 1 of any of them.
+    /// The value clamped to the range of `Int32`, so that limits can be added without overflow. No limited quantity
+    /// reaches 2^31 - 1.
     var asLimit: Int { Int(Int32(clamping: self)) }
 }

@@ -3,16 +3,16 @@ package import Logging
 
 /// The operations that discovery requires of the service.
 package protocol DiscoveryService: Sendable {
-    /// The rows under a key, or under all keys that begin with it.
+    /// Returns the row at `key`, or with `isPrefix` the rows of all keys that begin with `key`.
     func rows(_ key: String, isPrefix: Bool) async throws(DiscoveryFailure) -> [DiscoveryRegistry.Row]
     func put(_ key: String, _ value: String) async throws(DiscoveryFailure)
 }
 
-/// Registers a member with a discovery service, and waits until all other founding members are registered.
+/// Registers a member with a discovery service, and waits until all other initial members are registered.
 package struct ClusterDiscovery: Sendable {
-    /// Maximum number of retries while the service does not respond.
+    /// The maximum number of retries while the service does not respond.
     package static let maxRetries = 8
-    /// The interval between polls of the registered members: initial and maximum.
+    /// The first interval between polls of the registered members. It doubles up to `longestPollInterval`.
     package static let pollInterval = Duration.milliseconds(250)
     package static let longestPollInterval = Duration.seconds(2)
 
@@ -38,8 +38,8 @@ package struct ClusterDiscovery: Sendable {
     }
 
     /// Registers the member with an ID, unless the cluster is full without it, and waits for the others.
-    /// - Parameter value: `name=URL,name=URL`.
-    /// - Returns: the founding members in order of registration.
+    /// - Parameter value: the member's peer URLs, as `name=URL,name=URL`.
+    /// - Returns: the initial members in order of registration.
     /// - Throws: `DiscoveryFailure`, or what `sleep` throws.
     package func join(_ id: MemberID, as value: String) async throws -> [InitialCluster.Pair] {
         _ = try await readCluster(for: id)
@@ -85,7 +85,7 @@ package struct ClusterDiscovery: Sendable {
         }
     }
 
-    /// Repeats a step while the service is unavailable, after 2, 4, 8, … seconds.
+    /// Retries a step while the service is unavailable, after 2, 4, 8, … seconds.
     private func retrying<Result>(_ step: String, _ body: () async throws(DiscoveryFailure) -> Result) async throws
         -> Result
     {

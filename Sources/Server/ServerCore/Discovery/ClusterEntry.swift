@@ -13,12 +13,12 @@ internal import NIOPosix
 /// Determines the cluster of a member without a log. The member either bootstraps a new cluster with the members named
 /// by flags, DNS or a discovery service, or joins an existing one. All network requests for this are made here.
 struct ClusterEntry {
-    /// Timeout for fetching the cluster's membership from one member.
+    /// The timeout for fetching the cluster's membership from one member.
     private static let joiningTimeout = Duration.seconds(10)
     private static let bootstrapTimeout = Duration.seconds(1)
 
     let configuration: ServerConfiguration
-    /// For members with `https` URLs.
+    /// The TLS client for members with `https` URLs.
     let tls: ClientTLS
     let eventLoop: any EventLoop
     let lookups: NameLookups
@@ -46,7 +46,7 @@ struct ClusterEntry {
             }
             settings.initialClusterToken = configuration.discovery.token
         }
-        // Throws for a kind of proxy through which no peer could be reached.
+        // Fail early if the configured proxy is of a kind through which no peer could be reached.
         for url in otherURLs(settings).compactMap({ try? ServerURL($0) }) where url.isSecure && !url.isUnixSocket {
             _ = try ForwardProxy.ofProcess?.carries(.https, to: url.host, port: url.port)
         }

@@ -7,7 +7,7 @@ internal import MartletMemberRuntime
 /// member's `name=URL,name=URL`. The members with the lowest create revisions form the cluster.
 /// docs/operating/cluster.md
 package struct DiscoveryRegistry: Sendable {
-    /// A key of the service and what is under it.
+    /// A key-value pair of the discovery service.
     package struct Row: Sendable, Equatable {
         package var key: String
         package var value: String
@@ -44,7 +44,8 @@ package struct DiscoveryRegistry: Sendable {
         return size
     }
 
-    /// The registered members in order of registration, and other rows found there.
+    /// Splits the rows into the registered members, in order of registration, and the rows that are not valid
+    /// registrations.
     package func members(_ rows: [Row]) -> (members: [Row], strays: [Row]) {
         var members: [Row] = []
         var strays: [Row] = []
@@ -76,7 +77,8 @@ package struct DiscoveryRegistry: Sendable {
             do throws(ValueError) { own = try InitialCluster.parse(member.value) } catch {
                 throw .invalidURL(key: member.key, value: member.value)
             }
-            // etcd merges members with the same name, and then bootstraps a cluster that is too small.
+            // Duplicate names are refused. etcd merges members with the same name, and then bootstraps a cluster that
+            // is too small.
             if let pair = own.first(where: { pair in pairs.contains { $0.name == pair.name } }) {
                 throw .duplicateName(pair.name)
             }

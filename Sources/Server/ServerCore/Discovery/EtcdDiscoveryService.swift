@@ -12,12 +12,13 @@ internal import SwiftProtobuf
 /// A discovery service run by etcd or Martlet, with one or several endpoints. Each call opens a new connection, because
 /// there are few calls, and uses the first endpoint that responds.
 struct EtcdDiscoveryService: DiscoveryService {
-    /// grpc-go enforces this minimum interval, and servers close connections of clients that ping more often.
+    /// The shortest keepalive interval. grpc-go enforces the same minimum, and servers close the connections of clients
+    /// that ping more often.
     private static let shortestPingInterval = Duration.seconds(10)
 
     private let configuration: DiscoveryConfiguration
     private let endpoints: [DiscoveryEndpoint]
-    /// nil if no endpoint uses TLS.
+    /// The TLS client, or nil if no endpoint uses TLS.
     private let tls: ClientTLS?
     private let eventLoop: any EventLoop
 
@@ -75,7 +76,7 @@ struct EtcdDiscoveryService: DiscoveryService {
         throw .unavailable(reasons.joined(separator: "; "))
     }
 
-    /// Whether an error may be temporary. Errors of the request or of its user's permissions are not.
+    /// Returns whether an error may be temporary. An invalid request or a missing permission is permanent.
     private static func isTransient(_ status: GRPCStatus) -> Bool {
         let permissionDenied: UInt8 = 7
         return ![GRPCStatus.invalidArgument, permissionDenied, GRPCStatus.unimplemented].contains(status.code)
@@ -159,7 +160,7 @@ package struct DiscoveryEndpoint: Sendable, Equatable, CustomStringConvertible {
     package enum Security: Sendable, Equatable {
         case required
         case none
-        /// Not specified; the flags decide.
+        /// The endpoint does not say whether to use TLS, so the flags decide.
         case open
     }
 

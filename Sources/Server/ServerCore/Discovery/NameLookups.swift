@@ -4,9 +4,9 @@ internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
 
-/// Resolves names at the first start.
+/// Resolves the host names in peer URLs at a member's first start, so that URLs can be compared by address.
 struct NameLookups: Sendable {
-    /// How long a host may lack an address; the same as etcd's.
+    /// How long to retry a host name that does not resolve. etcd uses the same timeout.
     static let limit = TimeAmount.seconds(30)
     /// The interval between retries for a host without an address.
     private static let retryInterval = Duration.seconds(1)

@@ -1,15 +1,15 @@
 package import Base
 package import MartletPlatformLinux
 
-/// Finds the founding members by DNS SRV records for `--discovery-srv`: `_etcd-server-ssl._tcp.<domain>` lists members
-/// with TLS, `_etcd-server._tcp.<domain>` those without. This member is the record whose address and port are those of
-/// an advertised peer URL; the others are numbered until they publish their names.
-/// docs/operating/cluster.md
+/// Finds the initial members by DNS SRV records for `--discovery-srv`. `_etcd-server-ssl._tcp.<domain>` lists the
+/// members with TLS, and `_etcd-server._tcp.<domain>` those without. This member is the record whose address and port
+/// match an advertised peer URL. The others get numbers as names until they publish their own. See
+/// docs/operating/cluster.md.
 package struct ServiceRecordDiscovery: Sendable {
     package typealias Records = @Sendable (String) throws(NameServiceError) -> [ServiceRecord]
     package typealias Address = @Sendable (String) throws(NameServiceError) -> String
 
-    /// The result of one of the two lookups.
+    /// The result of the SRV lookup for one service, with or without TLS.
     package struct Finding: Sendable, Equatable {
         package var service: String
         package var scheme: String
@@ -31,7 +31,7 @@ package struct ServiceRecordDiscovery: Sendable {
     let address: Address
 
     /// - Parameters:
-    ///   - name: this member's.
+    ///   - name: the name of this member.
     ///   - records: looks up the SRV records of a name; blocks.
     ///   - address: looks up the numeric address of a host; blocks.
     package init(
@@ -46,7 +46,7 @@ package struct ServiceRecordDiscovery: Sendable {
         self.address = address
     }
 
-    /// Looks up both services. An error of one is ignored if the other has members.
+    /// Looks up the services with and without TLS. A failure of one lookup is ignored if the other finds members.
     package func find() -> Outcome {
         var own: [String: ServerURL] = [:]
         do throws(NameServiceError) {
@@ -63,7 +63,7 @@ package struct ServiceRecordDiscovery: Sendable {
         return Outcome(findings: findings)
     }
 
-    /// The founding members of an outcome.
+    /// Returns the initial members that the lookups have found.
     /// - Throws: etcd's error text if there are no members, or this one is not among them.
     package func members(of outcome: Outcome) throws(ValueError) -> [InitialCluster.Pair] {
         let pairs = outcome.pairs
@@ -123,7 +123,8 @@ package struct ServiceRecordDiscovery: Sendable {
         return finding
     }
 
-    /// The next number that is not another member's name: members with the same name would be merged.
+    /// Returns the next number to use as a peer's name. It skips this member's own name, because members with the same
+    /// name would be merged.
     private func nextName(_ number: inout Int) -> String {
         if String(number) == name { number += 1 }
         defer { number += 1 }

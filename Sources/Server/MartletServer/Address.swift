@@ -10,7 +10,7 @@ extension EmbeddedMember {
         public let url: String
         private let reservation: PortReservation?
 
-        /// Makes an address of a URL, which ``EmbeddedMember/run()`` checks.
+        /// Creates an address from a URL. The URL is validated later, by ``EmbeddedMember/run()``.
         public init(_ url: String) {
             self.url = url
             reservation = nil
@@ -18,9 +18,9 @@ extension EmbeddedMember {
 
         public init(stringLiteral url: String) { self.init(url) }
 
-        /// Chooses a free port now, for members that must know each other's addresses before they start. The system
-        /// gives the port to nobody else for as long as the address or a copy of it exists.
-        /// - Parameter url: with port 0; any other URL stays as it is.
+        /// Chooses a free port now, for members that must know each other's addresses before they start. The port stays
+        /// reserved for as long as the address or a copy of it exists.
+        /// - Parameter url: a URL with port 0. Any other URL is used unchanged.
         /// - Throws: ``EmbeddedMember/Failure``.
         public init(reserving url: String) throws {
             guard let parsed = try? ServerURL(url), !parsed.isUnixSocket, url.hasSuffix(":0") else {

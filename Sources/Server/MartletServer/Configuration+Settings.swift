@@ -5,13 +5,13 @@ internal import MartletServerCore
 extension EmbeddedMember.Configuration {
     private typealias Address = EmbeddedMember.Address
 
-    /// With a reserved port for each address to listen at that has port 0.
+    /// Returns a copy in which each listen address with port 0 has a reserved free port.
     func withChosenPorts() throws -> Self {
         func chosen(_ addresses: [Address]) throws -> [Address] {
             try addresses.map { $0.hasAnyPort ? try Address(reserving: $0.url) : $0 }
         }
         var bound: Self = self
-        // A member that is listed listens there, unless it is told another place.
+        // A member that `cluster` lists listens at its listed address, unless `peerAddresses` names a specific port.
         if let listed = cluster.members[name], peerAddresses.allSatisfy(\.hasAnyPort) { bound.peerAddresses = [listed] }
         bound.clientAddresses = try chosen(clientAddresses)
         bound.peerAddresses = try chosen(bound.peerAddresses)
@@ -19,12 +19,12 @@ extension EmbeddedMember.Configuration {
         return bound
     }
 
-    /// The same as the flags would say it, checked.
+    /// Translates this configuration into the server's flag settings, and validates them.
     func settings() throws(ValueError) -> ServerConfiguration {
         try checkRanges()
         var settings: ServerConfiguration = ServerConfiguration()
         settings.name = name
-        // The host may change its working directory.
+        // Paths are made absolute, because the host program may change its working directory.
         settings.dataDirectory = LinuxDisk().absolutePath(dataDirectory)
         settings.walDirectory = walDirectory.flatMap { $0.isEmpty ? nil : LinuxDisk().absolutePath($0) } ?? ""
         settings.listenClientURLs = try Self.urls(clientAddresses)
@@ -76,19 +76,20 @@ extension EmbeddedMember.Configuration {
             throw ValueError("shutdownTimeout must be between 0 and a day")
         }
         guard !dataDirectory.isEmpty else { throw ValueError("dataDirectory is empty") }
-        // As from a variable that is not set: the port would admit everybody.
+        // An empty path probably comes from an unset variable. Accepting it would admit clients without a certificate.
         guard clientTLS?.trustedAuthoritiesFile != "", peerTLS?.trustedAuthoritiesFile != "" else {
             throw ValueError("trustedAuthoritiesFile is empty; nil admits connections without a certificate")
         }
         guard !clientAddresses.isEmpty, !peerAddresses.isEmpty, advertisedPeerAddresses?.isEmpty != true else {
             throw ValueError("a member needs a client address and a peer address")
         }
-        // As from a variable that is not set: each instance would found a cluster of its own.
+        // An empty cluster probably comes from an unset variable. Accepting it would make each instance bootstrap its
+        // own cluster.
         guard
             cluster.isAlone || !cluster.members.isEmpty || !cluster.domain.isEmpty
                 || !cluster.discoveryEndpoints.isEmpty
         else { throw ValueError("the cluster has no members, no domain and no endpoints; for one member use .alone") }
-        // They separate the entries of a cluster's list.
+        // Names must not contain commas or equals signs, which are the separators in `--initial-cluster`.
         for name in [name] + cluster.members.keys.sorted() where name.isEmpty || name.contains(where: ",=".contains) {
             throw ValueError("the name \(name.debugDescription) is empty, or has a comma or an equals sign")
         }

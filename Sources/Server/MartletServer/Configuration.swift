@@ -3,7 +3,8 @@ extension EmbeddedMember {
     public struct Configuration: Sendable {
         /// The member's name, unique in its cluster.
         public var name: String
-        /// Created if it is missing. A start waits while another member uses it.
+        /// The directory for the member's data. It is created if it is missing. A start waits while another member uses
+        /// it.
         public var dataDirectory: String
         /// The directory of the write-ahead log; nil for one inside the data directory.
         public var walDirectory: String?
@@ -12,20 +13,23 @@ extension EmbeddedMember {
 
         /// Where the member listens for clients: gRPC, JSON, `/health` and `/metrics`.
         public var clientAddresses: [Address] = ["http://127.0.0.1:0"]
-        /// Where clients are told to reach it; nil for ``clientAddresses``.
+        /// The addresses that the member advertises to clients; nil for ``clientAddresses``.
         public var advertisedClientAddresses: [Address]?
-        /// Where it listens for other members. With port 0, a member that ``cluster`` lists listens at that entry.
-        /// The cluster keeps the addresses of the first start, so a free port suits only a member that stays alone.
+        /// Where the member listens for other members. With port 0, a member that ``cluster`` lists listens at its
+        /// listed address. The cluster keeps the addresses of the first start, so a free port suits only a member that
+        /// stays alone.
         public var peerAddresses: [Address] = ["http://127.0.0.1:0"]
-        /// Where other members reach it; nil for its entry in ``cluster``, or else ``peerAddresses``.
+        /// The addresses that the member advertises to other members; nil for its entry in ``cluster``, or else
+        /// ``peerAddresses``.
         public var advertisedPeerAddresses: [Address]?
-        /// Where it serves metrics and health alone.
+        /// The additional addresses at which the member serves only metrics and health checks.
         public var metricsAddresses: [Address] = []
-        /// Serves the web console at `/console/` of the client addresses, and refuses the pages of other origins.
+        /// Whether the member serves the web console at `/console/` of the client addresses. It then refuses requests
+        /// from pages of other origins.
         public var servesConsole: Bool = false
-        /// For client and metrics addresses with `https`.
+        /// The TLS files for client and metrics addresses with `https`.
         public var clientTLS: TLS?
-        /// For peer addresses with `https`, its own and those of other members.
+        /// The TLS files for peer addresses with `https`, both this member's and those of other members.
         public var peerTLS: TLS?
 
         /// The time between a leader's heartbeats, in whole milliseconds.
@@ -36,22 +40,24 @@ extension EmbeddedMember {
         public var history: History = .all
         /// The size of the database at which the cluster refuses to grow.
         public var quotaBytes: Int = 2 << 30
-        /// The largest request.
+        /// The size limit of a request in bytes.
         public var maxRequestBytes: Int = 1_572_864
 
-        /// The memory for the requests and responses of all clients; nil for 512 MiB, or a quarter of a lower limit of
-        /// the process.
+        /// The memory limit for the requests and responses of all clients. With nil it is 512 MiB, or a quarter of the
+        /// process's memory limit if that is less.
         public var clientMemoryBytes: Int?
-        /// Further clients wait until one leaves; nil for an eighth of the process's limit of open files.
+        /// The most client connections at once. Further clients wait until one disconnects. With nil the limit is an
+        /// eighth of the process's limit on open files.
         public var maxClientConnections: Int?
-        /// The number of threads that serve sockets; nil for one for each processor, up to four.
+        /// The number of threads that serve sockets. With nil there is one thread for each processor, up to four.
         public var eventLoops: Int?
         /// How long open calls may take when the member stops.
         public var shutdownTimeout: Duration = .seconds(5)
-        /// Acknowledges writes before they are on the disk, and loses them when the machine stops. For tests.
+        /// Whether writes are acknowledged before they are on disk, so that a crash of the machine loses them. Use this
+        /// only in tests.
         public var unsafeNoSync: Bool = false
 
-        /// The settings of a member that is alone, on free ports of 127.0.0.1.
+        /// Creates the settings of a single-member cluster that listens on free ports of 127.0.0.1.
         public init(name: String = "default", dataDirectory: String) {
             self.name = name
             self.dataDirectory = dataDirectory
@@ -60,7 +66,7 @@ extension EmbeddedMember {
 
     /// How a member without data finds its cluster.
     public struct Cluster: Sendable {
-        /// By name.
+        /// The peer address of each member, keyed by its name.
         var members: [String: Address] = [:]
         var joins: Bool = false
         var isAlone: Bool = false
@@ -68,10 +74,10 @@ extension EmbeddedMember {
         var domain: String = ""
         var discoveryEndpoints: [String] = []
 
-        /// Founds a cluster of one member.
+        /// Bootstraps a cluster of one member.
         public static let alone: Cluster = Cluster(isAlone: true)
 
-        /// Founds a cluster with the other members, each of which has the same list and token.
+        /// Bootstraps a cluster with the other members, each of which has the same list and token.
         /// - Parameters:
         ///   - members: the peer addresses by name, this member's included.
         ///   - token: sets the cluster apart from others with the same addresses.
@@ -83,29 +89,30 @@ extension EmbeddedMember {
         /// - Parameter members: the peer addresses of all its members by name, this member's included.
         public static func joining(_ members: [String: Address]) -> Cluster { Cluster(members: members, joins: true) }
 
-        /// Founds a cluster with the members that the SRV records of a domain name.
+        /// Bootstraps a cluster with the members that the DNS SRV records of a domain list.
         public static func discovering(domain: String, token: String = "etcd-cluster") -> Cluster {
             Cluster(token: token, domain: domain)
         }
 
-        /// Founds a cluster with the members that register under a token at another cluster.
+        /// Bootstraps a cluster with the members that register under a token at another cluster, the discovery service.
         public static func discovering(at endpoints: [String], token: String) -> Cluster {
             Cluster(token: token, discoveryEndpoints: endpoints)
         }
     }
 
-    /// Files in PEM format. They are read again when they are replaced.
+    /// The TLS files of a member, in PEM format. The member reloads them when they are replaced.
     public struct TLS: Sendable {
-        /// The member's certificate, and the chain behind it.
+        /// The file with the member's certificate, followed by its chain.
         public var certificateFile: String
-        /// The key of that certificate.
+        /// The file with the private key of the member's certificate.
         public var keyFile: String
-        /// With it, whoever connects needs a certificate of one of these authorities.
+        /// The file with the trusted certificate authorities. If it is set, every client or peer that connects needs a
+        /// certificate from one of them.
         public var trustedAuthoritiesFile: String?
         /// Whether the common name of a client's certificate names its user, once authentication is on.
         public var namesUsers: Bool = false
 
-        /// Names the files.
+        /// Creates TLS settings from the paths of the files.
         public init(certificateFile: String, keyFile: String, trustedAuthoritiesFile: String? = nil) {
             self.certificateFile = certificateFile
             self.keyFile = keyFile
@@ -115,11 +122,11 @@ extension EmbeddedMember {
 
     /// How much of the keys' history a cluster keeps.
     public enum History: Sendable {
-        /// All of it, until a client compacts.
+        /// Keeps the whole history, until a client compacts it.
         case all
-        /// That of the last period, which is at least a second.
+        /// Keeps the history of the most recent period, which is at least a second.
         case period(Duration)
-        /// So many revisions.
+        /// Keeps this number of the most recent revisions.
         case revisions(Int)
     }
 }

@@ -11,23 +11,24 @@ internal import Synchronization
 /// Call ``run()`` in a task of its own, or give the member to a `ServiceGroup`. It runs once; to start again on the
 /// same data, make a new one.
 public final class EmbeddedMember: Service {
-    /// A member that serves its clients.
+    /// The identity and addresses of a member that has begun to serve clients, as ``EmbeddedMember/ready()`` returns
+    /// them.
     public struct Readiness: Sendable, Hashable {
         /// The member's ID in its cluster.
         public let memberID: UInt64
         /// The cluster's ID.
         public let clusterID: UInt64
-        /// Where it listens for clients, with the chosen ports in place of 0.
+        /// The URLs at which the member listens for clients, with the chosen ports in place of 0.
         public let clientURLs: [String]
-        /// Where it listens for other members.
+        /// The URLs at which the member listens for other members.
         public let peerURLs: [String]
-        /// Where it serves metrics and health alone.
+        /// The URLs at which the member serves only metrics and health checks.
         public let metricsURLs: [String]
     }
 
     private struct State {
         var hasRun: Bool = false
-        /// Nil until the member is ready or has ended.
+        /// The result that `ready()` returns, or nil until the member is ready or has ended.
         var outcome: Result<Readiness, Failure>?
         var waiters: [Int: AsyncStream<Result<Readiness, Failure>>.Continuation] = [:]
         var lastWaiter: Int = 0
@@ -45,7 +46,7 @@ public final class EmbeddedMember: Service {
 
     /// Opens the data directory and serves, until the task is cancelled or its `ServiceGroup` shuts down. The member
     /// then lets open calls finish, hands over its leadership, closes its files and returns.
-    /// - Throws: ``Failure`` if the member cannot start or continue. All is closed by then, too.
+    /// - Throws: ``Failure`` if the member cannot start or continue. Everything is closed in that case too.
     public func run() async throws {
         let hasRun: Bool = state.withLock { state in
             defer { state.hasRun = true }
@@ -64,8 +65,8 @@ public final class EmbeddedMember: Service {
         }
     }
 
-    /// Waits until the member serves clients, for which a majority of its cluster must run. It may be called before
-    /// ``run()``, and from several tasks.
+    /// Waits until the member serves clients, which requires a majority of its cluster to run. This method may be
+    /// called before ``run()``, and from several tasks.
     /// - Throws: ``Failure`` once ``run()`` has ended, or `CancellationError`.
     @discardableResult public func ready() async throws -> Readiness {
         typealias Outcomes = AsyncStream<Result<Readiness, Failure>>
@@ -82,7 +83,7 @@ public final class EmbeddedMember: Service {
 
     private func serve() async throws -> MemberServer.End {
         let bound: Configuration = try configuration.withChosenPorts()
-        // Its addresses hold the ports.
+        // The addresses in `bound` hold the port reservations, so they must live as long as the member runs.
         defer { withExtendedLifetime(bound) {} }
         let settings: ServerConfiguration = try bound.settings()
         let allowance: MemberServer.Allowance = MemberServer.Allowance(

@@ -5,20 +5,20 @@ internal import MartletServerCore
 internal import Platform
 
 extension EmbeddedMember {
-    /// Why a member does not run.
+    /// The error that says why an embedded member could not start or has stopped.
     public struct Failure: Error, Hashable, CustomStringConvertible {
-        /// What a program may want to tell apart. Later versions may add kinds.
+        /// The category of a failure, for programs that handle some failures specially. Later versions may add kinds.
         public struct Kind: Sendable, Hashable, CustomStringConvertible {
             /// The name of the kind.
             public let description: String
 
             /// The settings, a file that they name or the cluster that they describe cannot be used.
             public static let configuration: Kind = Kind(description: "configuration")
-            /// An address cannot be listened at.
+            /// The member cannot listen at one of its addresses.
             public static let listen: Kind = Kind(description: "listen")
             /// No member of the cluster to join has answered. A later start may succeed.
             public static let unreachable: Kind = Kind(description: "unreachable")
-            /// The data directory cannot be used as it is, or a call of the disk has failed.
+            /// The data directory cannot be used as it is, or a disk operation has failed.
             public static let disk: Kind = Kind(description: "disk")
             /// The data are damaged.
             public static let corruption: Kind = Kind(description: "corruption")

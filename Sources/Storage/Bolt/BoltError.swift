@@ -1,17 +1,17 @@
 public import Platform
 
-/// Why an operation on a Bolt file was refused or failed. Where bbolt has a text for the same error, the description
-/// begins with it.
+/// The reason why an operation on a Bolt file was refused or failed. If bbolt has a message for the same error, the
+/// description begins with that message.
 public enum BoltError: Error, Equatable, Sendable {
     /// The file is not a bbolt file: neither meta page has the magic number.
     case invalidDatabase(file: String, reason: String)
     /// The file has a format version that this library does not read.
     case versionMismatch(file: String, found: UInt32)
-    /// Both meta pages are damaged; the values are of the first.
+    /// Both meta pages are damaged. The checksums are those of meta page 0.
     case checksumError(file: String, expected: UInt64, found: UInt64)
     /// A page contradicts the format or another page.
     case corrupted(file: String, page: UInt64, reason: String)
-    /// Another process, or another `Database` of this one, has the file open.
+    /// The file is already open in another process, or in another `Database` of this process.
     case locked(file: String)
     /// The file would outgrow the address space reserved for it (`Database.Options.mapCapacity`), in bytes.
     case full(file: String, capacity: Int)
@@ -28,7 +28,7 @@ public enum BoltError: Error, Equatable, Sendable {
     case bucketNotFound
     case bucketExists
     case bucketNameRequired
-    /// A bucket where a value was expected, or the reverse.
+    /// The key names a bucket where a value was expected, or a value where a bucket was expected.
     case incompatibleValue
     case keyRequired
     case keyTooLarge(count: Int)
@@ -73,7 +73,7 @@ extension BoltError: CustomStringConvertible {
     }
 }
 
-/// Lower-case hexadecimal with `0x`.
+/// Formats a number as lower-case hexadecimal with the prefix `0x`.
 func hex(_ value: UInt64) -> String { "0x" + String(value, radix: 16) }
 
 /// Runs a disk call and converts its error.

@@ -5,7 +5,7 @@ enum Child {
     case leaf(Leaf)
     case branch(Branch)
 
-    /// False if both are the same page or the same node.
+    /// Returns false if both sides refer to the same page or the same node.
     static func != (a: Child, b: Child) -> Bool {
         switch (a, b) {
         case (.page(let a), .page(let b)): a != b
@@ -16,10 +16,11 @@ enum Child {
     }
 }
 
-/// A branch page that a write transaction changes.
+/// The in-memory, mutable copy of a branch page. A write transaction creates one when something below the page changes,
+/// and writes it to new pages when it commits.
 final class Branch {
     struct Item {
-        /// The separator, in `keys`.
+        /// The offset of the item's separator key in `keys`.
         var start: Int
         var keyCount: Int
         var child: Child
@@ -29,7 +30,7 @@ final class Branch {
 
     private(set) var items: [Item] = []
     private var keys: GrowingBytes
-    /// Bytes that the items take in a page: header, elements and keys.
+    /// The number of bytes that the branch takes as a page: header, elements and keys.
     private(set) var size = Layout.pageHeader
     var isShrunk = false
 
@@ -51,7 +52,8 @@ final class Branch {
 
     @inline(__always) func key(_ index: Int) -> PageBytes { keys.slice(items[index].start, items[index].keyCount) }
 
-    /// The item whose subtree covers `key`: the last whose separator is not above it, or the first.
+    /// Returns the index of the child whose subtree covers `key`: the last item whose separator is at most `key`, or
+    /// the first item if there is none.
     func index(for key: PageBytes) -> Int {
         assert(!items.isEmpty, "a branch that is searched has children")
         var low = 0
@@ -60,7 +62,7 @@ final class Branch {
             let middle = (low &+ high) / 2
             if self.key(middle).compare(key) <= 0 { low = middle &+ 1 } else { high = middle }
         }
-        // These hold even if a damaged page has its keys out of order.
+        // These assertions hold even if a damaged page has its keys out of order.
         assert(low == 0 || self.key(low - 1).compare(key) <= 0, "the separator before the bound is above the key")
         assert(low == items.count || self.key(low).compare(key) > 0, "the separator at the bound is not above the key")
         return max(0, low &- 1)

@@ -1,4 +1,5 @@
-// Which pages of a bucket are in memory. Damage ends these searches silently: the read that follows reports it.
+// Checks whether a bucket's pages are in memory, and prefetches them. A damaged page ends these searches without an
+// error, because the read that follows reports the damage.
 extension Bucket {
     /// Whether a lookup of `key` finds all its pages in memory. Does not wait for the disk.
     package func isResident(_ key: [UInt8]) -> Bool {
@@ -14,9 +15,11 @@ extension Bucket {
         return true
     }
 
-    /// Brings the pages of keys into memory, and waits for that. All pages of a level of the tree are requested
-    /// together, and no others: a page fault would wait for each in turn, and read far around it.
-    /// - Parameter limit: bytes of leaves after which the remaining keys of a group are left out.
+    /// Loads the pages that hold the given keys into memory, and blocks until they are there.
+    ///
+    /// Exactly the needed pages of each tree level are requested together. Page faults would wait for one page at a
+    /// time, and each would trigger a large read-ahead.
+    /// - Parameter limit: the bytes of leaves to load for each group. The group's remaining keys are skipped.
     package func load(_ groups: [[[UInt8]]], limit: Int) {
         let version: DatabaseVersion = transaction.version
         var searches: [(key: [UInt8], group: Int, page: UInt64)] = groups.enumerated().flatMap { group, keys in
@@ -36,7 +39,8 @@ extension Bucket {
             for id in pages.keys.sorted() {
                 guard let page = pages[id] else { continue }
                 version.source.touch(id, pages: page.overflow + 1)
-                // The disk may return other bytes than those that were verified a moment ago.
+                // Verify the page even if it is marked as verified: the disk may have returned different bytes this
+                // time.
                 if (try? version.verify(id, page.bytes)) != nil { version.source.verified.insert(id) }
             }
             searches = searches.compactMap { search in
@@ -46,14 +50,15 @@ extension Bucket {
         withExtendedLifetime(transaction) {}
     }
 
-    /// False for the root of an inline bucket, and once the transaction has ended.
+    /// Whether `id` is a page that this transaction can read. Returns false for the root of an inline bucket (page 0),
+    /// and for all pages once the transaction has ended.
     private func contains(page id: UInt64) -> Bool {
         id >= Layout.firstPage && id < transaction.version.meta.pageCount && (try? transaction.checkOpen()) != nil
     }
 }
 
 extension Page {
-    /// Nil for a leaf.
+    /// Returns the child page whose subtree covers `key`, or nil if this page is a leaf or is damaged.
     fileprivate func child(for key: [UInt8]) -> UInt64? {
         if isLeaf { return nil }
         return try? withBytes(key) { (key) throws(BoltError) in try branchElement(try childIndex(for: key)).child }

@@ -1,11 +1,12 @@
 /// A bucket of a read transaction: keys with values, and named nested buckets, in one bytewise order.
 ///
-/// It retains its transaction. A lookup of a bucket costs a search, so keep it while the transaction is used.
+/// A `Bucket` retains its transaction. Looking up a bucket costs a tree search, so keep the value for as long as you
+/// use the transaction.
 public struct Bucket: Sendable {
     public let transaction: ReadTransaction
     let place: BucketRoot
 
-    /// The bucket's counter; its meaning is up to the caller.
+    /// The bucket's sequence counter. Its meaning is up to the caller.
     public var sequence: UInt64 { place.header.sequence }
     /// Whether the bucket is stored in its parent's page.
     public var isInline: Bool { place.inline != nil }
@@ -45,7 +46,8 @@ public struct Bucket: Sendable {
         try withValue(for: key.span, body)
     }
 
-    /// The same for a key that is not in an array.
+    /// Calls `body` with the value of `key` without copying it, for a key that is given as a span. Returns nil if the
+    /// key is missing or names a bucket.
     @inlinable
     public func withValue<R>(
         for key: Span<UInt8>, _ body: (Span<UInt8>) throws(BoltError) -> R
@@ -55,8 +57,8 @@ public struct Bucket: Sendable {
         return try withExtendedLifetime(transaction) { () throws(BoltError) in try value.withSpan(body) }
     }
 
-    /// The value of `key` in the mapped file, valid while the transaction is retained. Nil if there is none or the key
-    /// names a bucket.
+    /// Returns a view of the value of `key` in the mapped file, or nil if the key is missing or names a bucket. The
+    /// view is valid while the transaction is retained.
     @usableFromInline
     func valueBytes(of key: Span<UInt8>) throws(BoltError) -> PageBytes? {
         let root = try root()
@@ -68,7 +70,7 @@ public struct Bucket: Sendable {
         }
     }
 
-    /// A cursor over the bucket, not yet on an item.
+    /// Returns a cursor over the bucket. Position it with `first`, `last` or `seek` before reading from it.
     public func cursor() -> Cursor { Cursor(self) }
 
     /// The names of the buckets directly inside this one, ascending.
@@ -81,7 +83,7 @@ public struct Bucket: Sendable {
             if cursor.isBucket { names.append(cursor.key) }
             more = try cursor.next()
         }
-        // The cursor refuses keys that are out of order, so this holds for damaged files too.
+        // The cursor refuses keys that are out of order, so this assertion holds for damaged files too.
         assert(zip(names, names.dropFirst()).allSatisfy { $0.lexicographicallyPrecedes($1) }, "names must ascend")
         return names
     }

@@ -1,6 +1,6 @@
-/// A contradiction between a database and the format, or between two of its pages.
+/// An inconsistency that `check` has found: a violation of the file format, or a contradiction between two pages.
 public struct Problem: Equatable, Sendable, CustomStringConvertible {
-    /// The page where it was found.
+    /// The page on which the problem was found.
     public var page: UInt64
     public var reason: String
 
@@ -12,7 +12,8 @@ extension ReadTransaction {
     /// reached twice, wrong checksums, elements outside their page, keys out of order or outside their parent's
     /// separators, and leaves at different depths.
     ///
-    /// At most `limit` problems are reported, at least 1; an empty result means that the version is sound.
+    /// At most `limit` problems are reported, and `limit` must be at least 1. An empty result means that the version is
+    /// consistent.
     /// - Complexity: O(pages and elements); a byte of memory for each page.
     public func check(limit: Int = 100) throws(BoltError) -> [Problem] {
         try checkOpen()
@@ -23,8 +24,8 @@ extension ReadTransaction {
 }
 
 extension Database {
-    /// Checks the current version as `ReadTransaction.check` does, and that every page is either in use or free, never
-    /// both, and that a stored freelist agrees. Commits may run at the same time.
+    /// Checks the current version as `ReadTransaction.check` does. Also checks that every page is either in use or
+    /// free, never both, and that a stored freelist lists no page in use. Commits may run at the same time.
     /// - Throws: `.closed`.
     public func check(limit: Int = 100) throws(BoltError) -> [Problem] {
         let (read, free) = try read(named: "check", copiesOnly: false)
@@ -36,7 +37,8 @@ extension Database {
     }
 }
 
-/// One check of one version.
+/// Checks the consistency of one version of the database. Call `checkTree` with the root page, optionally call
+/// `checkFreePages`, and then read `problems`.
 struct Checker {
     private let version: DatabaseVersion
     private let limit: Int
@@ -44,7 +46,7 @@ struct Checker {
     private var reached: [Bool]
     private var reachedCount = 0
 
-    /// What must hold for a page below a branch: the bounds of its keys, and its depth.
+    /// The constraints that a page's ancestors put on it: the bounds of its keys, and its depth in the tree.
     private struct Place {
         var lower: PageBytes?
         var upper: PageBytes?
@@ -160,7 +162,8 @@ struct Checker {
         }
     }
 
-    /// Compares the pages that the walk reached with the free ones. After `checkTree`.
+    /// Checks that every page is either reachable or free, but not both. Call it after `checkTree`, which finds the
+    /// reachable pages.
     mutating func checkFreePages(_ free: Freelist) {
         do throws(BoltError) {
             try checkStoredFreelist()

@@ -1,12 +1,13 @@
 /// A position in a bucket that moves in key order.
 ///
-/// A cursor is on an item after `first`, `last`, `seek`, `next` or `previous` returned true; only then may its item be
-/// read. After one of them returned false or threw, it is on none until the next `first`, `last` or `seek`. It retains
-/// the bucket's transaction. Keys out of order stop it with `.corrupted`, so a walk ends on any file.
+/// The cursor's item may be read only after `first`, `last`, `seek`, `next` or `previous` has returned true. If one of
+/// them returns false or throws, the cursor has no item until the next `first`, `last` or `seek`. A cursor retains the
+/// bucket's transaction. It throws `.corrupted` at keys that are out of order, so iteration terminates even on a
+/// damaged file.
 ///
 /// Invariants: `path` leads from the root to a leaf whenever `element` is set; only the last level is a leaf.
 public struct Cursor: Sendable {
-    /// One page of the path from the root, and the element taken in it.
+    /// One page on the path from the root, with the index of the element that the path follows.
     private struct Level {
         let page: Page
         var index: Int
@@ -21,21 +22,21 @@ public struct Cursor: Sendable {
     /// Whether the cursor is on an item.
     public var isValid: Bool { element != nil }
 
-    /// Moves to the first item. False if the bucket is empty.
+    /// Moves to the first item. Returns false if the bucket is empty.
     public mutating func first() throws(BoltError) -> Bool {
         try start()
         try descend(toLast: false)
         return try settle(forward: true)
     }
 
-    /// Moves to the last item. False if the bucket is empty.
+    /// Moves to the last item. Returns false if the bucket is empty.
     public mutating func last() throws(BoltError) -> Bool {
         try start()
         try descend(toLast: true)
         return try settle(forward: false)
     }
 
-    /// Moves to the first item whose key is not below `key`. False if all keys are below it.
+    /// Moves to the first item whose key is at least `key`. Returns false if there is no such item.
     /// - Complexity: O(log n).
     public mutating func seek(_ key: [UInt8]) throws(BoltError) -> Bool {
         try start()
@@ -53,10 +54,10 @@ public struct Cursor: Sendable {
         return try settle(forward: true)
     }
 
-    /// Moves to the next item. False at the end.
+    /// Moves to the next item. Returns false at the end of the bucket.
     public mutating func next() throws(BoltError) -> Bool { try step(forward: true) }
 
-    /// Moves to the item before. False at the beginning.
+    /// Moves to the previous item. Returns false at the beginning of the bucket.
     public mutating func previous() throws(BoltError) -> Bool { try step(forward: false) }
 
     private mutating func start() throws(BoltError) {
@@ -65,7 +66,7 @@ public struct Cursor: Sendable {
         path.append(Level(page: try bucket.root(), index: 0))
     }
 
-    /// Appends the child that the last level's index names.
+    /// Descends one level: appends the selected child of the path's last page to `path`.
     private mutating func push() throws(BoltError) {
         let level = path[path.count - 1]
         assert(!level.page.isLeaf, "a leaf has no children")
@@ -85,7 +86,8 @@ public struct Cursor: Sendable {
         }
     }
 
-    /// Makes the element at the leaf level's index the current one, or the nearest one in the leaves that follow.
+    /// Makes the element that the path points at the current item. If the index is outside its leaf, moves on to the
+    /// nearest item in the given direction. Returns false if there is no such item.
     private mutating func settle(forward: Bool) throws(BoltError) -> Bool {
         assert(element == nil, "a cursor that fails to move must be on no item")
         while true {
@@ -130,7 +132,7 @@ extension Cursor {
         return (level.page, element)
     }
 
-    /// A copy of the item's key. The cursor must be on an item, as for the members below.
+    /// A copy of the current item's key. The cursor must be on an item.
     public var key: [UInt8] { leaf.page.key(leaf.element).array }
 
     /// A copy of the item's value; empty for a bucket.
@@ -151,7 +153,7 @@ extension Cursor {
         }
     }
 
-    /// The bucket that the item is, or nil if it is a value.
+    /// Returns the current item as a nested bucket, or nil if the item is a plain value.
     public func openBucket() throws(BoltError) -> Bucket? {
         let (page, element) = leaf
         guard element.isBucket else { return nil }

@@ -1,24 +1,27 @@
 package import Platform
 
-/// Reads what is intact in a file that `Database.open` refuses. It never writes, and locks the file against writers.
+/// Salvages the intact data of a file that `Database.open` refuses. Call `read(_:into:)` for each bucket, and then
+/// `readUnreachedLeaves(into:)` to search for leaves below damaged branches.
+///
+/// It never writes, and locks the file against writers.
 package final class DamagedDatabase {
-    /// A damaged page, and the keys that lay in or below it.
+    /// A damaged page, and the range of keys that were stored in that page or its subtree.
     package struct Gap: Sendable {
         package var page: UInt64
-        /// The keys were not below this one; nil at the start of the bucket.
+        /// The inclusive lower bound of the lost keys, or nil if the gap is at the start of the bucket.
         package var from: [UInt8]?
-        /// The keys were below this one; nil at the end of the bucket.
+        /// The exclusive upper bound of the lost keys, or nil if the gap is at the end of the bucket.
         package var upTo: [UInt8]?
         /// Whether the page may have been a branch, whose leaves can be intact.
         package var mayHideLeaves: Bool
-        /// What the page shows if it is read as a leaf in spite of its damage. Any of these bytes may be wrong.
+        /// The items that result from reading the damaged page as a leaf anyway. Any of their bytes may be wrong.
         package var remnants: SortedRun
     }
 
     /// Receives the items of an intact leaf.
     package typealias LeafReceiver = (SortedRun) throws -> Void
 
-    /// Whether the last commit is, or may be, unreadable, so that the version before it is read.
+    /// Whether the last commit is, or may be, unreadable. The previous version is then read instead.
     package private(set) var lacksLastCommit: Bool = false
     /// The top-level buckets; nil if the root bucket of both versions is damaged.
     private var buckets: [[UInt8]: [UInt8]]?
@@ -26,7 +29,9 @@ package final class DamagedDatabase {
     private var loader: PageLoader
     private var visited: PageSet = PageSet()
 
-    /// - Throws: `.locked` while a writer has the file open, `.disk`, and `.invalidDatabase` if it has no page.
+    /// Opens the file at `path` for reading, and locks it.
+    /// - Throws: `.locked` while a writer has the file open, `.disk`, and `.invalidDatabase` if the file has no data
+    ///   pages.
     package init(_ path: String, on disk: any Disk) throws(BoltError) {
         let file: any DiskFile = try onDisk { () throws(DiskError) in try disk.open(path, .read) }
         self.file = file
@@ -42,7 +47,7 @@ package final class DamagedDatabase {
         let source: PageSource = PageSource(path: path, pageSize: pageSize, mapping: mapping)
         func makeLoader(_ meta: Meta) -> PageLoader {
             var meta: Meta = meta
-            // The file may have lost its end.
+            // The file may have been truncated, so its size limits the page count.
             meta.pageCount = min(meta.pageCount, pageCount)
             return PageLoader(version: DatabaseVersion(source: source, meta: meta)) { offset, count throws(BoltError) in
                 try onDisk { () throws(DiskError) in try file.read(at: offset, count: count) }
@@ -58,14 +63,15 @@ package final class DamagedDatabase {
         }
     }
 
-    /// Releases the lock, as the last reference does.
+    /// Closes the file and releases its lock. Dropping the last reference has the same effect.
     package func close() { try? file.close() }
 
     /// The names of the top-level buckets, ascending; nil if they cannot be read.
     package var bucketNames: [[UInt8]]? { buckets?.keys.sorted { $0.lexicographicallyPrecedes($1) } }
 
-    /// Reads the intact leaves of a top-level bucket that the file must have. Damage may have changed its name.
-    /// - Returns: what is missing between them.
+    /// Passes the intact leaves of a top-level bucket to `receive`. The caller expects the bucket to exist, so a
+    /// missing bucket is reported as a gap: damage may have changed its name.
+    /// - Returns: the gaps that damaged pages leave between the intact leaves.
     package func read(_ bucket: [UInt8], into receive: LeafReceiver) throws -> [Gap] {
         guard let value = buckets?[bucket] else { return [Gap(page: 0, mayHideLeaves: true, remnants: SortedRun())] }
         let (root, inline): (UInt64, SortedRun?) = try withBytes(value) { (value) throws(BoltError) in
@@ -77,8 +83,8 @@ package final class DamagedDatabase {
         return []
     }
 
-    /// Reads the intact leaves of the whole file that no ``read(_:into:)`` has reached. They may be of any bucket, and
-    /// of any earlier version.
+    /// Scans the whole file for intact leaves that ``read(_:into:)`` has not reached, and passes them to `receive`.
+    /// These leaves may belong to any bucket and to any earlier version.
     package func readUnreachedLeaves(into receive: LeafReceiver) throws {
         var id: UInt64 = Layout.firstPage
         while id < loader.version.meta.pageCount {
@@ -141,7 +147,8 @@ package final class DamagedDatabase {
         }
     }
 
-    /// Whether each child of a damaged branch is an intact page that begins between its separator and the next.
+    /// Whether each child of a damaged branch is an intact page whose first key lies between the child's separator and
+    /// the next separator.
     private func areIntact(_ children: [(key: [UInt8], page: UInt64)]) throws(BoltError) -> Bool {
         for (index, child) in children.enumerated() {
             guard let first = try load(child.page)?.content.firstKey, !first.lexicographicallyPrecedes(child.key),
@@ -153,7 +160,7 @@ package final class DamagedDatabase {
 
     // MARK: Pages
 
-    /// A verified page and its length in pages; nil if it is damaged.
+    /// Loads and verifies page `id`. Returns its content and its length in pages, or nil if the page is damaged.
     private func load(_ id: UInt64) throws(BoltError) -> (content: Content, length: Int)? {
         do {
             return try loader.withPage(id) { (page) throws(BoltError) in (try Self.content(page), page.overflow + 1) }
@@ -163,7 +170,7 @@ package final class DamagedDatabase {
         }
     }
 
-    /// What a damaged page seems to hold.
+    /// Parses a damaged page without verifying its checksum. Returns nil if the page cannot be parsed.
     private func remnants(of id: UInt64) -> Content? {
         let version: DatabaseVersion = loader.version
         guard let first = try? loader.unverified(id, pages: 1) else { return nil }
@@ -177,7 +184,7 @@ package final class DamagedDatabase {
 
     private static func content(_ page: Page) throws(BoltError) -> Content {
         if page.isLeaf { return .leaf(try items(page)) }
-        // The keys begin behind the last element, which shows a wrong count.
+        // The first key starts right after the last element, so any other offset reveals a wrong element count.
         guard try page.branchElement(0).keyStart == Layout.pageHeader + page.count * Layout.element else {
             throw page.corrupted("the keys do not begin behind the elements")
         }

@@ -4,9 +4,9 @@ internal import Synchronization
 /// An embedded key-value store in one file of bbolt's format: a copy-on-write B+tree with nested buckets, one writer at
 /// a time, and readers on immutable versions. Readers and the writer do not block each other.
 ///
-/// A commit writes new pages, makes them durable, and then switches to them by writing one of the two meta pages; a
-/// crash leaves the version before or after it. Each commit also moves some pages from the end of the file into free
-/// ones, and cuts the file when its end is free (`Vacuum`). See docs/formats/bolt.md.
+/// A commit writes new pages, makes them durable, and then switches to them by writing one of the two meta pages. A
+/// crash therefore leaves either the old or the new version. Commits also move some pages from the end of the file into
+/// free pages, and truncate the file when its end is free (`Vacuum`). See docs/formats/bolt.md.
 ///
 /// Safe to use from any thread: one lock guards all mutable state and is never held during disk access. The write
 /// transaction works on its own copy of the writer's state.
@@ -14,29 +14,30 @@ public final class Database: Sendable {
     let file: any DiskFile
     let source: PageSource
     let options: Options
-    /// Damage that did not prevent `open`, such as one of the two meta pages: the version of the other one was opened.
-    /// For the log; nil if there was none.
+    /// Damage that did not prevent `open`, for the caller to log, or nil if there was none. For example, one meta page
+    /// was damaged, and the version on the other meta page was opened.
     public let notice: BoltError?
     private let state: Mutex<State>
 
     struct State {
         var meta: Meta
-        /// Pages of the version on the other meta page.
+        /// The page count of the previous version, which the other meta page still describes.
         var previousPageCount: UInt64
         var readers = ReaderList()
         /// The writer's state as of the last commit; a write transaction takes a copy.
         var space: WriterSpace
         var isWriting = false
         var isClosed = false
-        /// Why no further write transaction may begin.
+        /// The error of a commit whose outcome is unknown. Once it is set, no write transaction may begin.
         var failure: String?
 
-        /// Bytes of the longest version that a meta page or a reader refers to: the file must not be shorter.
+        /// Returns the size in bytes of the largest version that a meta page or a reader refers to. The file must not
+        /// be truncated below this size.
         func shortestLength(pageSize: Int) -> Int64 {
             Int64(max(meta.pageCount, previousPageCount, readers.maxPageCount)) * Int64(pageSize)
         }
 
-        /// Whether the next commits can move pages or cut the file.
+        /// Whether the next commits can move pages or truncate the file.
         func hasVacuumWork(pageSize: Int) -> Bool {
             let lasting = readers.lasting(current: meta.transactionID)
             return space.hasVacuumWork(
@@ -44,7 +45,7 @@ public final class Database: Sendable {
                 || canCut(pageSize: pageSize)
         }
 
-        /// Whether the file can be cut once the older meta page is replaced.
+        /// Whether the file can be truncated once the older meta page is replaced.
         func canCut(pageSize: Int) -> Bool {
             let pages = max(meta.pageCount, readers.lasting(current: meta.transactionID).maxPageCount)
             let length = space.vacuum.cutLength(
@@ -72,24 +73,27 @@ public final class Database: Sendable {
 
     // MARK: Reading
 
-    /// Begins to read the last committed version.
+    /// Begins a read transaction on the last committed version.
     /// - Parameter name: the reader's name in `readers`, such as the request that it serves.
     /// - Throws: `.closed`.
     public func beginRead(named name: String = "read") throws(BoltError) -> ReadTransaction {
         try read(named: name, copiesOnly: false).transaction
     }
 
-    /// Begins to read as ``beginRead(named:)`` does, for a reader that copies: it relies on no earlier verification.
+    /// Begins a read transaction that verifies a page's checksum at every read, even if the page was verified recently.
+    /// Use it to copy data out of the database.
     package func beginVerifiedRead(named name: String) throws(BoltError) -> ReadTransaction {
         try read(named: name, copiesOnly: false, verifiesEveryRead: true).transaction
     }
 
-    /// The first damage that any reader or the writer has met since the file was opened. From then on it does not
-    /// shrink.
+    /// The first damage that a reader or the writer has found since the file was opened. Once there is damage, commits
+    /// stop vacuuming the file.
     package var damage: BoltError? { source.damage.withLock { $0 } }
 
-    /// Has each page verified again at its next read. The owner of a file that stays open calls it every few seconds,
-    /// so that a page which has left the memory and is loaded again is verified, and one that is in use seldom is.
+    /// Makes the next read of each page verify its checksum again.
+    ///
+    /// The owner of a long-lived database calls this every few seconds. A page that was evicted from the page cache is
+    /// then verified when it is loaded again, while a page in constant use is verified only once per interval.
     package func forgetVerifiedPages() { source.verified.removeAll() }
 
     /// Begins a backup of the last committed version, for a snapshot.
@@ -101,7 +105,7 @@ public final class Database: Sendable {
         return HotBackup(transaction, free: free)
     }
 
-    /// Begins to read, and returns the free pages of the same version.
+    /// Begins a read transaction, and returns it together with the freelist of the same version.
     func read(
         named name: String, copiesOnly: Bool, verifiesEveryRead: Bool = false
     ) throws(BoltError) -> (transaction: ReadTransaction, free: Freelist) {
@@ -121,7 +125,7 @@ public final class Database: Sendable {
 
     // MARK: Writing
 
-    /// Begins the one write transaction.
+    /// Begins a write transaction. Only one may be open at a time.
     /// - Throws: `.writerActive` while there is another one, `.readOnly`, `.failed` after a commit whose outcome is
     ///   unknown, `.closed`.
     public func beginWrite() throws(BoltError) -> WriteTransaction {
@@ -165,9 +169,9 @@ public final class Database: Sendable {
         }
     }
 
-    /// Makes the version that a commit has written the current one, together with its free pages: a new reader must see
-    /// both of the same version.
-    /// - Returns: the length in bytes below which the file may not be cut yet.
+    /// Makes a newly committed version the current one. The meta page and the freelist change under one lock, because a
+    /// new reader must get both from the same version.
+    /// - Returns: the length in bytes below which the file may not be truncated yet.
     func publish(_ meta: Meta, _ space: WriterSpace) -> Int64 {
         state.withLock { state in
             precondition(state.isWriting, "only the write transaction publishes a version")
@@ -181,15 +185,15 @@ public final class Database: Sendable {
         }
     }
 
-    /// The length in bytes below which the file may not be cut.
+    /// The length in bytes below which the file may not be truncated.
     var shortestLength: Int64 { state.withLock { $0.shortestLength(pageSize: pageSize) } }
 
     /// Ends the write transaction.
     /// - Parameters:
     ///   - committed: the writer's state after a commit; nil if the transaction was rolled back.
     ///   - fileSize: the file's length in bytes, after a commit as after a rollback.
-    ///   - chunks: memory for the pages of the next transaction.
-    ///   - failure: why no write transaction may follow.
+    ///   - chunks: the page buffers that the next transaction can reuse.
+    ///   - failure: the error of a commit whose outcome is unknown, which prevents all further write transactions.
     func endWrite(committed: WriterSpace?, fileSize: Int64, chunks: [PageChunk], failure: String?) {
         precondition(committed == nil || failure == nil, "a commit either succeeds or fails")
         state.withLock { state in
@@ -225,7 +229,8 @@ public final class Database: Sendable {
         }
     }
 
-    /// The open readers, oldest first, with the bytes that each pins, to log those that stay open too long.
+    /// The open read transactions, oldest first, with the bytes that each one pins. Use it to log readers that stay
+    /// open too long.
     public var readers: [ReaderReport] {
         state.withLock { state in
             state.readers.reports(current: state.meta.transactionID, state.space.free, pageSize: pageSize)

@@ -17,14 +17,14 @@ extension Database {
         }
         let file = try openOrCreate(path, on: disk, options: options)
         do { return try open(file, options: options, reader) } catch {
-            // The first error is the one to report.
+            // Ignore a failure to close the file, so that the caller gets the original error.
             try? file.close()
             throw error
         }
     }
 
-    /// Checks a file that is open already as `open` does, and leaves it open.
-    /// - Returns: its newest version.
+    /// Runs the checks of `open` on a file that is already open, and leaves the file open.
+    /// - Returns: a read transaction on the file's newest version.
     package static func verify(_ file: any DiskFile, reader: any OpeningReader) throws(BoltError) -> ReadTransaction {
         var options: Options = Options()
         options.readOnly = true
@@ -50,18 +50,20 @@ extension Database {
             options.isSecondLook
             ? (Freelist(), false) : try freePages(&reachable, source, meta: meta, older: older, fileSize: size)
         var space = WriterSpace(free: free, fileSize: size, isChecksummed: isChecksummed)
-        // An earlier process may have ended before its sweep, or never have made one.
+        // Count all free pages as newly freed: the previous process may have exited before it vacuumed the file, or may
+        // not vacuum at all.
         space.vacuum.released(free.freeCount)
         return Database(
             file: file, source: source, options: options, meta: meta,
             previousPageCount: older?.pageCount ?? meta.pageCount, space: space, notice: damage)
     }
 
-    /// Reserves address space for the file to grow in: less than wanted if the process has no more.
+    /// Maps the file and reserves address space for its growth. Reserves less than `wanted` if the process cannot get
+    /// that much.
     private static func map(
         _ file: any DiskFile, size: Int, wanted: Int, pageSize: Int
     ) throws(BoltError) -> any DiskMapping {
-        // One deletion can write every key again, and a restart must find the room to repeat it.
+        // A single deletion can rewrite every key, and after a restart the mapping must be large enough to replay it.
         var capacity = max(wanted, size * 2 + size / 2)
         let least: Int = max(size + size / 2, 1 << 30)
         while true {
@@ -77,7 +79,8 @@ extension Database {
     ) throws(BoltError) -> any DiskFile {
         if options.isSecondLook { return try onDisk { () throws(DiskError) in try disk.open(path, .read) } }
         if let file = try openExisting(path, on: disk, options: options) { return file }
-        // Another process is between the two renames of a replacement, and an empty file would take its place.
+        // If the database has been set aside, another process is between the two renames that replace it. Creating an
+        // empty file now would take the database's place.
         guard try onDisk({ () throws(DiskError) in try ReplaceableFile(path, on: disk).asidePath() }) == nil else {
             throw .locked(file: path)
         }
@@ -103,8 +106,8 @@ extension Database {
         return created
     }
 
-    /// The locked file, or nil if there is none. An empty file, as a crash of another writer may leave it, counts as
-    /// missing, unless it is opened for reading only.
+    /// Opens and locks the file at `path`, or returns nil if there is none. An empty file, which another writer's crash
+    /// may leave, counts as missing unless the database is opened read-only.
     private static func openExisting(
         _ path: String, on disk: any Disk, options: Options
     ) throws(BoltError) -> (any DiskFile)? {
@@ -126,7 +129,7 @@ extension Database {
         }
     }
 
-    /// Two meta pages and an empty leaf as the root bucket.
+    /// Returns the bytes of a new database: two meta pages, and an empty leaf as the root bucket.
     private static func emptyDatabase(pageSize: Int) -> [UInt8] {
         var bytes = [UInt8](repeating: 0, count: 3 * pageSize)
         for page in 0..<2 {
@@ -145,8 +148,9 @@ extension Database {
         return bytes
     }
 
-    /// Pages that no version uses are free. Those that only the older meta page reaches are pending, as if the newest
-    /// transaction had freed them, so that the older version stays readable until its meta page is replaced.
+    /// Rebuilds the freelist by walking all reachable pages. Pages that no version uses are free. Pages that only the
+    /// older meta page reaches are pending, as if the newest transaction had freed them, so that the older version
+    /// stays readable until its meta page is replaced.
     ///
     /// The walk reads every page in use and verifies its checksum: each start checks the whole file.
     private static func freePages(
@@ -183,8 +187,8 @@ extension Database {
         return (free, isChecksummed)
     }
 
-    /// Pages that only the older version reaches. An interrupted writer may have reused some of them already (bbolt
-    /// does so), so damage there ends the walk and is not an error.
+    /// Collects the pages that only the older version reaches. An interrupted writer may have reused some of them
+    /// already (bbolt does so), so damage there ends the walk and is not an error.
     private static func previousPages(
         _ source: PageSource, newest: Reachability, older: Meta?, fileSize: Int64
     ) -> Reachability? {
@@ -197,7 +201,7 @@ extension Database {
 }
 
 extension PageSource {
-    /// The stored freelist: the pages that hold it, and the page ids in it.
+    /// Reads the stored freelist. Returns the pages that the list occupies, and the page ids that it contains.
     func freelist(_ meta: Meta) throws(BoltError) -> (run: PageRun, pages: [UInt64]) {
         let bytes = try span(meta.freelist, pageCount: meta.pageCount)
         guard bytes.u16(at: 8) == Layout.freelistFlag else {

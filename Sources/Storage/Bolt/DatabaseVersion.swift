@@ -1,11 +1,13 @@
-/// One immutable state of the file, as a transaction reads it.
+/// One immutable, committed state of the file: a meta page and the pages that it reaches. Transactions look up pages
+/// and keys through it.
 struct DatabaseVersion: Sendable {
     let source: PageSource
     let meta: Meta
-    /// Whether a page is verified at every read, however lately that has been done.
+    /// Whether a page's checksum is verified at every read, even if the page was verified recently.
     var verifiesEveryRead: Bool = false
 
-    /// The branch or leaf page `id`, verified now or since the last ``Database/forgetVerifiedPages()``.
+    /// Returns the branch or leaf page `id`. Verifies its checksum unless that has been done since the last
+    /// ``Database/forgetVerifiedPages()``.
     @inline(__always) func page(_ id: UInt64) throws(BoltError) -> Page {
         let page: Page = try unverifiedPage(id)
         if verifiesEveryRead || !source.verified.contains(id) {
@@ -15,13 +17,13 @@ struct DatabaseVersion: Sendable {
         return page
     }
 
-    /// The same page, of which only the header has been read.
+    /// Returns the branch or leaf page `id` after checking only its header, not its checksum.
     @inline(__always) func unverifiedPage(_ id: UInt64) throws(BoltError) -> Page {
         try source.page(id, pageCount: meta.pageCount)
     }
 
-    /// The leaf page and element that hold `key`, or nil.
-    /// - Parameter span: of `root`, if that is known.
+    /// Searches the tree below `root` for `key`. Returns the leaf page and the element that hold the key, or nil.
+    /// - Parameter span: the key range of `root`, if it is known. It only speeds up the search.
     func find(_ key: PageBytes, from root: Page, in span: KeySpan? = nil) throws(BoltError) -> (
         page: Page, element: LeafElement
     )? {
@@ -50,10 +52,11 @@ struct DatabaseVersion: Sendable {
     }
 }
 
-/// Where a bucket is in a version: a root page, or an inline page inside its parent.
+/// The location of a bucket's tree in a version: either a root page, or an inline page inside the parent bucket.
 struct BucketRoot: Sendable {
     var header: BucketHeader
-    /// For an inline bucket: the page that contains it, and its bytes there.
+    /// The id of the page that contains an inline bucket, and the bucket's bytes in that page. It is nil for a bucket
+    /// with its own root page.
     var inline: (page: UInt64, bytes: PageBytes)?
 
     func page(in version: DatabaseVersion) throws(BoltError) -> Page {
@@ -63,7 +66,7 @@ struct BucketRoot: Sendable {
         return try Page(bytes: bytes, id: page, source: version.source)
     }
 
-    /// The bucket called `name` in the tree below `parent`, or nil.
+    /// Returns the bucket called `name` in the tree below `parent`, or nil if there is none.
     /// - Throws: `.incompatibleValue` if the name belongs to a value.
     static func find(
         _ name: PageBytes, below parent: Page, in version: DatabaseVersion

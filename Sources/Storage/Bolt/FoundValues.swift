@@ -1,22 +1,23 @@
-/// The values of many keys of a bucket, in the mapped file.
+/// Looks up many keys of a bucket in batches, and holds views of their values in the mapped file. Call `find`, read the
+/// values with `withValue`, and then call `checkOpen` before you trust them.
 ///
-/// A search begins at the last branch of the search before, if that covers its key. The leaves of a group of keys are
-/// prefetched together, because waiting for their memory is most of what a search costs.
+/// A search starts at the lowest branch of the previous search if that branch covers its key. The leaves of a batch of
+/// keys are prefetched together, because cache misses are most of the cost of a search.
 package struct FoundValues {
-    /// The branch above a leaf, and the keys that it covers.
+    /// The branch page directly above a leaf, and the range of keys that the branch covers.
     private struct Parent {
         var page: Page
         var span: KeySpan?
         var first: PageBytes?
         var beyond: PageBytes?
-        /// The child that was taken last.
+        /// The index of the child that the last search chose.
         var index: Int = 0
 
         func covers(_ key: PageBytes) -> Bool {
             (first.map { $0.compare(key) <= 0 } ?? true) && (beyond.map { $0.compare(key) > 0 } ?? true)
         }
 
-        /// Tries the last child and the next one first.
+        /// Sets `index` to the child that covers `key`. Tries the current child and the next one before a full search.
         mutating func seek(_ key: PageBytes) throws(BoltError) {
             if try !isBelow(key, index) {
                 if try isBelow(key, index + 1) { return }
@@ -41,11 +42,11 @@ package struct FoundValues {
 
     private static let batchSize: Int = 32
 
-    /// Keeps the pages.
+    /// The bucket to search. It retains the transaction, which pins the pages that `values` point into.
     private let bucket: Bucket
     private var values: [PageBytes] = []
     private var parent: Parent?
-    /// The levels of branches; nil before the first search.
+    /// The number of branch levels in the tree, or nil before the first search.
     private var height: Int?
 
     package init(in bucket: Bucket) { self.bucket = bucket }
@@ -59,7 +60,7 @@ package struct FoundValues {
         self.count = values.count
     }
 
-    /// Calls `body` with a value, which counts only if ``checkOpen()`` succeeds afterwards.
+    /// Calls `body` with the value at `index`. The bytes can be trusted only if ``checkOpen()`` succeeds afterwards.
     package func withValue(at index: Int, _ body: (Span<UInt8>) -> Void) {
         if index + 2 < values.count { values[index + 2].prefetch() }
         _ = withExtendedLifetime(bucket.transaction) { try? values[index].withSpan(body) }
@@ -68,8 +69,8 @@ package struct FoundValues {
     /// - Throws: if the transaction has expired, so that its pages may have been overwritten.
     package func checkOpen() throws(BoltError) { try bucket.transaction.checkOpen() }
 
-    /// Adds the values of keys that have `width` bytes each.
-    /// - Returns: false at the first key that has none.
+    /// Looks up `keys`, a concatenation of keys of `width` bytes each, and appends their values.
+    /// - Returns: false as soon as a key has no value.
     package mutating func find(_ keys: [UInt8], width: Int) throws(BoltError) -> Bool {
         let root = try bucket.root()
         let version = bucket.transaction.version
@@ -99,7 +100,7 @@ package struct FoundValues {
         }
     }
 
-    /// Finds the leaf of a key, and prefetches it.
+    /// Finds the leaf page that covers `key`, and prefetches it.
     private mutating func leaf(for key: PageBytes, below root: Page, _ version: DatabaseVersion) throws(BoltError) -> (
         id: UInt64, span: KeySpan?
     ) {
@@ -134,7 +135,8 @@ package struct FoundValues {
 }
 
 extension Page {
-    /// The keys of large items lie far apart, and a search would wait for one after the other.
+    /// Prefetches all keys of a leaf with few items. The keys of large items lie far apart, so a search would otherwise
+    /// have one cache miss after another.
     fileprivate func prefetchKeys() throws(BoltError) {
         guard isLeaf, count <= 8 else { return }
         for index in 0..<count { source.prefetch(id, at: try leafElement(index).keyStart) }

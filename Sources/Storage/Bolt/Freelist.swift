@@ -1,10 +1,11 @@
-/// A run of neighbouring pages.
+/// A range of consecutive pages.
 struct PageRun: Equatable, Sendable {
     var start: UInt64
     var count: Int
 }
 
-/// The pages that may be written now, and those that may be written later.
+/// Tracks the pages that the current version does not use. *Free* pages can be allocated now. *Pending* pages become
+/// free through `release(through:)`, once no reader and no meta page refers to them.
 ///
 /// Invariants: a page is free, pending in one transaction, or in use; `freeCount` and `pendingCount` count the first
 /// two kinds; `pending` ascends by transaction; the meta pages are never free.
@@ -21,12 +22,13 @@ struct Freelist: Sendable {
     private(set) var freeCount = 0
     private(set) var pending: [Pending] = []
     private(set) var pendingCount = 0
-    /// No free page lies in a word before this one.
+    /// The index in `words` at which a search starts. All earlier words have no free page.
     private var firstWord = 0
-    /// No run of this many pages is free; set when a search for one failed.
+    /// The length of a run that a search has failed to find. Requests for at least this many consecutive pages fail
+    /// without another search.
     private var missingRun = Int.max
 
-    /// Whether the counts match the pages, and the start of the search and `missingRun` skip no free pages.
+    /// Whether the counters match the stored pages, and neither `firstWord` nor `missingRun` hides a free page.
     /// - Complexity: O(pages).
     private var isConsistent: Bool {
         freeCount == words.reduce(0) { $0 + $1.nonzeroBitCount }
@@ -62,7 +64,7 @@ struct Freelist: Sendable {
         return UInt64(firstWord * 64 + words[firstWord].trailingZeroBitCount) < limit
     }
 
-    /// How many pages at the end of `pageCount` are free.
+    /// Returns the number of consecutive free pages at the end of a file of `pageCount` pages.
     /// - Complexity: O(result / 64).
     func freeTail(of pageCount: UInt64) -> Int {
         var page = pageCount
@@ -99,7 +101,8 @@ struct Freelist: Sendable {
         freeCount -= 1
     }
 
-    /// Takes the lowest run of `count` free pages, if it ends at or before page `limit`; nil if there is none.
+    /// Allocates the lowest run of `count` free pages and returns its first page. Returns nil if no such run ends at or
+    /// before page `limit`.
     /// - Complexity: O(pages / 64) at worst; the start of the scan moves up with the free pages.
     mutating func allocate(_ count: Int, below limit: UInt64 = .max) -> UInt64? {
         precondition(count > 0, "a page run is not empty")
@@ -151,7 +154,7 @@ struct Freelist: Sendable {
         assert(isConsistent, "the counts differ from the free and pending pages")
     }
 
-    /// Pages that transactions after `transactionID` stopped using.
+    /// Returns the number of pending pages that transactions after `transactionID` stopped using.
     func pendingCount(after transactionID: UInt64) -> Int {
         var count = 0
         for entry in pending.reversed() {
@@ -162,7 +165,7 @@ struct Freelist: Sendable {
         return count
     }
 
-    /// Frees what the transactions up to `transactionID` stopped using, and returns how many pages that are.
+    /// Frees the pending pages of all transactions up to `transactionID`, and returns their number.
     mutating func release(through transactionID: UInt64) -> Int {
         var done = 0
         var pages = 0
@@ -177,8 +180,7 @@ struct Freelist: Sendable {
         return pages
     }
 
-    /// The free and the pending pages: all that the version does not use, which is what bbolt stores in a freelist
-    /// page.
+    /// All pages that the version does not use, both free and pending. bbolt stores this set in a freelist page.
     var allPages: PageSet {
         var set = PageSet(words)
         for entry in pending {
@@ -188,7 +190,7 @@ struct Freelist: Sendable {
     }
 }
 
-/// A set of pages, a bit for each.
+/// A set of page ids, stored as a bitmap.
 struct PageSet: Sendable {
     private(set) var words: [UInt64]
     private(set) var count: Int

@@ -1,19 +1,20 @@
 internal import Platform
 internal import Synchronization
 
-/// A backup of one version as a complete file, read in parts while commits run. Snapshots are made of it.
+/// A backup of one version of the database as a complete file, which is read in parts while commits continue. Snapshots
+/// are made from such backups.
 ///
 /// Both meta pages are valid and contain the version, the second with the preceding transaction id, as in bbolt's own
 /// copies; transaction 0 has none, so both pages have id 0. Pages that the version does not use are zeros, so all
 /// backups of a version are equal and contain no deleted data. A part is returned only when every page in use up to its
 /// end has been verified.
 ///
-/// The backup ends with `close()`, at the latest with the last reference. It expires when it pins more than
-/// `Database.Options.maxHeldBytes` of pages: `read` then throws `.readerExpired`. Safe to use from any thread.
+/// The backup ends with `close()`, or when its last reference is released. It expires when it pins more than
+/// `Database.Options.maxHeldBytes` of pages: `read` then throws `.readerExpired`. Any thread may use it.
 public final class HotBackup: Sendable {
     private let transaction: ReadTransaction
     private let unused: PageSet
-    /// The first page that has not been verified. It is no overflow of another one.
+    /// The first page that has not been verified yet. It is never an overflow page of an earlier page.
     private let unverified: Mutex<UInt64> = Mutex(Layout.firstPage)
 
     init(_ transaction: ReadTransaction, free: Freelist) {
@@ -22,7 +23,7 @@ public final class HotBackup: Sendable {
         precondition(!unused.contains(transaction.version.meta.root), "the freelist is that of another version")
     }
 
-    /// Bytes of the backup.
+    /// The size of the backup in bytes.
     public var size: Int64 { transaction.size }
     public var pageSize: Int { transaction.pageSize }
     /// The id of the transaction that committed the version.
@@ -31,10 +32,10 @@ public final class HotBackup: Sendable {
     /// Ends the backup; a second call does nothing.
     public func close() { transaction.close() }
 
-    /// A part of the backup. Parts may be read in any size and order.
+    /// Reads a part of the backup. Parts may be read in any size and order.
     /// - Returns: `count` bytes from `offset`, fewer only at the end of the backup.
     /// - Throws: `.corrupted` for a damaged page.
-    /// - Complexity: O(count) if the parts are read in their order. A page that exceeds its part is read twice.
+    /// - Complexity: O(count) if the parts are read in order. A page that extends beyond its part is read twice.
     public func read(at offset: Int64, count: Int) throws(BoltError) -> [UInt8] {
         guard let part = try part(at: offset, count: count) else { return [] }
         if isUnused(part) { return [UInt8](repeating: 0, count: part.count) }
@@ -49,8 +50,8 @@ public final class HotBackup: Sendable {
         return bytes
     }
 
-    /// The same, appended to the caller's memory, which must have room for `count` bytes. After an error the appended
-    /// bytes are invalid.
+    /// Reads a part of the backup and appends it to `output`, which must have capacity for `count` more bytes. After an
+    /// error the appended bytes are invalid.
     public func read(at offset: Int64, count: Int, into output: inout OutputRawSpan) throws(BoltError) {
         guard let part = try part(at: offset, count: count) else { return }
         precondition(output.freeCapacity >= part.count, "the caller's memory is too small")
@@ -69,13 +70,14 @@ public final class HotBackup: Sendable {
         }
     }
 
-    /// Verifies the pages that begin before the end of a part, in its `bytes` if they lie inside it.
+    /// Verifies all unverified pages that begin before the end of `part`. Pages that lie inside the part are checked in
+    /// `bytes`, and the others are read from the file.
     private func verifyPages(through part: Range<Int>, _ bytes: PageBytes) throws(BoltError) {
         let loader: PageLoader = PageLoader(version: transaction.version) { (offset, count) throws(BoltError) in
             let read: [UInt8] = try onDisk { () throws(DiskError) in
                 try self.transaction.database.file.read(at: offset, count: count)
             }
-            // The reused pages of an expired backup are no damage.
+            // Report an expired backup as expired: its pages may have been reused, which would look like damage.
             try self.checkStillOpen()
             return read
         }
@@ -92,7 +94,8 @@ public final class HotBackup: Sendable {
         }
     }
 
-    /// - Returns: the page's length in pages; nil if it does not end inside `bytes`.
+    /// Verifies page `id`, which starts at `offset` in `bytes`.
+    /// - Returns: the page's length in pages, or nil if the page does not end inside `bytes`.
     private func verify(_ id: UInt64, in bytes: PageBytes, at offset: Int) throws(BoltError) -> Int? {
         let version: DatabaseVersion = transaction.version
         guard offset + pageSize <= bytes.count else { return nil }
@@ -103,14 +106,14 @@ public final class HotBackup: Sendable {
         return length
     }
 
-    /// The fence keeps the reads of the pages before the read of the flag, as in a seqlock. It pairs with the one in
-    /// `ReaderList.expire`.
+    /// Throws if the transaction has ended or expired while pages were being read. The fence orders the reads of the
+    /// pages before the read of the flag, as in a seqlock. It pairs with the fence in `ReaderList.expire`.
     private func checkStillOpen() throws(BoltError) {
         atomicMemoryFence(ordering: .acquiring)
         try transaction.checkOpen()
     }
 
-    /// The requested range, cut at the end of the backup; nil if it begins behind the end.
+    /// Returns the requested byte range, clamped to the end of the backup, or nil if nothing of it is left.
     ///
     /// The transaction is checked before and after a part is read: once it has expired, its pages may have been reused
     /// during the copy.
@@ -140,7 +143,7 @@ public final class HotBackup: Sendable {
             reason: "expected \(part.count) bytes at offset \(part.lowerBound), found \(count)")
     }
 
-    /// Replaces the bytes that differ between file and backup: zeros for unused pages, and the meta pages.
+    /// Turns bytes of the file into bytes of the backup: zeroes the unused pages and rewrites the meta pages.
     /// - Parameter start: the offset of the part in `bytes`.
     private func complete(_ part: Range<Int>, in bytes: inout MutableRawSpan, from start: Int) {
         assert(start + part.count == bytes.byteCount, "the part is the end of what was read")

@@ -8,7 +8,7 @@ enum Layout {
     static let leafFlag: UInt16 = 0x02
     static let metaFlag: UInt16 = 0x04
     static let freelistFlag: UInt16 = 0x10
-    /// Flag of a leaf element whose value is a bucket.
+    /// The flag of a leaf element whose value is a bucket.
     static let bucketFlag: UInt32 = 0x01
 
     static let maxKeyCount = 32768
@@ -21,8 +21,8 @@ enum Layout {
 
     static let pageSizes = 1024...65536
 
-    /// Levels of pages and nested buckets from the root down. With two children per page, 48 levels hold 2^48 pages;
-    /// a deeper tree has a cycle.
+    /// The limit on the levels of pages and nested buckets below the root. With two children per page, 48 levels hold
+    /// 2^48 pages, so a tree that exceeds the limit has a cycle.
     static let maxDepth = 64
 
     static func isPageSize(_ size: Int) -> Bool { pageSizes.contains(size) && size & (size - 1) == 0 }
@@ -31,7 +31,7 @@ enum Layout {
     static func maxInlineCount(pageSize: Int) -> Int { pageSize / 4 }
 }
 
-/// FNV-1a, 64 bits: the meta pages' checksum.
+/// Computes the 64-bit FNV-1a hash, which is the checksum of the meta pages.
 func fnv1a(_ bytes: some Sequence<UInt8>) -> UInt64 {
     var hash: UInt64 = 0xCBF2_9CE4_8422_2325
     for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x0000_0100_0000_01B3 }

@@ -1,39 +1,40 @@
-/// A leaf page that a write transaction changes. Its items point into the page that it was read from, or into `added`
-/// for items put since.
+/// The in-memory, mutable copy of a leaf page in a write transaction. Unchanged items point into the original page, and
+/// new or replaced items point into the buffer `added`.
 final class Leaf {
     struct Item {
-        /// Where the key begins; the value follows it.
+        /// The offset of the key in the page or in `added`. The value follows the key.
         var start: Int
         var valueCount: UInt32
-        /// At most `Layout.maxKeyCount`.
+        /// The length of the key, which is at most `Layout.maxKeyCount`.
         var keyCount: UInt16
         var isBucket: Bool
         /// Whether the item is in `added` instead of in the page.
         var isAdded: Bool
 
-        /// Bytes that the item takes in a page.
+        /// The number of bytes that the item takes in a page.
         @inline(__always) var size: Int { Layout.element + Int(keyCount) + Int(valueCount) }
     }
 
     private(set) var items: [Item] = []
-    /// Bytes that the items take in a page: header, elements, keys and values.
+    /// The number of bytes that the leaf takes as a page: header, elements, keys and values.
     private(set) var size = Layout.pageHeader
-    /// Items were removed, so the leaf may be too small.
+    /// Whether items were removed, so that the leaf may have to be merged with a neighbour.
     var isShrunk = false
-    /// Whether it differs from the page that it was read from.
+    /// Whether the leaf differs from the page that it was read from.
     private(set) var isChanged: Bool
     private let page: PageBytes?
     private var added: GrowingBytes?
     /// `added` is compacted above this many bytes, so that replaced values do not accumulate.
     private var addedLimit = 1 << 18
 
-    /// An empty leaf.
+    /// Creates an empty leaf.
     init() {
         page = nil
         isChanged = true
     }
 
-    /// The items of a page or of an inline bucket, whose memory must not change during the transaction.
+    /// Creates a leaf with the items of a page or of an inline bucket. The items are not copied, so the page's memory
+    /// must not change during the transaction.
     init(_ page: Page) throws(BoltError) {
         self.page = page.bytes
         isChanged = false
@@ -63,7 +64,7 @@ final class Leaf {
         return bytes(item).slice(Int(item.keyCount), Int(item.valueCount))
     }
 
-    /// Key and value.
+    /// Returns the item's key and value as one contiguous view.
     @inline(__always) func bytes(_ item: Item) -> PageBytes {
         let count = Int(item.keyCount) &+ Int(item.valueCount)
         if item.isAdded, let added { return added.slice(item.start, count) }
@@ -71,7 +72,7 @@ final class Leaf {
         return page.slice(item.start, count)
     }
 
-    /// The first item whose key is not below `key`, and whether it is equal.
+    /// Returns the index of the first item whose key is at least `key`, and whether that item's key equals `key`.
     func lowerBound(_ key: PageBytes) -> (index: Int, found: Bool) {
         var low = 0
         var high = items.count
@@ -81,7 +82,7 @@ final class Leaf {
             if order == 0 { return (middle, true) }
             if order < 0 { low = middle &+ 1 } else { high = middle }
         }
-        // These hold even if a damaged page has its keys out of order.
+        // These assertions hold even if a damaged page has its keys out of order.
         assert(low == 0 || self.key(low - 1).compare(key) < 0, "the item before the bound is not below the key")
         assert(low == items.count || self.key(low).compare(key) > 0, "the item at the bound is not above the key")
         return (low, false)
@@ -132,7 +133,7 @@ final class Leaf {
             isAdded: true)
     }
 
-    /// Copies the part of `added` that items still use.
+    /// Replaces `added` with a new buffer that holds only the bytes that items still use.
     private func compact() {
         guard let old = added else { return }
         let new = GrowingBytes(capacity: size)

@@ -4,26 +4,26 @@ internal import Platform
 struct Meta: Equatable, Sendable {
     static let magic: UInt32 = 0xED0C_DAED
     static let version: UInt32 = 2
-    /// Bytes of the fields behind the page header, checksum included.
+    /// The size in bytes of bbolt's fields after the page header, including their checksum.
     static let byteCount = 64
-    /// Bytes in use at the start of a meta page: header, fields, and our addition.
+    /// The number of bytes in use at the start of a meta page: the header, bbolt's fields and the `MetaAddition`.
     static let readCount = Layout.pageHeader + byteCount + MetaAddition.byteCount
 
     var pageSize: Int
-    /// Root page of the root bucket.
+    /// The root page of the root bucket.
     var root: UInt64
     var rootSequence: UInt64 = 0
     var freelist: UInt64 = Layout.noFreelist
     /// The high-water mark: the first page id never used.
     var pageCount: UInt64
     var transactionID: UInt64
-    /// The fields that this library adds; nil when bbolt has written the page.
+    /// The fields that this library adds, or nil if bbolt has written the meta page.
     var addition: MetaAddition?
 
-    /// The page that holds this version.
+    /// The meta page, 0 or 1, that holds this version.
     var page: UInt64 { transactionID % 2 }
 
-    /// The page header and the fields, as they are written at the start of page `page`.
+    /// Encodes the page header and the fields for the start of meta page `page`.
     func encoded(page: UInt64) -> [UInt8] {
         precondition(page < Layout.firstPage, "a meta page would overwrite page \(page)")
         precondition(Layout.isPageSize(pageSize), "the next open would refuse the page size")
@@ -90,7 +90,7 @@ struct Meta: Equatable, Sendable {
             pageSize: Int(get(8, as: UInt32.self)), root: get(16, as: UInt64.self),
             rootSequence: get(24, as: UInt64.self), freelist: get(32, as: UInt64.self),
             pageCount: get(40, as: UInt64.self), transactionID: get(48, as: UInt64.self))
-        // With a wrong checksum, or from another transaction, the addition is ignored.
+        // Ignore Martlet's additional fields if their checksum is wrong or they belong to another transaction.
         if page.count >= readCount, get(64, as: UInt64.self) == MetaAddition.magic,
             get(72, as: UInt64.self) == meta.transactionID,
             get(96, as: UInt64.self) == fnv1a(page[Layout.pageHeader + 64..<Layout.pageHeader + 96])
@@ -101,11 +101,11 @@ struct Meta: Equatable, Sendable {
         return meta
     }
 
-    /// The newer of the valid meta pages, and the older one if it is valid too.
+    /// Reads both meta pages. Returns the newer valid one, and also the older one if both are valid.
     ///
-    /// The page size is stored in the meta pages themselves: when page 0 is damaged, page 1 is searched at the offset
-    /// of each page size. When neither is valid the error is that of page 0; when one is, `damage` is the error of the
-    /// other.
+    /// The page size is stored in the meta pages themselves, so if page 0 is damaged, page 1 is searched for at the
+    /// offset of each possible page size. If neither page is valid, this throws the error of page 0. If only one is
+    /// valid, `damage` is the error of the other.
     static func load(
         _ file: any DiskFile
     ) throws(BoltError) -> (newest: Meta, older: Meta?, damage: BoltError?) {
@@ -135,7 +135,7 @@ struct Meta: Equatable, Sendable {
         return (newest, metas.count > 1 ? metas[1] : nil, failure)
     }
 
-    /// Refuses values that no writer produces, before anything is read with them.
+    /// Throws if a field has a value that no writer produces. Call it before the fields are used to read pages.
     func validate(file: String, fileSize: Int64) throws(BoltError) {
         func refuse(_ reason: String) -> BoltError { .corrupted(file: file, page: page, reason: reason) }
         guard Layout.isPageSize(pageSize) else {
@@ -154,15 +154,15 @@ struct Meta: Equatable, Sendable {
     }
 }
 
-/// The fields of this library in a meta page, behind those of bbolt. bbolt writes zeros there, so only versions that
-/// this library has committed have them.
+/// The fields that this library adds to a meta page, after those of bbolt. bbolt writes zeros there, so only versions
+/// that this library has committed have them.
 struct MetaAddition: Equatable, Sendable {
     /// `MartletM` in ASCII, read as a little-endian number.
     static let magic: UInt64 = 0x4D74_656C_7472_614D
     static let byteCount = 40
 
-    /// Every page that the version reaches has a checksum, so one without is damaged.
+    /// Whether every page that the version reaches has a checksum. If so, a page without a checksum is damaged.
     var isChecksummed: Bool
-    /// Pages that the version reaches, meta pages and stored freelist included.
+    /// The number of pages that the version reaches, including the meta pages and the stored freelist.
     var pagesInUse: UInt64
 }

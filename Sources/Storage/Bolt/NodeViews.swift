@@ -1,4 +1,5 @@
-/// A branch in a write transaction: an unchanged page, which becomes a node when something below it changes, or a node.
+/// Gives uniform read access to a branch in a write transaction, whether it is an unchanged page or an in-memory node.
+/// `makeNode` converts the page into a node when something below it changes.
 struct BranchView {
     private let page: Page?
     private(set) var node: Branch?
@@ -33,7 +34,7 @@ struct BranchView {
         return try page?.childIndex(for: key) ?? 0
     }
 
-    /// The node, created from the page if there is none yet.
+    /// Returns the branch as a mutable node, which is created from the page on the first call.
     mutating func makeNode(in tree: Tree) throws(BoltError) -> Branch {
         if let node { return node }
         guard let page, case .branch(let made) = try tree.node(.page(page.id)) else {
@@ -45,7 +46,7 @@ struct BranchView {
     }
 }
 
-/// A leaf in a write transaction: a page or a node.
+/// Gives uniform read access to a leaf in a write transaction, whether it is an unchanged page or an in-memory node.
 struct LeafView {
     struct Item {
         let key: PageBytes
@@ -69,7 +70,7 @@ struct LeafView {
 
     var count: Int { node?.count ?? page?.count ?? 0 }
 
-    /// The first item whose key is not below `key`; `count` when all are below.
+    /// Returns the index of the first item whose key is at least `key`, or `count` if there is none.
     func lowerBound(_ key: PageBytes) throws(BoltError) -> Int {
         if let node { return node.lowerBound(key).index }
         return try page?.lowerBound(key).index ?? 0

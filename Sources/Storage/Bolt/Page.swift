@@ -1,18 +1,19 @@
 internal import Synchronization
 
-/// A branch or leaf page with a valid header: its elements lie inside its bytes.
+/// A read-only view of a branch or leaf page, for searching it and reading its elements. The header has been validated,
+/// so the array of elements lies inside `bytes`.
 struct Page {
     /// The whole page with its overflow, or an inline bucket's page.
     let bytes: PageBytes
-    /// The page id, for messages; for an inline bucket that of the page that contains it.
+    /// The page id, for error messages. An inline bucket has the id of the page that contains it.
     let id: UInt64
     let count: Int
     let isLeaf: Bool
-    /// The user of a page retains its transaction, as for its bytes, and the transaction retains the source. So a page
-    /// is a trivial value, and a search updates no reference counts.
+    /// The mapped file. The reference is unowned so that a page is a trivial value and a search updates no reference
+    /// counts. That is safe because the user of a page retains the transaction, which retains the source.
     unowned(unsafe) let source: PageSource
 
-    /// Further pages that belong to this one.
+    /// The number of overflow pages that follow this page and belong to it.
     var overflow: Int {
         assert(bytes.count >= source.pageSize, "an inline bucket has no pages")
         return bytes.count / source.pageSize - 1
@@ -39,7 +40,7 @@ struct Page {
         guard isLeaf || count > 0 else { throw corrupted("branch page without children") }
     }
 
-    /// Element `index` of a leaf page, its key and value inside the page.
+    /// Decodes element `index` of a leaf page, and checks that its key and value lie inside the page.
     @inline(__always) func leafElement(_ index: Int) throws(BoltError) -> LeafElement {
         assert(isLeaf, "a branch element would be read as an item")
         assert(index >= 0 && index < count, "a key would be read as an element")
@@ -55,7 +56,7 @@ struct Page {
             valueCount: valueCount)
     }
 
-    /// Element `index` of a branch page, its key inside the page.
+    /// Decodes element `index` of a branch page, and checks that its key lies inside the page.
     @inline(__always) func branchElement(_ index: Int) throws(BoltError) -> BranchElement {
         assert(!isLeaf, "an item would be read as a branch element")
         assert(index >= 0 && index < count, "a key would be read as an element")
@@ -76,7 +77,8 @@ struct Page {
         bytes.slice(element.keyStart, element.keyCount)
     }
 
-    /// The first leaf element whose key is not below `key`, and whether it is equal. `count` when all are below.
+    /// Returns the index of the first leaf element whose key is at least `key`, or `count` if there is none, and
+    /// whether that element's key equals `key`.
     @inline(__always) func lowerBound(_ key: PageBytes, in span: KeySpan? = nil) throws(BoltError) -> (
         index: Int, found: Bool
     ) {
@@ -95,7 +97,8 @@ struct Page {
         return (low, false)
     }
 
-    /// The branch element whose subtree covers `key`: the last whose key is not above it, or the first.
+    /// Returns the index of the child whose subtree covers `key`: the last branch element whose key is at most `key`,
+    /// or the first element if there is none.
     @inline(__always) func childIndex(for key: PageBytes, in span: KeySpan? = nil) throws(BoltError) -> Int {
         let range = try narrow(key, span) { (index) throws(BoltError) in self.key(try branchElement(index)) }
         var low = range.lowerBound
@@ -110,15 +113,16 @@ struct Page {
         return max(0, low &- 1)
     }
 
-    /// Whether the element before `index` is not above `key` and that at `index` is above it; for assertions. It holds
-    /// after a search even if a damaged page has its keys out of order. An element that cannot be read passes.
+    /// Whether the element before `index` is at most `key` and the element at `index` is above `key`. Assertions use
+    /// this to check the result of a search. It holds even if a damaged page has its keys out of order. An element that
+    /// cannot be read passes the check.
     private func isPartitioned(at index: Int, _ key: PageBytes, _ keyAt: (Int) throws(BoltError) -> PageBytes) -> Bool {
         let before = index > 0 ? (try? keyAt(index - 1))?.compare(key) ?? -1 : -1
         let after = index < count ? (try? keyAt(index))?.compare(key) ?? 1 : 1
         return before <= 0 && after > 0
     }
 
-    /// The bounds of the keys below branch element `index`, as far as this page shows them.
+    /// Returns the bounds of the keys in the subtree of branch element `index`, or nil if the upper bound is unknown.
     @inline(__always) func childSpan(_ index: Int, in span: KeySpan?) throws(BoltError) -> KeySpan? {
         let first = key(try branchElement(index)).leadingWord
         let next = index &+ 1
@@ -126,14 +130,16 @@ struct Page {
         return span.map { KeySpan(first: first, beyond: $0.beyond) }
     }
 
-    /// Pages with fewer elements are searched by bisection only.
+    /// The number of elements from which a search tries interpolation. Smaller pages use only binary search.
     private static let fewElements = 4
 
-    /// The range of elements to search for `key`: all before it are below the key, all behind it above.
+    /// Returns the range of elements that the binary search for `key` must cover. All elements before the range are
+    /// below the key, and all elements after it are above the key.
     ///
-    /// This is one step of interpolation search. Sequential keys, such as revisions, are evenly distributed: the first
-    /// 8 bytes give the index of a key or that of its neighbour. For other keys two comparisons are wasted. The cost of
-    /// a comparison is the cache miss, so the parent's separators replace the first and the last key of the page.
+    /// This is one step of interpolation search. Sequential keys, such as revisions, are evenly distributed, so their
+    /// first 8 bytes give the index of the key or of its neighbour. For other keys two comparisons are wasted. A
+    /// comparison costs mainly a cache miss, so the estimate uses the parent's separators (`span`) instead of reading
+    /// the page's first and last keys.
     @inline(__always) private func narrow(
         _ key: PageBytes, _ span: KeySpan?, _ keyAt: (Int) throws(BoltError) -> PageBytes
     ) throws(BoltError) -> Range<Int> {
@@ -152,12 +158,14 @@ struct Page {
     }
 }
 
-/// The bounds of a page's keys by their first 8 bytes, from the parent's separators. Only for estimates.
+/// The bounds of a page's keys, taken from the first 8 bytes of the parent's separators. Searches use them only to
+/// estimate the position of a key.
 struct KeySpan {
     let first: UInt64
     let beyond: UInt64
 
-    /// The index of the key among `count` evenly distributed ones, at most `count`; nil if it is out of bounds.
+    /// Estimates the index of `key` among `count` evenly distributed keys. The result is at most `count`, or nil if the
+    /// key is out of bounds.
     @inline(__always) func place(of key: PageBytes, among count: Int) -> Int? {
         let word = key.leadingWord
         guard first <= word, word < beyond else { return nil }
@@ -168,9 +176,9 @@ struct KeySpan {
 }
 
 extension KeySpan {
-    /// The offsets of element and key in a leaf page if its keys are consecutive numbers, as revisions are before a
-    /// compaction, and all items have the same size. With them the three parts of a leaf that a search reads one after
-    /// the other can be prefetched together.
+    /// Estimates the offsets of a key's element and of the key itself in a leaf page. The estimate assumes that the
+    /// keys are consecutive numbers, as revisions are before a compaction, and that all items have the same size. It
+    /// lets a search prefetch the header, the element and the key together instead of waiting for each in turn.
     @inline(__always) func likelyPlace(of key: PageBytes, pageSize: Int) -> (element: Int, key: Int)? {
         let items = Int(truncatingIfNeeded: beyond &- first)
         let index = Int(truncatingIfNeeded: key.leadingWord &- first)
@@ -197,7 +205,8 @@ struct BranchElement {
 }
 
 extension PageSource {
-    /// Records the damage, so that the file's owner learns of it whoever has met it.
+    /// Creates a `.corrupted` error and records the first such error in `damage`, so that the database's owner learns
+    /// of damage that any reader has found.
     @inline(never) func corrupted(_ page: UInt64, _ reason: @autoclosure () -> String) -> BoltError {
         let error: BoltError = .corrupted(file: path, page: page, reason: reason())
         damage.withLock { if $0 == nil { $0 = error } }
@@ -205,7 +214,7 @@ extension PageSource {
         return error
     }
 
-    /// The branch or leaf page `id` of a version with `pageCount` pages.
+    /// Returns the branch or leaf page `id` of a version with `pageCount` pages. Does not verify the checksum.
     @inline(__always) func page(_ id: UInt64, pageCount: UInt64) throws(BoltError) -> Page {
         let bytes = try span(id, pageCount: pageCount)
         return try Page(bytes: bytes, id: id, source: self)
@@ -265,7 +274,7 @@ struct BucketHeader: Sendable {
         try decode(page.value(element), page: page.id, source: page.source)
     }
 
-    /// As it is written at the start of the value.
+    /// The header's 16 bytes, as they are stored at the start of the bucket's value.
     var encoded: [UInt8] {
         var bytes: [UInt8] = []
         for field in [root, sequence] {

@@ -22,7 +22,7 @@ struct PageBytes: @unchecked Sendable {
         self.count = count
     }
 
-    /// No bytes.
+    /// A view of zero bytes.
     static var empty: PageBytes {
         // SAFETY: the address is a placeholder; with a count of 0 nothing is read at it.
         PageBytes(base: UnsafeRawPointer(bitPattern: 16).unsafelyUnwrapped, count: 0)
@@ -44,7 +44,8 @@ struct PageBytes: @unchecked Sendable {
         return PageBytes(base: base + start, count: length)
     }
 
-    /// Negative, zero or positive if these bytes are below, equal to or above `other` in bytewise order.
+    /// Returns a negative number, zero or a positive number if these bytes are below, equal to or above `other` in
+    /// bytewise order.
     @inline(__always) func compare(_ other: PageBytes) -> Int {
         let n = min(count, other.count)
         var i = 0
@@ -64,8 +65,8 @@ struct PageBytes: @unchecked Sendable {
         return count - other.count
     }
 
-    /// The first 8 bytes as a big-endian number, padded with zeros: it orders as the bytes do, but different bytes may
-    /// have the same number.
+    /// The first 8 bytes as a big-endian number, padded with zeros. These numbers sort in the same order as the bytes,
+    /// but different byte strings may have the same number.
     @inline(__always) var leadingWord: UInt64 {
         // SAFETY: the whole word lies inside the view.
         if count >= 8 { return UInt64(bigEndian: base.loadUnaligned(as: UInt64.self)) }
@@ -77,9 +78,9 @@ struct PageBytes: @unchecked Sendable {
         return word
     }
 
-    /// Prefetches the first cache lines; the processor goes on by itself once they are read.
+    /// Prefetches the first cache lines of the view. The hardware prefetcher fetches the rest once those are read.
     @inline(__always) func prefetch() {
-        // SAFETY: nothing is read.
+        // SAFETY: a prefetch does not dereference its address.
         for offset in stride(from: 0, to: min(count, 256), by: 64) { martlet_prefetch(base + offset) }
     }
 
@@ -163,7 +164,8 @@ func withBytes<R>(raw span: RawSpan, _ body: (PageBytes) throws(BoltError) -> R)
     }
 }
 
-/// The mapped pages of the file.
+/// The memory mapping of a database file. All transactions of the file read their pages through it, and share its
+/// record of verified pages and of damage.
 ///
 /// SAFETY: its properties are constant or atomic; the mapping is read-only memory at a fixed address, and callers read
 /// only pages below the high-water mark of a committed version, which lie inside the file.
@@ -173,10 +175,10 @@ final class PageSource: @unchecked Sendable {
     let capacity: Int
     private let mapping: any DiskMapping
     fileprivate let base: UnsafeRawPointer
-    /// Pages of address space.
+    /// The size of the reserved address space, in pages.
     private let pageCapacity: Int
     let verified: VerifiedPages
-    /// The first damage that anybody has met in the file since it was opened.
+    /// The first damage that a reader or the writer has found in the file since it was opened.
     let damage: Mutex<BoltError?> = Mutex(nil)
 
     init(path: String, pageSize: Int, mapping: any DiskMapping) {
@@ -191,16 +193,17 @@ final class PageSource: @unchecked Sendable {
         self.base = mapping.base
     }
 
-    /// `pages` pages from page `id` on. The caller guarantees that they lie inside the file.
+    /// Returns a view of `pages` pages that start at page `id`. The caller guarantees that they lie inside the file.
     @inline(__always) func bytes(_ id: UInt64, pages: Int) -> PageBytes {
         precondition(pages > 0 && id <= UInt64(pageCapacity &- pages))
-        // SAFETY: inside the reserved address space by the precondition, inside the file by the caller's guarantee.
+        // SAFETY: the precondition keeps the view inside the mapping, and the caller keeps it inside the file.
         return PageBytes(base: base + Int(id) &* pageSize, count: pages &* pageSize)
     }
 }
 
 extension PageSource {
-    /// Prefetches the cache line at `offset` of page `id`, if that is mapped, without waiting for it.
+    /// Prefetches the cache line at `offset` of page `id` without waiting for it. Has no effect if the page is not
+    /// mapped.
     @inline(__always) func prefetch(_ id: UInt64, at offset: Int) {
         let address = UInt(bitPattern: base) &+ UInt(truncatingIfNeeded: id) &* UInt(pageSize) &+ UInt(offset)
         // SAFETY: nothing is read, and the processor ignores an unmapped address, so `id` may be wrong.
@@ -209,10 +212,10 @@ extension PageSource {
 
     func isResident(_ id: UInt64, pages: Int) -> Bool { mapping.isResident(range(id, pages)) }
 
-    /// Begins to read the pages from the disk.
+    /// Starts reading the pages from the disk into the page cache, without waiting for them.
     func request(_ id: UInt64, pages: Int) { mapping.prefetch(range(id, pages)) }
 
-    /// Returns when the pages, which lie inside the file, are in memory.
+    /// Blocks until the pages are in memory. They must lie inside the file.
     func touch(_ id: UInt64, pages: Int) {
         let view: PageBytes = bytes(id, pages: pages)
         // SAFETY: each offset is inside the view.
@@ -222,10 +225,11 @@ extension PageSource {
     private func range(_ id: UInt64, _ pages: Int) -> Range<Int> { Int(id) * pageSize..<(Int(id) + pages) * pageSize }
 }
 
-/// The pages whose checksums have been verified lately, a bit for each. Readers on any thread use and add to it.
+/// A bitmap of the pages whose checksums have been verified recently, so that reads need not verify them again. Readers
+/// on any thread test and set its bits.
 ///
-/// SAFETY: the words below `covered` are initialized, and are only accessed atomically. The others are never touched,
-/// so they take address space and no memory.
+/// SAFETY: the words below `covered` are initialized, and are only accessed atomically. The other words are never
+/// touched, so they take address space but no memory.
 final class VerifiedPages: @unchecked Sendable {
     private let words: UnsafeMutablePointer<Atomic<UInt64>>
     private let capacity: Int
@@ -234,13 +238,13 @@ final class VerifiedPages: @unchecked Sendable {
     /// - Parameter capacity: the most pages that the file can have.
     init(capacity: Int) {
         self.capacity = capacity / 64 + 1
-        // SAFETY: freed by `deinit`.
+        // SAFETY: `deinit` frees the memory.
         words = .allocate(capacity: self.capacity)
     }
 
     deinit { words.deallocate() }
 
-    /// Makes room for the pages below `pageCount`. Only the database's one writer calls it.
+    /// Extends the bitmap to all pages below `pageCount`. Only the database's single writer calls this.
     func cover(_ pageCount: UInt64) {
         let start = covered.load(ordering: .relaxed)
         let end = min(capacity, Int(pageCount / 64) + 1)
@@ -265,7 +269,7 @@ final class VerifiedPages: @unchecked Sendable {
     }
 }
 
-/// An append-only buffer; its address is stable until the next append.
+/// An append-only buffer for the keys and values of an in-memory node. A view into it is valid until the next append.
 final class GrowingBytes {
     private var base: UnsafeMutableRawPointer
     private var capacity: Int
@@ -273,7 +277,7 @@ final class GrowingBytes {
 
     init(capacity: Int) {
         self.capacity = max(64, capacity)
-        // SAFETY: owned by this object and freed by `deinit` or `reserve`.
+        // SAFETY: this object owns the memory, and frees it in `deinit` or `reserve`.
         base = .allocate(byteCount: self.capacity, alignment: 16)
     }
 
@@ -284,7 +288,7 @@ final class GrowingBytes {
         assert(bytes.base + bytes.count <= base || bytes.base >= base + capacity, "growing would free the source")
         let start = count
         reserve(start + bytes.count)
-        // SAFETY: `reserve` made room for `bytes.count` bytes at `start`.
+        // SAFETY: `reserve` has ensured capacity for `bytes.count` bytes at `start`.
         bytes.copy(to: base + start)
         count += bytes.count
         return start
@@ -293,13 +297,13 @@ final class GrowingBytes {
     /// Replaces bytes in place.
     func overwrite(at start: Int, with bytes: PageBytes) {
         precondition(start >= 0 && start + bytes.count <= count)
-        // SAFETY: inside the bytes written so far by the precondition.
+        // SAFETY: the precondition keeps the copy inside the bytes written so far.
         bytes.copy(to: base + start)
     }
 
     @inline(__always) func slice(_ start: Int, _ length: Int) -> PageBytes {
         precondition(start >= 0 && length >= 0 && start <= count &- length)
-        // SAFETY: inside the bytes written so far; the view is used before the next append.
+        // SAFETY: the view lies inside the bytes written so far, and is used before the next append.
         return PageBytes(base: UnsafeRawPointer(base + start), count: length)
     }
 
@@ -317,7 +321,7 @@ final class GrowingBytes {
 
 /// A block of memory in which pages are laid out before they are written.
 ///
-/// SAFETY: owned by one write transaction at a time: the database passes its chunks to the active writer.
+/// SAFETY: one write transaction at a time owns a chunk: the database passes its chunks to the active writer.
 final class PageChunk: @unchecked Sendable {
     let capacity: Int
     private let base: UnsafeMutableRawPointer
@@ -325,8 +329,9 @@ final class PageChunk: @unchecked Sendable {
     init(capacity: Int) {
         precondition(capacity > 0, "a chunk has room for a page")
         self.capacity = capacity
-        // Not aligned to a page: glibc then looks for a larger block, so a freed chunk is too small for the next.
-        // SAFETY: freed by `deinit`.
+        // The chunk is not page-aligned on purpose. For an aligned allocation glibc looks for a larger block, so it
+        // could not reuse a freed chunk for the next one.
+        // SAFETY: `deinit` frees the memory.
         base = .allocate(byteCount: capacity, alignment: 16)
     }
 
@@ -334,13 +339,13 @@ final class PageChunk: @unchecked Sendable {
 
     func writer(at offset: Int, count: Int) -> PageWriter {
         precondition(offset >= 0 && count > 0 && offset + count <= capacity)
-        // SAFETY: inside the chunk, which the transaction retains until its end.
+        // SAFETY: the range lies inside the chunk, which the transaction retains until it ends.
         return PageWriter(base: base + offset, count: count)
     }
 
     func bytes(at offset: Int, count: Int) -> PageBytes {
         precondition(offset >= 0 && count >= 0 && offset + count <= capacity)
-        // SAFETY: as above. Only completely written pages are read.
+        // SAFETY: the range lies inside the chunk, which the caller retains. Only completely written pages are read.
         return PageBytes(base: UnsafeRawPointer(base + offset), count: count)
     }
 
@@ -353,7 +358,7 @@ final class PageChunk: @unchecked Sendable {
     }
 }
 
-/// Fills one page, with its overflow, in a chunk.
+/// Writes the bytes of one page and its overflow pages into a `PageChunk`, with bounds checks.
 struct PageWriter {
     private let base: UnsafeMutableRawPointer
     let count: Int
@@ -384,14 +389,14 @@ struct PageWriter {
 
     /// The page as written so far.
     var bytes: PageBytes {
-        // SAFETY: the same memory with the same extent; the owner of this value is the page's only writer.
+        // SAFETY: the view covers exactly this writer's memory, and the owner of this value is the page's only writer.
         PageBytes(base: UnsafeRawPointer(base), count: count)
     }
 
     /// Writes zeros from `offset` to the end, so that no bytes of an earlier use of the memory reach the file.
     func zero(from offset: Int) {
         precondition(offset >= 0 && offset <= count)
-        // SAFETY: from inside the page to its end.
+        // SAFETY: the precondition keeps `offset` inside the page, and the zeros end where the page ends.
         (base + offset).initializeMemory(as: UInt8.self, repeating: 0, count: count - offset)
     }
 }

@@ -1,12 +1,14 @@
-/// The checksum in the last bytes of every page that this library writes, which bbolt leaves unused: a mark and a
-/// checksum of all bytes before it, the mark included. bbolt neither reads nor preserves it, so a page without a mark
-/// was written by bbolt. Format: docs/formats/bolt.md, "PageChecksum".
+/// The result of checking a page's checksum.
+///
+/// Every page that this library writes ends with a magic number (the mark) and a checksum of all preceding bytes,
+/// including the mark. bbolt neither reads nor preserves these bytes, so a page without the mark was written by bbolt.
+/// The format is in docs/formats/bolt.md, "Page checksum".
 enum PageChecksum: Equatable {
     case missing
     case whole
     case broken(expected: UInt64, found: UInt64)
 
-    /// Bytes of mark and checksum.
+    /// The combined size of the mark and the checksum, in bytes.
     static let byteCount = 16
     /// `martlet1` in ASCII, read as a little-endian number.
     static let mark: UInt64 = 0x3174_656C_7472_616D
@@ -24,7 +26,7 @@ extension PageBytes {
 }
 
 extension PageWriter {
-    /// Completes a page that is filled up to `offset`: zeros behind it, and the checksum.
+    /// Completes a page that is filled up to `offset`: zeroes the rest and writes the checksum.
     func finish(from offset: Int) {
         precondition(offset <= count - PageChecksum.byteCount, "the checksum would overwrite the last item")
         zero(from: offset)
@@ -40,7 +42,7 @@ extension PageWriter {
 }
 
 extension DatabaseVersion {
-    /// Compares the checksum of page `id`, given with its overflow, with its bytes.
+    /// Verifies the checksum of page `id`. `bytes` is the whole page, including its overflow pages.
     /// - Returns: whether the page has a checksum.
     /// - Throws: `.corrupted` if the checksum does not match, or is missing although the version promises one.
     /// - Complexity: O(bytes).

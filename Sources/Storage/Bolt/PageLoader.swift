@@ -1,13 +1,13 @@
 internal import Platform
 
-/// Reads the pages of a version by system calls. A sector that the disk cannot read is then an error, where the mapping
-/// would end the process.
+/// Reads and verifies the pages of a version with system calls instead of through the mapping. An unreadable sector
+/// then causes an error, whereas an access to the mapping would kill the process.
 struct PageLoader {
     let version: DatabaseVersion
     let read: (_ offset: Int64, _ count: Int) throws(BoltError) -> [UInt8]
 
-    /// The verified bytes of page `id` with its overflow.
-    /// - Throws: `.corrupted`, also for an I/O error.
+    /// Reads page `id` with its overflow pages, and verifies its checksum.
+    /// - Throws: `.corrupted` if the page is damaged or the read fails with an I/O error.
     func load(_ id: UInt64) throws(BoltError) -> [UInt8] {
         let source = version.source
         let pageCount = version.meta.pageCount
@@ -27,7 +27,7 @@ struct PageLoader {
         }
     }
 
-    /// The bytes of some pages from `id` on, whatever they hold.
+    /// Reads `pages` pages that start at page `id`, without checking their content.
     func unverified(_ id: UInt64, pages: Int) throws(BoltError) -> [UInt8] {
         let source: PageSource = version.source
         try source.checkRange(of: id, pageCount: version.meta.pageCount)

@@ -5,13 +5,14 @@
 struct Reachability {
     private var pages = PageSet()
     private let version: DatabaseVersion
-    /// Pages that another walk reached. Pages are immutable, so a subtree that begins in one of them is skipped.
+    /// The pages that the walk of another version has reached. Pages are immutable, so this walk skips a subtree whose
+    /// root is among them.
     private let known: PageSet
-    /// A page without a checksum, if there is one.
+    /// The first page without a checksum that the walk has found, if any.
     private(set) var pageWithoutChecksum: UInt64?
     var reader: (any OpeningReader)?
-    /// Whether it requests the children of a branch together. A page fault reads far around its page, which is wasted
-    /// if that has left the memory again when its turn comes.
+    /// Whether the walk explicitly requests all children of a branch from the disk. A page fault triggers a large
+    /// read-ahead, which is wasted if those pages are evicted again before the walk reaches them.
     var requestsPages: Bool = false
     /// The mean length in pages of the children that were requested last.
     private var childPages: UInt64 = 1
@@ -27,7 +28,7 @@ struct Reachability {
 
     func contains(_ page: UInt64) -> Bool { pages.contains(page) }
 
-    /// Adds a run of pages, none of which was reached before.
+    /// Marks a run of pages as reached. Throws `.corrupted` if one of them was reached before.
     mutating func insert(_ run: PageRun) throws(BoltError) {
         for page in run.start..<run.start + UInt64(run.count) {
             guard pages.insert(page) else { throw version.source.corrupted(page, "reached by two references") }
@@ -58,12 +59,13 @@ struct Reachability {
         }
     }
 
-    /// Damage is left to the walk.
+    /// Starts reading the children of `branch` from the disk. Skips damaged elements, which the walk itself reports.
     private mutating func requestChildren(of branch: Page) {
         let children: [UInt64] = (0..<branch.count).compactMap { try? branch.branchElement($0).child }
             .filter { (Layout.firstPage..<version.meta.pageCount).contains($0) }.sorted()
         guard var start = children.first else { return }
-        // Only a child's first page tells its length. Neighbours are taken to touch, and are read in one piece.
+        // A child's length is unknown until its first page is read. Assume that nearby children are adjacent, and
+        // request them as one range.
         for (child, next) in zip(children, children.dropFirst() + [.max]) where next - child > 2 * childPages {
             version.source.request(start, pages: Int(child - start) + 1)
             start = next

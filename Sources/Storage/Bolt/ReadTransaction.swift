@@ -2,10 +2,10 @@ internal import Synchronization
 
 /// One immutable version of the database, for reading from any thread while commits run.
 ///
-/// While it is open the pages of its version are not reused, so a long transaction makes the file grow; one that pins
-/// more than `Database.Options.maxHeldBytes` expires. It ends with `close()`, at the latest with the last reference to
-/// it and to its buckets and cursors. No thread may read from it after `close()`: such a read may return newer data or
-/// throw.
+/// While the transaction is open, the pages of its version are not reused, so a long transaction makes the file grow. A
+/// transaction that pins more than `Database.Options.maxHeldBytes` expires. It ends with `close()`, or when the last
+/// reference to it, its buckets and its cursors is released. No thread may read from it after `close()`: such a read
+/// may return newer data or throw.
 public final class ReadTransaction: Sendable {
     let database: Database
     let version: DatabaseVersion
@@ -23,16 +23,17 @@ public final class ReadTransaction: Sendable {
 
     /// The id of the transaction that committed this version.
     public var transactionID: UInt64 { version.meta.transactionID }
-    /// Bytes of this version as a file: pages up to the high-water mark times the page size.
+    /// The size of this version in bytes: the pages up to the high-water mark times the page size.
     public var size: Int64 { Int64(version.meta.pageCount) * Int64(version.meta.pageSize) }
     public var pageSize: Int { version.meta.pageSize }
-    /// The name given by the caller.
+    /// The name that the caller gave to this transaction, which identifies it in `Database.readers` and in errors.
     public var name: String { reader.name }
 
     /// Ends the transaction; a second call does nothing.
     public func close() {
         guard !isClosed.exchange(true, ordering: .acquiringAndReleasing) else { return }
-        // Another thread may be copying, and must see the flag if it has read a page that is reused from here on.
+        // Another thread may be copying pages. If it reads a page that is reused after this point, the fence ensures
+        // that it also sees `isClosed`.
         atomicMemoryFence(ordering: .releasing)
         database.endRead(reader)
     }
@@ -56,12 +57,13 @@ public final class ReadTransaction: Sendable {
 }
 
 extension ReadTransaction {
-    /// Only this library writes a meta page's addition.
+    /// Whether bbolt, rather than this library, has committed this version. Only this library writes a `MetaAddition`
+    /// into the meta page.
     package var isCommittedByBbolt: Bool { version.meta.addition == nil }
 
-    /// See ``Database/damage``.
+    /// The first damage found in the database's file since it was opened. See ``Database/damage``.
     package var damage: BoltError? { database.damage }
 
-    /// See ``Database/forgetVerifiedPages()``.
+    /// Makes the next read of each page verify its checksum again. See ``Database/forgetVerifiedPages()``.
     package func forgetVerifiedPages() { database.forgetVerifiedPages() }
 }

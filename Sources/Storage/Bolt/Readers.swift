@@ -1,14 +1,16 @@
 internal import Synchronization
 
-/// The database's entry for an open read transaction.
+/// The database's record of an open read transaction. While it is in the `ReaderList`, the pages of its version are not
+/// reused.
 final class Reader: Sendable {
-    /// The name given by the caller.
+    /// The name that the caller gave to the transaction.
     let name: String
     let transactionID: UInt64
     let pageCount: UInt64
-    /// It only copies bytes out of the file and checks `isExpired` afterwards, so its pages can be reused at any time.
+    /// Whether the reader only copies bytes out of the file and checks `isExpired` afterwards. The pages of such a
+    /// reader can be reused as soon as it expires.
     let copiesOnly: Bool
-    /// It pinned too many pages: further reads throw.
+    /// Whether the reader has pinned too many pages. All its further reads then throw.
     let isExpired = Atomic<Bool>(false)
 
     init(name: String, meta: Meta, copiesOnly: Bool) {
@@ -19,22 +21,23 @@ final class Reader: Sendable {
     }
 }
 
-/// An open read transaction and the pages that it pins.
+/// Describes an open read transaction and the pages that it pins, for diagnostics. See `Database.readers`.
 public struct ReaderReport: Equatable, Sendable {
-    /// The name given by the caller.
+    /// The name that the caller gave to the transaction.
     public var name: String
-    /// The transaction id of the version that it reads.
+    /// The transaction id of the version that the reader sees.
     public var transactionID: UInt64
-    /// Versions committed since.
+    /// The number of versions that were committed after the reader's version.
     public var versionsBehind: UInt64
-    /// Bytes of pages that no newer version uses and that this reader or an older one pins.
+    /// The bytes of pages that the newest version does not use, and that this reader or an older one pins.
     public var heldBytes: Int64
-    /// It has pinned more than `Database.Options.maxHeldBytes` and reads throw; its pages stay pinned until it is
-    /// closed.
+    /// Whether the reader has pinned more than `Database.Options.maxHeldBytes`. Its reads then throw, but its pages
+    /// stay pinned until it is closed.
     public var isExpired: Bool
 }
 
-/// The open read transactions, oldest version first.
+/// The open read transactions, oldest version first. The writer consults the list to decide which pages it may reuse
+/// and how far it may truncate the file.
 struct ReaderList {
     private var readers: [Reader] = []
 
@@ -43,8 +46,8 @@ struct ReaderList {
     var oldest: UInt64? { readers.first?.transactionID }
     /// The largest page count of the versions being read.
     var maxPageCount: UInt64 { readers.reduce(0) { max($0, $1.pageCount) } }
-    /// The readers that probably stay open after the next commit: a reader of the version just before `current` is
-    /// expected to switch to the newest one soon.
+    /// Returns the readers that will probably stay open after the next commit. Readers of the version just before
+    /// `current` are left out, because they are expected to switch to the newest version soon.
     func lasting(current: UInt64) -> ReaderList {
         var list = ReaderList()
         list.readers = readers.filter { $0.transactionID + 1 != current }
@@ -67,14 +70,16 @@ struct ReaderList {
         readers.remove(at: index)
     }
 
-    /// Expires the readers that pin more than `limit` pages, and removes those of them that only copy.
+    /// Expires the readers that pin more than `limit` pages. Expired readers with `copiesOnly` are also removed from
+    /// the list, which unpins their pages.
     mutating func expire(over limit: Int, _ free: Freelist) {
         precondition(limit >= 0, "readers that pin nothing would expire")
         for reader in readers {
             // Later readers pin no more than this one.
             guard free.pendingCount(after: reader.transactionID) > limit else { break }
             reader.isExpired.store(true, ordering: .releasing)
-            // A backup that has read a reused page must see the flag, so no later write may pass this store.
+            // A backup that reads a reused page must also see `isExpired`, so the fence orders all later writes after
+            // this store.
             atomicMemoryFence(ordering: .releasing)
         }
         readers.removeAll { $0.copiesOnly && $0.isExpired.load(ordering: .relaxed) }

@@ -1,6 +1,7 @@
 internal import Platform
 
-/// One pass over the pages in use that verifies them as the disk has them, in steps between commits.
+/// Verifies the checksums of the pages in use as they are on the disk, bypassing the page cache where possible. Call
+/// `step` repeatedly between commits until it reports the end of the pass.
 ///
 /// Each step reads the newest version, so none stays pinned. The position is therefore a key and not a page. Buckets
 /// inside top-level buckets are not entered.
@@ -12,9 +13,9 @@ package struct Scrub: Sendable {
 
     package init() {}
 
-    /// Verifies about `bytes` more of leaves, one at least, and the branches above them.
-    /// - Returns: true at the end of the pass; the next step begins a new one.
-    /// - Throws: `.corrupted`, which ``Database/damage`` then has, too.
+    /// Verifies about `bytes` more bytes of leaves, at least one leaf, and the branches above them.
+    /// - Returns: true at the end of the pass. The next step then begins a new pass.
+    /// - Throws: `.corrupted` for a damaged page. The error is also recorded in ``Database/damage``.
     package mutating func step(in database: Database, bytes: Int) throws(BoltError) -> Bool {
         let transaction: ReadTransaction = try database.beginRead(named: "scrub")
         defer { transaction.close() }
@@ -41,7 +42,7 @@ package struct Scrub: Sendable {
     }
 
     /// Verifies the subtree of page `id` from `key` on.
-    /// - Returns: the key at which to go on; nil at the end of the subtree.
+    /// - Returns: the key at which the next step resumes, or nil at the end of the subtree.
     private func verify(_ id: UInt64, _ loader: PageLoader, left: inout Int, depth: Int) throws(BoltError) -> [UInt8]? {
         try loader.withPage(id) { (page) throws(BoltError) in
             guard !page.isLeaf else {

@@ -22,12 +22,12 @@ public import Base
 
     public private(set) var bytes: [UInt8] = []
     public private(set) var items: [Item] = []
-    /// Holds the values instead of `bytes`, if it is not nil.
+    /// Separate storage for the values. If it is not nil, `bytes` holds only the keys.
     var gathered: GatheredBytes?
 
     @inlinable public init() { self.init(bytes: [], items: []) }
 
-    /// A run over existing bytes.
+    /// Creates a run from existing bytes and the positions of the items in them.
     /// - Precondition: every item lies inside `bytes`.
     public init(bytes: [UInt8], items: [Item]) {
         for item in items {
@@ -38,7 +38,8 @@ public import Base
         self.items = items
     }
 
-    /// A run whose values stay in their pieces. It can only be put.
+    /// Creates a run whose values stay in the separate buffers of `values`, without a copy. Such a run can only be
+    /// passed to `putSorted`.
     /// - Precondition: every key lies inside `keys`, and every value inside `values`.
     package init(keys: [UInt8], values: GatheredBytes, items: [Item]) {
         for item in items {

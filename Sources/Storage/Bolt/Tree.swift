@@ -12,7 +12,8 @@ final class Tree {
     /// The path to the leaf found last: each branch and the index of the child taken.
     var path: [(branch: Branch, index: Int)] = []
 
-    /// A leaf with more items and bytes than this is split at once, to keep insertions cheap.
+    /// A leaf that exceeds both this many items and `maxLeafPages` pages is split at once instead of at the commit, to
+    /// keep insertions cheap.
     static let maxLeafItems = 512
     static let maxLeafPages = 8
 
@@ -22,11 +23,11 @@ final class Tree {
         originalRoot = if case .page(let id) = root { id } else { nil }
     }
 
-    /// Whether anything has to be written.
+    /// Whether the commit has to write this tree.
     var isChanged: Bool {
         switch root {
         case .page(let id): id != originalRoot
-        // The page of a leaf that was read from one is free, so the leaf needs a new page even if it is unchanged.
+        // Converting a page into a node frees the page, so such a leaf needs a new page even if it is unchanged.
         case .leaf(let leaf): leaf.isChanged || originalRoot != nil
         case .branch: true
         }
@@ -38,7 +39,7 @@ final class Tree {
 
     // MARK: Reading
 
-    /// Calls `body` with the item of `key`; nil if there is none.
+    /// Calls `body` with the item of `key` and returns its result. Returns nil if the key is missing.
     func find<R>(
         _ key: PageBytes, _ body: (_ value: PageBytes, _ isBucket: Bool) throws(BoltError) -> R
     ) throws(BoltError) -> R? {
@@ -50,7 +51,7 @@ final class Tree {
                 let (index, found) = leaf.lowerBound(key)
                 return found ? try body(leaf.value(index), leaf.items[index].isBucket) : nil
             case .page(let id):
-                // All pages below a page belong to the committed version.
+                // A subtree whose root is still a page has no in-memory nodes, so search it like a committed tree.
                 guard let (page, element) = try pages.base.find(key, from: try pages.page(id)) else { return nil }
                 return try body(page.value(element), element.isBucket)
             }
@@ -70,12 +71,12 @@ final class Tree {
         return node
     }
 
-    /// The leaf for `key` as a node, with `path` leading to it.
+    /// Returns the leaf that covers `key`, converts it and its ancestors into nodes, and sets `path` to lead to it.
     func descend(to key: PageBytes) throws(BoltError) -> Leaf {
         try descend { $0.index(for: key) }
     }
 
-    /// The last leaf as a node, with `path` leading to it.
+    /// Returns the tree's last leaf, converts it and its ancestors into nodes, and sets `path` to lead to it.
     func descendRight() throws(BoltError) -> Leaf {
         try descend { $0.count - 1 }
     }
@@ -112,8 +113,8 @@ final class Tree {
         return last === leaf
     }
 
-    /// The separator above all keys of the leaf at `path`; nil for the last leaf. It is a view into a branch, valid
-    /// until that branch changes.
+    /// Returns the separator that is above all keys of the leaf at `path`, or nil for the last leaf. The result is a
+    /// view into a branch, and is valid until that branch changes.
     func upperBound() -> PageBytes? {
         for (branch, index) in path.reversed() where index + 1 < branch.count { return branch.key(index + 1) }
         return nil
@@ -127,8 +128,8 @@ final class Tree {
         splitIfLarge(leaf)
     }
 
-    /// Removes `key`. False if it is not there.
-    /// - Throws: `.incompatibleValue` if it is a bucket and `isBucket` is false, or the reverse.
+    /// Removes `key`. Returns false if the key is missing.
+    /// - Throws: `.incompatibleValue` if the key names a bucket and `isBucket` is false, or the reverse.
     func delete(_ key: PageBytes, isBucket: Bool = false) throws(BoltError) -> Bool {
         // The search comes first, so that deleting a missing key writes nothing.
         let kind = try find(key) { (_, isBucket) throws(BoltError) in isBucket }

@@ -1,6 +1,7 @@
 extension Tree {
-    /// Frees every page below the root, and those of the buckets inside it.
-    /// - Parameter isOpened: whether the bucket of this name frees its own pages.
+    /// Frees every page of this tree and of the buckets nested in it.
+    /// - Parameter isOpened: whether the nested bucket with this name is open in the transaction. Such a bucket is
+    ///   skipped, because it frees its own pages.
     /// - Throws: `.corrupted` if a page's checksum is wrong; other pages may have been freed by then.
     func freeAll(depth: Int, isOpened: ([UInt8]) -> Bool) throws(BoltError) {
         try freeAll(root, depth: depth, isOpened: isOpened)
@@ -23,7 +24,7 @@ extension Tree {
     private func freePage(_ id: UInt64, depth: Int, isOpened: ([UInt8]) -> Bool) throws(BoltError) {
         guard depth < Layout.maxDepth else { throw deeper(than: id) }
         let page = try pages.page(id)
-        // A wrong child id would free a page that is in use.
+        // Verify the page first: a damaged child id would free a page that is still in use.
         try pages.base.verify(id, page.bytes)
         for index in 0..<page.count {
             if page.isLeaf {

@@ -3,7 +3,7 @@ extension Tree {
     func rebalance() throws(BoltError) {
         guard case .branch(let branch) = root else { return }
         try rebalance(branch)
-        // A root with one child is replaced by the child; one without children is an empty bucket.
+        // A root with one child is replaced by that child. A root without children becomes an empty leaf.
         while case .branch(let branch) = root, branch.count <= 1 {
             root = branch.count == 0 ? .leaf(Leaf()) : branch.items[0].child
         }

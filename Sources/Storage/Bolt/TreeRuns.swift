@@ -1,9 +1,9 @@
 internal import Base
 
-/// A sorted run's items as views.
+/// Gives access to the keys and values of a `SortedRun` as `PageBytes`, to validate them and copy them into leaves.
 struct RunView {
     let source: SortedRun
-    /// Of `source`.
+    /// A view of `source.bytes`.
     let bytes: PageBytes
 
     @inline(__always) var items: [SortedRun.Item] { source.items }
@@ -12,7 +12,7 @@ struct RunView {
         bytes.slice(items[index].keyStart, Int(items[index].keyCount))
     }
 
-    /// Calls `body` with a value in one piece.
+    /// Calls `body` with the value at `index` as contiguous bytes. A value that spans several buffers is joined first.
     @inline(__always) func withValue(_ index: Int, _ body: (PageBytes) throws(BoltError) -> Void) throws(BoltError) {
         let start = items[index].valueStart
         let count = Int(items[index].valueCount)
@@ -23,7 +23,7 @@ struct RunView {
         }
     }
 
-    /// Lays out items as the leaf page `id`.
+    /// Writes the items in `range` to `writer` as the complete leaf page `id`.
     func writeLeaf(_ range: Range<Int>, to writer: PageWriter, id: UInt64, pageSize: Int) {
         writer.header(id, flags: Layout.leafFlag, count: range.count, pageSize: pageSize)
         var data: Int = Layout.pageHeader + Layout.element * range.count
@@ -47,7 +47,7 @@ struct RunView {
         writer.finish(from: data)
     }
 
-    /// Bytes that the item takes in a page.
+    /// Returns the number of bytes that the item at `index` takes in a page.
     @inline(__always) func size(_ index: Int) -> Int {
         Layout.element &+ Int(items[index].keyCount) &+ Int(items[index].valueCount)
     }
@@ -72,7 +72,7 @@ func checkValue(_ count: Int) throws(BoltError) {
 }
 
 extension Tree {
-    /// Puts the items of a run. Items behind the last key of the tree are written directly into pages.
+    /// Puts the items of a run. Items above the tree's last key bypass the nodes and go directly into pages.
     func put(_ run: RunView) throws(BoltError) {
         var index = 0
         while index < run.items.count {
@@ -86,7 +86,8 @@ extension Tree {
         }
     }
 
-    /// Puts the items that belong into one leaf, and returns the index of the first that does not.
+    /// Puts the run's items from `first` on into `leaf` for as long as they belong there. Returns the index of the
+    /// first item that was not put.
     private func put(
         _ run: RunView, from first: Int, into leaf: Leaf, below bound: PageBytes?
     ) throws(BoltError) -> Int {
@@ -105,7 +106,7 @@ extension Tree {
         return key.compare(bound) < 0
     }
 
-    /// Removes the keys of a run, and returns how many were there.
+    /// Removes the keys of a run, and returns how many of them existed.
     func delete(_ run: RunView) throws(BoltError) -> Int {
         var removed = 0
         var index = 0
@@ -164,8 +165,8 @@ extension Tree {
         }
     }
 
-    /// The end of a page that has `size` bytes and gets items from `start` on: the first item that does not fit. An
-    /// empty page gets at least one item; two large items share overflow pages if that saves one.
+    /// Returns the index of the first item from `start` on that does not fit into a page that already holds `size`
+    /// bytes. An empty page gets at least one item. Two large items share overflow pages if that saves a page.
     @inline(__always)
     func pageEnd(from start: Int, count: Int, size: Int, isEmpty: Bool, _ itemSize: (Int) -> Int) -> Int {
         let capacity = pages.usablePageBytes
@@ -183,7 +184,7 @@ extension Tree {
         return pagesNeeded(both) < pagesNeeded(one) + pagesNeeded(other) ? start + 2 : start + 1
     }
 
-    /// Pages for `size` bytes and the checksum.
+    /// Returns the number of pages needed for `size` bytes plus the checksum.
     func pagesNeeded(_ size: Int) -> Int { pages.pagesNeeded(size) }
 }
 
@@ -196,7 +197,7 @@ extension PageWriter {
         put(UInt32(max(1, self.count / pageSize) - 1), at: 12)
     }
 
-    /// The leaf element at byte `offset` whose key begins at byte `data`.
+    /// Writes a leaf element at byte `offset` of the page, for a key that begins at byte `data`.
     @inline(__always) func leafElement(at offset: Int, isBucket: Bool, data: Int, key: Int, value: Int) {
         precondition(data >= offset + Layout.element, "keys lie behind the elements")
         put(isBucket ? Layout.bucketFlag : 0, at: offset)

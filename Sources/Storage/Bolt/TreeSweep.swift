@@ -1,18 +1,18 @@
-/// The part of a sweep that one commit does: its limits and its progress.
+/// The part of a vacuum pass that one commit does: the limits on its work, and its progress. See `Vacuum`.
 struct VacuumStep {
-    /// Pages from here on are moved.
+    /// The first page id that is too close to the end of the file. Pages from this id on are moved to lower free pages.
     let cutoff: UInt64
     private let byteLimit: Int
     private let visitLimit: Int
-    /// Pages visited.
+    /// The number of pages that this step has visited.
     var visits = 0
-    /// Bytes of pages moved or joined.
+    /// The bytes of the pages that this step has moved or joined.
     var bytes = 0
-    /// Pages moved or joined.
+    /// The number of pages that this step has moved or joined.
     var pagesMoved = 0
-    /// Where to resume in a tree after a pause: at a limit, or behind a leaf with buckets.
+    /// The key at which the walk of a tree resumes. The walk pauses at a limit, and after a leaf with nested buckets.
     var resumeKey: [UInt8]?
-    /// The buckets with pages of their own in the leaf visited last.
+    /// The names of the nested buckets in the last visited leaf that are not inline, and so need a walk of their own.
     var buckets: [[UInt8]] = []
 
     init(cutoff: UInt64, byteLimit: Int, visitLimit: Int) {
@@ -23,9 +23,9 @@ struct VacuumStep {
         self.visitLimit = visitLimit
     }
 
-    /// Whether a limit is reached.
+    /// Whether this step has reached its limit on moved bytes or on visited pages.
     var isAtLimit: Bool { bytes >= byteLimit || visits >= visitLimit }
-    /// Whether the walk returns before the next leaf.
+    /// Whether the walk must pause before the next leaf, because it is at a limit or has nested buckets to visit first.
     fileprivate var pauses: Bool { isAtLimit || !buckets.isEmpty }
 }
 
@@ -33,8 +33,8 @@ extension Tree {
     /// The most leaves that are joined into one node.
     private static let joinedLeaves = 8
 
-    /// Continues a sweep in this tree at the leaf of `start`, and returns the key at which to resume; nil at the end of
-    /// the tree. At least one leaf is visited.
+    /// Continues a vacuum pass in this tree at the leaf that covers `start`, and visits at least one leaf.
+    /// - Returns: the key at which to resume, or nil at the end of the tree.
     func vacuum(from start: [UInt8], _ step: inout VacuumStep) throws(BoltError) -> [UInt8]? {
         step.resumeKey = nil
         step.buckets = []
@@ -62,7 +62,7 @@ extension Tree {
                 return id >= step.cutoff ? try moved(page, &step) : child
             }
             var branch = try vacuumBranch(BranchView(page), from: start, &step, depth: depth)
-            // The commit writes a node to new pages, the lowest free ones.
+            // Converting the branch into a node moves it, because the commit writes nodes to the lowest free pages.
             if id >= step.cutoff, branch.node == nil, pages.space.free.hasPage(below: id) {
                 step.bytes += pages.pageSize
                 step.pagesMoved += 1
@@ -94,7 +94,7 @@ extension Tree {
         return branch
     }
 
-    /// Collects the buckets that have pages of their own.
+    /// Adds the leaf's nested buckets that are not inline to `step.buckets`.
     private func noteBuckets(in leaf: LeafView, _ step: inout VacuumStep) throws(BoltError) {
         for index in 0..<leaf.count {
             let item = try leaf.item(index)
@@ -103,11 +103,12 @@ extension Tree {
         }
     }
 
-    /// Copies a leaf page to the lowest free pages before it, if there are any.
+    /// Moves a leaf page to the lowest free pages, if there are enough of them before its current location.
     private func moved(_ page: Page, _ step: inout VacuumStep) throws(BoltError) -> Child {
         let count = page.overflow + 1
         guard pages.space.free.hasPage(below: page.id) else { return .page(page.id) }
-        // A page without a checksum is rewritten through a node, to get one. Damage must not get a valid checksum.
+        // Verify first, so that damage never gets a valid checksum. A page that has no checksum is rewritten through a
+        // node, which gives it one.
         guard try pages.base.verify(page.id, page.bytes) else { return try node(.page(page.id)) }
         guard let (id, writer) = pages.allocate(count, below: page.id) else { return .page(page.id) }
         assert(id + UInt64(count) <= page.id, "the page moves towards the end of the file")
@@ -149,7 +150,8 @@ extension Tree {
         step.pagesMoved += needed
     }
 
-    /// Bytes of a leaf's items; nil for a branch, and for a leaf with overflow pages, which is never half empty.
+    /// Returns the size of a leaf's items in bytes. Returns nil for a branch, and for a leaf with overflow pages, which
+    /// is never half empty.
     private func leafSize(_ child: Child) throws(BoltError) -> Int? {
         switch child {
         case .branch: return nil

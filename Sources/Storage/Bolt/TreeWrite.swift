@@ -19,7 +19,8 @@ extension Tree {
     }
 
     /// Writes a leaf into pages and appends them to `parent`.
-    /// - Parameter isLast: whether it is the tree's last leaf: keys are expected behind it, so its pages are filled.
+    /// - Parameter isLast: whether this is the tree's last leaf. New keys are expected after that leaf, so its pages
+    ///   are filled completely.
     func write(_ leaf: Leaf, isLast: Bool, into parent: Branch) throws(BoltError) {
         guard leaf.count > 0 else {
             // Only the root of an empty bucket has no items.
@@ -37,8 +38,8 @@ extension Tree {
         precondition(rest == 0, "the leaf's size is not that of its items")
     }
 
-    /// The end of the next page of a node: a full page in the last node of the tree, otherwise an even share of the
-    /// remaining `rest` bytes.
+    /// Returns the index at which the next page of a split node ends. The tree's last node fills each page completely.
+    /// Any other node spreads its remaining `rest` bytes evenly over its pages.
     @inline(__always)
     private func cut(from start: Int, count: Int, rest: Int, isLast: Bool, _ itemSize: (Int) -> Int) -> Int {
         let capacity = pages.usablePageBytes - Layout.pageHeader
@@ -123,7 +124,7 @@ extension Tree {
 }
 
 extension Leaf {
-    /// Writes items as a page, and returns the offset behind the last one.
+    /// Writes the items in `range` as a leaf page, and returns the offset at which the last value ends.
     func write(_ range: Range<Int>, to writer: PageWriter, id: UInt64, pageSize: Int) -> Int {
         writer.header(id, flags: Layout.leafFlag, count: range.count, pageSize: pageSize)
         var data = Layout.pageHeader + Layout.element * range.count

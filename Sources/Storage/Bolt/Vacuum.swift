@@ -1,52 +1,58 @@
-/// Decides when pages are moved from the end of the file into free ones, and how much of the file is cut off.
+/// Decides when to shrink the file by moving pages from its end into free pages, and how far to truncate it.
 ///
-/// A *sweep* walks once through all trees in key order, a part with each commit. It moves every page behind `cutoff` to
-/// the lowest free pages, and joins neighbouring leaves that deletes have left half empty. Pages have no parent
-/// pointers, so the walk always descends from the root. After the sweep the file is free behind the cutoff, except for
-/// pages written there meanwhile, and commits cut it.
+/// A vacuum *pass* (a "sweep" in docs/formats/bolt.md) walks once through all trees in key order, one `VacuumStep` per
+/// commit. It moves every page from `cutoff` on to the lowest free pages, and joins neighbouring leaves that deletes
+/// have left half empty. Pages have no parent pointers, so the walk always descends from the root. After the pass, the
+/// pages beyond the cutoff are free, except for those written in the meantime, and later commits truncate the file.
 ///
-/// A sweep begins when the file is much longer than the pages in use, or the pages are much emptier, and pages were
-/// freed since the last one. So the work is proportional to the freed pages, and ends. Pages that the file's owner
-/// expects to fill again, the *room*, count as in use.
+/// A pass begins when the file is much longer than the pages in use, or the leaves are much emptier, and pages were
+/// freed since the last pass. The work is therefore proportional to the freed pages, and terminates. The `headroom`,
+/// which the file's owner expects to fill again, counts as in use.
 struct Vacuum: Sendable {
-    /// Where the sweep resumes: a key, or the name of a bucket followed by the position in it. Nil when no sweep runs.
+    /// The position at which the vacuum pass resumes, or nil if no pass is running. It is either a key, or the name of
+    /// a bucket followed by the position inside that bucket.
     private(set) var position: [[UInt8]]?
-    /// Pages from here on are moved.
+    /// The first page id that the current pass vacates. Pages from this id on are moved to lower free pages.
     private(set) var cutoff: UInt64 = 0
-    /// Pages freed since the last sweep began, without those that the sweep has moved.
+    /// The number of pages freed since the last vacuum pass began, not counting those that the pass freed by moving
+    /// them.
     private var releasedPages = 0
-    /// Bytes that deletes have left unused in leaves since the last sweep began.
+    /// The bytes that deletes have left unused inside leaves since the last vacuum pass began.
     private var looseBytes = 0
-    /// Free pages that stay in the file. Those that it gives up count as freed.
+    /// The number of free pages to keep in the file. Lowering it counts as freeing the difference, which can start a
+    /// pass.
     var headroom: Int = 0 {
         didSet { releasedPages += max(0, oldValue - headroom) }
     }
-    /// Commits until all pages that the sweep freed can be cut off.
+    /// The number of commits until all pages that the last pass freed can be truncated.
     private var commitsToSettle = 0
-    /// Whether a sweep has ended and its pages are not yet free.
+    /// Whether a vacuum pass has ended but the pages that it vacated are not free yet.
     var isSettling: Bool { commitsToSettle > 0 }
-    /// Cutting has failed; the file keeps its length until it is opened again.
+    /// Whether a truncation has failed. The file is then not truncated again until it is reopened.
     var isCutRefused = false
 
-    /// Free pages left for the next commits, so that they need not extend the file at once.
+    /// The number of free pages that a pass leaves for the next commits, so that they need not extend the file at once.
     private static let slack = 16
-    /// The bytes that one commit cuts off a small file: a file system frees blocks one extent after the other.
+    /// The most bytes that one commit truncates from a small file. The limit exists because a file system frees blocks
+    /// one extent at a time.
     private static let cutStep: Int64 = 16 << 20
-    /// Free pages at the end that justify a commit without other changes.
+    /// The number of free pages at the end of the file that justifies a commit without other changes.
     static let worthCutting = 32
 
-    /// By how much the limits of a commit grow with the file, so that a large one also shrinks within minutes.
+    /// Returns the factor by which a commit's vacuum limits grow with the file, so that a large file also shrinks
+    /// within minutes.
     static func limitScale(fileSize: Int64) -> Int { Int(min(max(fileSize >> 27, 1), 128)) }
 
     mutating func released(_ pages: Int) { releasedPages += pages }
     mutating func loosened(_ bytes: Int) { looseBytes += bytes }
     mutating func commitEnded() { commitsToSettle = max(0, commitsToSettle - 1) }
 
-    // MARK: The sweep
+    // MARK: The vacuum pass
 
     private func goal(_ pagesInUse: Int) -> Int { pagesInUse + pagesInUse / 32 + Vacuum.slack + headroom }
 
-    /// - Parameter coming: pages that the next commits free, because no reader pins them.
+    /// Whether a vacuum pass should begin, because the file is too long or its leaves are too empty.
+    /// - Parameter reclaimable: the number of pending pages that no reader pins, and that the next commits will free.
     func isDue(pagesInUse: Int, pageCount: UInt64, pageSize: Int, reclaimable: Int = 0) -> Bool {
         precondition(pagesInUse <= pageCount, "more pages are in use than there are")
         let goal = self.goal(pagesInUse)
@@ -61,7 +67,7 @@ struct Vacuum: Sendable {
             || isDue(pagesInUse: pagesInUse, pageCount: pageCount, pageSize: pageSize, reclaimable: reclaimable)
     }
 
-    /// Begins a sweep, unless one runs.
+    /// Begins a vacuum pass, unless one is already running.
     mutating func begin(pagesInUse: Int) {
         guard position == nil else { return }
         precondition(pagesInUse >= Layout.firstPage, "the meta pages are always in use")
@@ -71,30 +77,31 @@ struct Vacuum: Sendable {
         looseBytes = 0
     }
 
-    /// Records the progress of a commit.
+    /// Records the progress that one commit has made in the vacuum pass.
     /// - Parameters:
-    ///   - position: where to resume; nil at the end.
-    ///   - moved: pages that it moved. Their old places are freed although no data was deleted.
+    ///   - position: where the pass resumes, or nil if it has ended.
+    ///   - moved: the number of pages that the commit moved. Their old locations are freed although no data was
+    ///     deleted, so they must not trigger another pass.
     mutating func advance(to position: [[UInt8]]?, moved: Int) {
         precondition(self.position != nil, "no sweep runs")
         precondition(moved >= 0, "a moved page would count as freed")
         self.position = position
         releasedPages -= moved
-        // The pages that the last step freed are released one commit later, and cut off by the commit after that.
+        // The pages that the last step freed are released one commit later, and truncated by the commit after that.
         if position == nil { commitsToSettle = 4 }
     }
 
     // MARK: The file's length
 
-    /// Bytes by which the file is longer than needed, so that not every commit changes its length: a sixteenth, at
-    /// least 16 pages and at most 16 MiB. They are a hole and take no space on the disk.
+    /// Returns the bytes to add beyond the `needed` length, so that not every commit has to extend the file: a
+    /// sixteenth of `needed`, at least 16 pages and at most 16 MiB. These bytes are a hole and take no disk space.
     static func growth(_ needed: Int64, pageSize: Int) -> Int64 {
         let pageSize = Int64(pageSize)
         return min(16 << 20, max(16 * pageSize, needed / 16)) / pageSize * pageSize
     }
 
-    /// The length to which the file should be cut now; nil if the gain is too small.
-    /// - Parameter shortest: bytes that a reader or a meta page still refers to.
+    /// Returns the length to which the file should be truncated now, or nil if that would gain too little.
+    /// - Parameter shortest: the length in bytes that a reader or a meta page still refers to.
     func cutLength(fileSize: Int64, shortest: Int64, pageSize: Int) -> Int64? {
         let growth = Vacuum.growth(shortest, pageSize: pageSize)
         guard !isCutRefused, fileSize > shortest + growth + growth / 2 else { return nil }

@@ -1,18 +1,19 @@
-/// A bucket of a write transaction. Valid until the transaction ends or the bucket is deleted.
+/// A bucket of a write transaction, through which its items and nested buckets are read and changed. It is valid until
+/// the transaction ends or the bucket is deleted.
 public final class WritableBucket {
     let pages: WritePages
     let tree: Tree
     private var header: BucketHeader
     private let isRoot: Bool
     private let isNew: Bool
-    /// The bytes that the tree's first leaf points into when the bucket was inline.
+    /// A copy of an inline bucket's bytes, which the tree's initial leaf points into. It is nil for other buckets.
     private let inlineCopy: PageChunk?
     private var isDeleted = false
     private var isSequenceChanged = false
-    /// Buckets inside this one that were opened in this transaction.
+    /// The nested buckets that this transaction has opened, by name.
     private var children: [[UInt8]: WritableBucket] = [:]
 
-    /// The root bucket.
+    /// Opens the root bucket.
     init(root pages: WritePages) {
         self.pages = pages
         let meta = pages.base.meta
@@ -23,7 +24,7 @@ public final class WritableBucket {
         inlineCopy = nil
     }
 
-    /// A bucket that does not exist yet.
+    /// Creates a new, empty bucket.
     private init(newIn pages: WritePages) {
         self.pages = pages
         header = BucketHeader(root: 0, sequence: 0)
@@ -33,10 +34,10 @@ public final class WritableBucket {
         inlineCopy = nil
     }
 
-    /// The bucket whose value in its parent is `value`.
+    /// Opens an existing bucket from `value`, which is the bucket's value in its parent.
     private init(_ pages: WritePages, _ value: PageBytes) throws(BoltError) {
         self.pages = pages
-        // Copied, because the parent's items may move while this bucket is in use.
+        // Copy the value, because the parent's items may move while this bucket is in use.
         let copy = PageChunk(capacity: max(1, value.count))
         copy.writer(at: 0, count: copy.capacity).put(value, at: 0)
         let (header, inline) = try BucketHeader.decode(
@@ -54,8 +55,9 @@ public final class WritableBucket {
         guard !isDeleted else { throw .bucketNotFound }
     }
 
-    /// Runs a change of the tree. An error may leave it half done, so that it must not be committed, except for
-    /// `.incompatibleValue`, which refuses an item and leaves a sound tree.
+    /// Runs a change of the tree, and marks the transaction as failed if the change throws, because a half-done change
+    /// must not be committed. The exception is `.incompatibleValue`, which refuses an item and leaves the tree
+    /// consistent.
     @inline(__always)
     private func change<R>(_ body: () throws(BoltError) -> R) throws(BoltError) -> R {
         do { return try body() } catch {
@@ -94,7 +96,7 @@ public final class WritableBucket {
         try checkValue(value.count)
     }
 
-    /// Removes `key`; false if it is not there.
+    /// Removes `key`. Returns false if the key is missing.
     /// - Throws: `.incompatibleValue` if the key names a bucket.
     @discardableResult
     public func delete(_ key: [UInt8]) throws(BoltError) -> Bool {
@@ -104,7 +106,7 @@ public final class WritableBucket {
         }
     }
 
-    /// Puts all items of a run. Items behind the bucket's last key are written directly into pages, which makes appends
+    /// Puts all items of a run. Items above the bucket's last key are written directly into pages, which makes appends
     /// fast.
     /// - Throws: `.unsorted`, before anything is changed, or the errors of `put`.
     public func putSorted(_ run: SortedRun) throws(BoltError) {
@@ -129,16 +131,16 @@ public final class WritableBucket {
         }
     }
 
-    /// A cursor over the bucket, not yet on an item.
+    /// Returns a cursor over the bucket. Position it with `first`, `last` or `seek` before reading from it.
     public func cursor() -> WritableCursor { WritableCursor(self) }
 
-    /// The tree, for a cursor.
+    /// Returns the bucket's tree for use by a cursor. Throws if the transaction has ended or the bucket was deleted.
     func openTree() throws(BoltError) -> Tree {
         try check()
         return tree
     }
 
-    /// The bucket's counter; its meaning is up to the caller.
+    /// The bucket's sequence counter. Its meaning is up to the caller.
     public var sequence: UInt64 { header.sequence }
 
     public func setSequence(_ value: UInt64) throws(BoltError) {
@@ -147,13 +149,13 @@ public final class WritableBucket {
         isSequenceChanged = true
     }
 
-    /// Adds one to the counter and returns it.
+    /// Increments the bucket's sequence counter and returns the new value.
     public func nextSequence() throws(BoltError) -> UInt64 {
         try setSequence(header.sequence &+ 1)
         return header.sequence
     }
 
-    // MARK: Buckets inside
+    // MARK: Nested buckets
 
     /// The bucket called `name` inside this one, or nil.
     /// - Throws: `.incompatibleValue` if the name is a key with a value.
@@ -197,7 +199,8 @@ public final class WritableBucket {
     public func deleteBucket(_ name: [UInt8]) throws(BoltError) {
         guard let child = try bucket(name) else { throw .bucketNotFound }
         try change { () throws(BoltError) in
-            // The name comes first: its removal verifies the page that the child's root was read from.
+            // Remove the name before freeing the pages: the removal verifies the page that the child's root id was read
+            // from.
             let isRemoved = try withBytes(name) { (name) throws(BoltError) in try tree.delete(name, isBucket: true) }
             guard isRemoved else {
                 throw pages.source.corrupted(header.root, "the name of a bucket found a moment ago is gone")
@@ -230,7 +233,7 @@ public final class WritableBucket {
 
     // MARK: Commit
 
-    /// Continues a sweep at `position` (`Vacuum.position`) in this bucket and those inside it.
+    /// Continues a vacuum pass at `position` (see `Vacuum.position`) in this bucket and its nested buckets.
     /// - Returns: the position at which to resume; nil at the end.
     func vacuum(from position: ArraySlice<[UInt8]>, _ step: inout VacuumStep, depth: Int = 0) throws(BoltError)
         -> [[UInt8]]?
@@ -267,7 +270,7 @@ public final class WritableBucket {
 
     /// Writes all changes into pages, and returns the bucket's value for its parent, or nil if nothing changed.
     func write() throws(BoltError) -> [UInt8]? {
-        // Sorted by name, so that equal changes give equal pages.
+        // Write the nested buckets in the order of their names, so that equal changes produce identical pages.
         for name in children.keys.sorted(by: { $0.lexicographicallyPrecedes($1) }) {
             if let value = try children[name]?.write() { try putHeader(name, value) }
         }
@@ -281,7 +284,8 @@ public final class WritableBucket {
     /// The root page and sequence after `write`, for the meta page.
     var root: BucketHeader { header }
 
-    /// Header and page, if the bucket is small enough to be inline in its parent.
+    /// Returns the bucket's header and page as one inline value, or nil if the bucket cannot be stored inline in its
+    /// parent.
     private func inlineValue() -> [UInt8]? {
         guard !isRoot, case .leaf(let leaf) = tree.root,
             leaf.size <= Layout.maxInlineCount(pageSize: pages.pageSize),

@@ -1,7 +1,8 @@
 /// A position in a bucket of a write transaction, which sees the transaction's own changes.
 ///
-/// It stores the current key, not a position in the tree, so the bucket may be changed between moves: `next` moves to
-/// the first key above the current one, even if that was deleted. Valid as long as its bucket.
+/// The cursor stores the current key, not a position in the tree, so the bucket may be changed between moves: `next`
+/// moves to the first key above the current one, even if the current key was deleted. A cursor is valid for as long as
+/// its bucket is.
 public struct WritableCursor {
     private let bucket: WritableBucket
     private var current: Item?
@@ -16,7 +17,7 @@ public struct WritableCursor {
 
     /// Whether the cursor is on an item.
     public var isValid: Bool { current != nil }
-    /// The item's key. The cursor must be on an item, as for the members below.
+    /// The current item's key. The cursor must be on an item.
     public var key: [UInt8] { item.key }
     /// The item's value; empty for a bucket.
     public var value: [UInt8] { item.value }
@@ -27,26 +28,26 @@ public struct WritableCursor {
         return current
     }
 
-    /// Moves to the first item. False if the bucket is empty.
-    /// - Complexity: O(log n), as for the other moves, and the item's size.
+    /// Moves to the first item. Returns false if the bucket is empty.
+    /// - Complexity: O(log n) plus the item's size, like every other move of this cursor.
     public mutating func first() throws(BoltError) -> Bool { try move { (tree) throws(BoltError) in try tree.first() } }
 
-    /// Moves to the last item. False if the bucket is empty.
+    /// Moves to the last item. Returns false if the bucket is empty.
     public mutating func last() throws(BoltError) -> Bool { try move { (tree) throws(BoltError) in try tree.last() } }
 
-    /// Moves to the first item whose key is not below `key`. False if all keys are below it.
+    /// Moves to the first item whose key is at least `key`. Returns false if there is no such item.
     public mutating func seek(_ key: [UInt8]) throws(BoltError) -> Bool {
         try move { (tree) throws(BoltError) in try tree.first(from: key) }
     }
 
-    /// Moves to the next item. False at the end, and when the cursor is on none.
+    /// Moves to the next item. Returns false at the end of the bucket, or if the cursor is not on an item.
     public mutating func next() throws(BoltError) -> Bool {
         guard let current else { return false }
-        // The smallest key above this one.
+        // Appending a zero byte gives the smallest key above the current one.
         return try seek(current.key + [0])
     }
 
-    /// Moves to the item before. False at the beginning, and when the cursor is on none.
+    /// Moves to the previous item. Returns false at the beginning of the bucket, or if the cursor is not on an item.
     public mutating func previous() throws(BoltError) -> Bool {
         guard let current else { return false }
         return try move { (tree) throws(BoltError) in try tree.last(before: current.key) }
@@ -90,8 +91,9 @@ extension Tree {
         }
     }
 
-    /// The search continues in the next child if a leaf has no suitable item: that of `key` may end below it, and
-    /// deletes may have emptied others.
+    /// Returns the first item below `child` whose key is at least `key`. The search continues in the next child if a
+    /// leaf has no such item: the leaf that covers `key` may have only smaller keys, and deletes may have emptied other
+    /// leaves.
     private func first(
         in child: Child, from key: PageBytes?, depth: Int
     ) throws(BoltError) -> WritableCursor.Item? {

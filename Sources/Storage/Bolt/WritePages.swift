@@ -1,7 +1,9 @@
-/// The pages of one write transaction: allocated, laid out in memory, freed. Nothing is written to the file here.
+/// Manages the pages of one write transaction: allocates them, lays them out in memory, and frees them. It writes
+/// nothing to the file; the commit gets the finished pages from `forEachStretch`.
 ///
-/// The leaves of an appended run are laid out only when they are read or written. A commit passes them through one
-/// chunk, which stays in the processor's cache; new memory for all of them would cost more than their copy.
+/// The leaves of an appended run are laid out lazily, when they are read or written. A commit passes all of them
+/// through one chunk, which stays in the CPU cache. Allocating new memory for all of them would cost more than copying
+/// them.
 ///
 /// Invariants: a page laid out here has exactly one live slot; pages of committed versions are only listed in `freed`,
 /// and never laid out again by the same transaction.
@@ -10,14 +12,15 @@ final class WritePages {
     let source: PageSource
     var space: WriterSpace
     private(set) var pageCount: UInt64
-    /// Pages of the committed version that this one stops using.
+    /// The pages of the committed version that this transaction stops using.
     private(set) var freed: [PageRun] = []
     private(set) var freedCount = 0
-    /// Bytes of deleted items.
+    /// The total size in bytes of the items that this transaction has deleted.
     var deletedBytes: Int = 0
-    /// Unused bytes of the leaves that have lost items. A leaf that has lost all is freed, and needs no sweep.
+    /// The unused bytes in the leaves that have lost items. A leaf that has lost all its items is not counted, because
+    /// it is freed and needs no vacuuming.
     var unusedLeafBytes: Int = 0
-    /// Pages in live slots, which the commit writes.
+    /// The number of pages that the commit will write: those allocated by this transaction and not freed again.
     private(set) var laidOutPages = 0
     private var slots: [Slot] = []
     private var slotOfPage: [UInt64: Int] = [:]
@@ -25,12 +28,13 @@ final class WritePages {
     private var chunkUsed = 0
     private var runs: [SortedRun] = []
     private(set) var isEnded = false
-    /// The error of a change that failed halfway: pages may be freed that are in use, so nothing may be committed.
+    /// The error of a change that failed halfway. Such a change may have freed pages that are still in use, so the
+    /// transaction must not commit.
     private var failure: BoltError?
     /// Whether the transaction has neither ended nor failed.
     private var isUsable = true
 
-    /// A page with its overflow.
+    /// A page that this transaction has allocated, together with its overflow pages.
     private struct Slot {
         let page: UInt64
         let pages: Int
@@ -51,16 +55,16 @@ final class WritePages {
     }
 
     var pageSize: Int { source.pageSize }
-    /// Bytes of a page for header, elements, keys and values; the checksum takes the rest.
+    /// The bytes of a page that are available for header, elements, keys and values. The checksum takes the rest.
     var usablePageBytes: Int { source.pageSize - PageChecksum.byteCount }
-    /// Pages for `size` bytes and the checksum.
+    /// Returns the number of pages needed for `size` bytes plus the checksum.
     func pagesNeeded(_ size: Int) -> Int { (size + PageChecksum.byteCount + pageSize - 1) / pageSize }
-    /// Pages that this version uses: the meta pages, and all that were not freed.
+    /// The number of pages that the new version uses, including the meta pages.
     var pagesInUse: UInt64 {
         pageCount - UInt64(space.free.freeCount + space.free.pendingCount + freedCount)
     }
 
-    /// Whether a sweep should begin once `coming` more pages are free.
+    /// Whether a vacuum pass should begin once `reclaimable` more pages are free.
     func isVacuumDue(reclaimable: Int) -> Bool {
         space.vacuum.isDue(
             pagesInUse: Int(pagesInUse), pageCount: pageCount, pageSize: pageSize, reclaimable: reclaimable)
@@ -78,7 +82,8 @@ final class WritePages {
         isUsable = false
     }
 
-    /// The page `id` as this transaction sees it. Whoever copies or frees it verifies it first.
+    /// Returns page `id` as this transaction sees it, without verifying its checksum. The caller must verify the page
+    /// before copying or freeing it.
     func page(_ id: UInt64) throws(BoltError) -> Page {
         guard let index = slotOfPage[id] else { return try base.unverifiedPage(id) }
         let slot = slots[index]
@@ -95,25 +100,26 @@ final class WritePages {
         }
     }
 
-    /// Allocates `count` neighbouring pages and memory to lay them out in.
-    /// - Throws: `.full` if they lie beyond the reserved address space.
+    /// Allocates `count` consecutive pages, and the memory to lay them out in.
+    /// - Throws: `.full` if the pages would lie beyond the reserved address space.
     func allocate(_ count: Int) throws(BoltError) -> (page: UInt64, writer: PageWriter) {
         layOut(try takePages(count), count)
     }
 
-    /// Allocates `count` neighbouring pages that end at or before page `limit`; nil if none are free there.
+    /// Allocates `count` consecutive pages that end at or before page `limit`. Returns nil if no such pages are free.
     func allocate(_ count: Int, below limit: UInt64) -> (page: UInt64, writer: PageWriter)? {
         space.free.allocate(count, below: limit).map { layOut($0, count) }
     }
 
-    /// Keeps a run until the transaction ends.
-    /// - Returns: its number for ``allocate(_:run:items:)``.
+    /// Retains a run until the transaction ends, so that its leaves can be laid out later.
+    /// - Returns: the number that identifies the run in ``allocate(_:run:items:)``.
     func keep(_ run: SortedRun) -> Int {
         runs.append(run)
         return runs.count - 1
     }
 
-    /// Allocates `count` neighbouring pages for a leaf with items of a run.
+    /// Allocates `count` consecutive pages for a leaf that will hold `items` of a retained run. The leaf is laid out
+    /// later.
     func allocate(_ count: Int, run: Int, items: Range<Int>) throws(BoltError) -> UInt64 {
         let page: UInt64 = try takePages(count)
         add(Slot(page: page, pages: count, content: .items(items, run: run)))
@@ -169,7 +175,8 @@ final class WritePages {
         return chunk
     }
 
-    /// Frees a page with its overflow. One laid out in this transaction can be reused at once.
+    /// Frees a page and its overflow pages. A page that this transaction allocated can be reused at once, whereas a
+    /// committed page becomes pending.
     func free(_ page: UInt64, count: Int) {
         precondition(page >= Layout.firstPage && page + UInt64(count) <= pageCount, "the page is not in this version")
         let run = PageRun(start: page, count: count)
@@ -184,8 +191,8 @@ final class WritePages {
         }
     }
 
-    /// Lowers the high-water mark below the free pages at the end, as far as the file keeps its room. Does nothing for
-    /// fewer than `minimum` of them.
+    /// Lowers the high-water mark to drop the free pages at the end of the file, but keeps the vacuum's headroom of
+    /// free pages. Does nothing and returns false if fewer than `minimum` pages could be dropped.
     func cutFreeTail(minimum: Int) -> Bool {
         let tail = min(space.free.freeTail(of: pageCount), space.free.freeCount - space.vacuum.headroom)
         guard tail >= max(1, minimum) else { return false }
@@ -195,7 +202,8 @@ final class WritePages {
         return true
     }
 
-    /// Calls `body` for each stretch of neighbouring pages, in page order. Their memory is valid during that call.
+    /// Calls `body` for each stretch of consecutive pages that can be written with one call, in page order. A stretch's
+    /// memory is valid only during that call of `body`.
     func forEachStretch(
         _ body: (_ chunk: PageChunk, _ offset: Int, _ count: Int, _ position: Int64) throws(BoltError) -> Void
     ) throws(BoltError) {
@@ -247,7 +255,7 @@ final class WritePages {
         space.vacuum.loosened(min(deletedBytes, unusedLeafBytes))
     }
 
-    /// Ends the transaction, and returns the memory for the pages of the next one.
+    /// Ends the transaction, and returns the page buffers that the next transaction can reuse.
     func end() -> [PageChunk] {
         var kept = space.chunks
         for chunk in chunks where chunk.capacity == WriterSpace.chunkSize && kept.count < WriterSpace.maxChunks {

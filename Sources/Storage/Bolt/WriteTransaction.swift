@@ -1,24 +1,26 @@
 internal import Platform
 
-/// The one transaction that changes the database. Used by one thread at a time; ends with `commit()` or `rollback()`,
-/// and is rolled back when the last reference is released.
+/// A transaction that changes the database. Only one can be open, and only one thread at a time may use it. It ends
+/// with `commit()` or `rollback()`, and is rolled back when its last reference is released.
 ///
-/// A change that fails halfway, because of a damaged page or a full address space, ends the transaction's use: all
-/// further operations and `commit()` throw its error. After a refused change, such as a key that is too large, the
-/// transaction can go on.
+/// A change that fails halfway, because of a damaged page or a full address space, makes the transaction unusable: all
+/// further operations and `commit()` throw that change's error. After a change that is merely refused, such as a key
+/// that is too large, the transaction can continue.
 ///
 /// Nothing is written to the file before `commit()`. Memory grows with the changes: split large batches into
 /// transactions of some ten thousand operations. Reads here see the transaction's own changes.
 public final class WriteTransaction {
-    /// A large commit syncs after this many bytes: one large sync would delay those of other files, such as the WAL.
+    /// A large commit syncs after this many bytes, because one large sync would delay the syncs of other files, such as
+    /// the WAL.
     private static let syncStep = 1 << 20
-    /// Commits grow when the disk falls behind. Their pieces then grow too, or slow syncs would limit the throughput.
+    /// The approximate limit on the pieces in which a commit is synced. Commits grow when the disk falls behind. The
+    /// pieces must then grow beyond `syncStep`, or slow syncs would limit the throughput.
     private static let maxSyncPieces: Int = 8
 
     private let database: Database
     private let pages: WritePages
     private let reclaimable: ReclaimableSpace
-    /// Bytes written since the last sync.
+    /// The number of bytes written since the last sync.
     private var unsyncedBytes = 0
     /// The bucket that contains all others; it has no values itself.
     public let rootBucket: WritableBucket
@@ -87,7 +89,8 @@ public final class WriteTransaction {
 
     // MARK: End
 
-    /// From this commit on, the file does not shrink below its pages in use and `bytes` of free ones.
+    /// Sets the free space, in bytes, that vacuuming leaves in the file in addition to the pages in use. It applies to
+    /// this commit and all later ones.
     package func keepRoom(_ bytes: Int) { pages.space.vacuum.headroom = bytes / pages.pageSize }
 
     /// Discards all changes. Does nothing after the transaction has ended.
@@ -105,9 +108,9 @@ public final class WriteTransaction {
     /// Makes the changes durable and then visible: new pages, sync, meta page, sync. A transaction without changes
     /// writes nothing and creates no version, unless there are pages to move.
     ///
-    /// When it throws, the changes are discarded. After an error in or after the first sync the content of the disk is
-    /// unknown, and no write transaction can begin until the file is opened again. A write that finds no space is no
-    /// such error.
+    /// If this throws, the changes are discarded. After an error in or after the first sync, the content of the disk is
+    /// unknown, and no write transaction can begin until the file is opened again. A write that fails because the disk
+    /// is full is an exception, and leaves the database writable.
     @discardableResult
     public func commit() throws(BoltError) -> CommitStatistics {
         do { try pages.checkOpen() } catch {
@@ -128,7 +131,8 @@ public final class WriteTransaction {
             isUnknown = true
             try sync()
             do throws(BoltError) { try write(meta, &statistics) } catch {
-                // A file system that copies on write needs space to overwrite. It refuses the sector as a whole.
+                // A copy-on-write file system needs free space even to overwrite the meta page. Without it, the whole
+                // sector is refused, so the old meta page is known to be intact.
                 if case .disk(let cause) = error, cause.reason == .noSpace { isUnknown = false }
                 throw error
             }
@@ -147,9 +151,9 @@ public final class WriteTransaction {
         }
     }
 
-    /// Runs this commit's part of a sweep, if one is active or due.
+    /// Runs this commit's step of a vacuum pass, if a pass is running or due.
     private func vacuum(_ statistics: inout CommitStatistics) throws(BoltError) {
-        // A sweep would come to the damaged page, and fail this commit.
+        // Do not vacuum a damaged file: the pass would reach the damaged page and make this commit fail.
         guard database.options.vacuumBytes > 0, database.damage == nil else { return }
         if pages.isVacuumDue(reclaimable: 0) { pages.space.vacuum.begin(pagesInUse: Int(pages.pagesInUse)) }
         guard let position = pages.space.vacuum.position else { return }
@@ -184,8 +188,8 @@ public final class WriteTransaction {
         return meta
     }
 
-    /// Whether to create a version without changes: it frees the pages that the last commit released, and the file can
-    /// be cut once neither meta page refers to a longer version.
+    /// Whether a commit without changes should still write a new version. Doing so frees the pages that the last commit
+    /// left pending, and lets the file be truncated once neither meta page refers to a longer version.
     private var isWorthAVersion: Bool {
         let vacuum = pages.space.vacuum
         if reclaimable.canCut { return true }
@@ -193,9 +197,9 @@ public final class WriteTransaction {
         return vacuum.isSettling || vacuum.position == nil && pages.isVacuumDue(reclaimable: reclaimable.pages)
     }
 
-    /// Extends the file if needed and writes the new pages, neighbours in one call. The next sync makes them and the
-    /// new length durable, before a meta page refers to them.
-    /// - Parameter isUnknown: set when a sync fails.
+    /// Extends the file if needed and writes the new pages, with one call for each stretch of consecutive pages. The
+    /// next sync makes the pages and the new length durable, before a meta page refers to them.
+    /// - Parameter isUnknown: set to true if a sync fails, which leaves the content of the disk unknown.
     private func writePages(_ statistics: inout CommitStatistics, _ isUnknown: inout Bool) throws(BoltError) {
         let file = database.file
         let needed = Int64(pages.pageCount) * Int64(pages.pageSize)
@@ -230,8 +234,8 @@ public final class WriteTransaction {
         statistics.pagesWritten += bytes / pages.pageSize
     }
 
-    /// Cuts pages that no version uses off the end of the file. The next commit's sync makes the new length durable; a
-    /// crash before it may leave the old length, which is harmless.
+    /// Truncates the file to drop pages that no version uses. The next commit's sync makes the new length durable. A
+    /// crash before that sync may leave the old length, which is harmless.
     private func cutFile(shortest: Int64, _ statistics: inout CommitStatistics) {
         guard database.options.vacuumBytes > 0,
             let length = pages.space.vacuum.cutLength(
@@ -242,7 +246,7 @@ public final class WriteTransaction {
             statistics.bytesCut = pages.space.fileSize - length
             pages.space.fileSize = length
         } catch {
-            // The commit is complete whatever the file's length is.
+            // A failed truncation does not fail the commit, which is already complete.
             pages.space.vacuum.isCutRefused = true
             statistics.cutFailure = error
         }
@@ -269,7 +273,7 @@ public final class WriteTransaction {
 extension WritePages {
     /// Lays out a freelist page with every page that the new version does not use. Returns its id.
     func writeFreelist() throws(BoltError) -> UInt64 {
-        // The allocation can only shorten the list, so this length is enough.
+        // Allocating the freelist's own pages can only shorten the list, so `most` is an upper bound of its length.
         let most = space.free.freeCount + space.free.pendingCount + freedCount
         let (id, writer) = try allocate(pagesNeeded(Layout.pageHeader + 8 + 8 * most))
         var list = space.free.allPages

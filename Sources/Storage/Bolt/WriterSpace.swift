@@ -1,9 +1,9 @@
 /// The writer's state between transactions: the freelist, the file's length, and memory for pages.
 struct WriterSpace: Sendable {
     var free: Freelist
-    /// Length of the file in bytes, which may be more than its pages need.
+    /// The length of the file in bytes, which may be more than its pages need.
     var fileSize: Int64
-    /// Chunks that the next transaction can reuse.
+    /// The page buffers that the next transaction can reuse.
     var chunks: [PageChunk] = []
 
     /// Whether every page that the version reaches has a checksum.
@@ -28,16 +28,16 @@ struct WriterSpace: Sendable {
         return vacuum.hasWork(pagesInUse: inUse, pageCount: pageCount, pageSize: pageSize, reclaimable: reclaimable)
     }
 
-    /// Bytes of a chunk; a larger page gets its own chunk.
+    /// The size of a standard `PageChunk` in bytes. A larger page gets a chunk of its own.
     static let chunkSize = 1 << 20
-    /// Chunks kept between transactions: for the pages that are changed, moved or passed to the file.
+    /// The most chunks that are kept between transactions, for reuse as buffers for changed, moved and written pages.
     static let maxChunks = 8
 }
 
-/// Space that a commit releases even if it changes nothing.
+/// The space that the next commits can reclaim even if they change no data.
 struct ReclaimableSpace {
-    /// Pages that the next commits can use.
+    /// The number of pending pages that no reader pins, and that the next commits can therefore reuse.
     var pages: Int
-    /// Whether the file can be cut once the older meta page is replaced.
+    /// Whether the file can be truncated once the older meta page is replaced.
     var canCut: Bool
 }

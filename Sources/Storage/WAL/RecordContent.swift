@@ -3,7 +3,7 @@ internal import MartletEtcdProto
 internal import MartletRaftProto
 package import RaftCore
 
-/// The decoded data of a record.
+/// The decoded payload of a WAL record, as returned by `RecordReader.content(of:after:)`.
 package enum RecordContent {
     case crc
     case metadata([UInt8])
@@ -13,9 +13,9 @@ package enum RecordContent {
 }
 
 extension RecordReader {
-    /// Decodes the record that `next` returned last. The checksum does not cover a record's type, so a record with a
-    /// damaged one is refused here.
-    /// - Parameter hardState: the last one before the record.
+    /// Decodes the record that `next` returned last. The checksum does not cover a record's type, so this also refuses
+    /// a record whose type is damaged.
+    /// - Parameter hardState: the last hard state that was read before the record.
     package func content(of record: Record, after hardState: HardState) throws(WALError) -> RecordContent {
         if let required = record.requiredType, record.type != required.rawValue {
             throw .wrongRecordType(file: fileName, offset: record.offset)
@@ -28,7 +28,7 @@ extension RecordReader {
             let state: HardState = try decode(record) { bytes, range throws(WireError) in
                 try HardState(decoding: bytes, in: range)
             }
-            // An entry reads as a hard state of term 0 or 1.
+            // An entry whose record type was damaged into `.state` decodes as a hard state of term 0 or 1.
             guard state.term >= min(hardState.term, Term(2)) else {
                 throw .wrongRecordType(file: fileName, offset: record.offset)
             }
@@ -37,7 +37,8 @@ extension RecordReader {
             let entry: Entry = try decode(record) { bytes, range throws(WireError) in
                 try Entry(decoding: bytes, in: range)
             }
-            // A hard state of term 2 reads as this entry, which no member stores. Later terms are no entry types.
+            // A hard state of term 2 whose record type was damaged into `.entry` decodes as an empty `confChangeV2`,
+            // which no member stores. Higher terms are not valid entry types, so they already fail to decode.
             if entry.type == .confChangeV2, entry.data.isEmpty {
                 throw .wrongRecordType(file: fileName, offset: record.offset)
             }

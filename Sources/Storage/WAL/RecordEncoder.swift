@@ -3,13 +3,14 @@ internal import MartletEtcdProto
 internal import MartletRaftProto
 package import RaftCore
 
-/// Encodes records as frames, one after another. The data of a long entry stay in its array.
+/// Encodes WAL records into a buffer of frames, and keeps the log's running checksum. Append records, write `frames` to
+/// the segment, and call `clear()`. The data of a large entry is shared with the entry instead of copied.
 ///
-/// Frame: 64-bit little-endian length word, `Record { type = 1; crc = 2; data = 3 }`, zeros up to a multiple of 8. The
-/// low 56 bits of the word are the record's length; if there are p > 0 zeros, the top byte is 0x80 | p.
-/// `docs/formats/wal.md`.
+/// A frame consists of a 64-bit little-endian length word, `Record { type = 1; crc = 2; data = 3 }`, and zero padding
+/// up to a multiple of 8 bytes. The low 56 bits of the word are the record's length. With p > 0 bytes of padding, the
+/// top byte is `0x80 + p`. See `docs/formats/wal.md`.
 package struct RecordEncoder {
-    /// The frames so far.
+    /// The frames that were encoded since the last `clear()`.
     package private(set) var frames: GatheredBytes = GatheredBytes()
     /// The checksum of all data of the log so far.
     package private(set) var crc: CRC32C
@@ -22,7 +23,7 @@ package struct RecordEncoder {
         if frames.tail.capacity > RecordEncoder.keptCapacity { frames = GatheredBytes() } else { frames.removeAll() }
     }
 
-    /// A place between two frames.
+    /// A position between two frames, to which `rewind(to:)` can return the encoder.
     struct Mark {
         fileprivate let count: Int
         fileprivate let crc: CRC32C
@@ -30,16 +31,18 @@ package struct RecordEncoder {
 
     var mark: Mark { Mark(count: frames.count, crc: crc) }
 
-    /// Drops the frames behind `mark`, which must be no entries.
+    /// Drops the frames that were appended after `mark`. None of them may be an entry.
     mutating func rewind(to mark: Mark) {
         frames.tail.removeLast(frames.count - mark.count)
         crc = mark.crc
     }
 
-    /// Holds the full windows of three members, after growth by doubling. A new buffer costs a fault for each page.
+    /// The largest buffer that `clear()` keeps. It holds the writes that three members may have in flight, allowing for
+    /// growth by doubling. Reuse matters because a new buffer costs a page fault for each page.
     private static let keptCapacity = 16 << 20
 
-    /// The first record of a segment: the checksum of all data before it, which continues the chain.
+    /// Appends the checksum record that starts a segment. It stores the checksum of all earlier data, which continues
+    /// the chain from the previous segment.
     package mutating func appendChecksum() {
         precondition(frames.isEmpty, "the checksum record is the first of a segment")
         scratch.removeAll(keepingCapacity: true)
@@ -80,12 +83,12 @@ package struct RecordEncoder {
         appendFrame(.entry, tail: entry.data)
     }
 
-    /// The record's data are `scratch` followed by `tail`, both already in the checksum.
+    /// Appends a frame whose data is `scratch` followed by `tail`. The caller has already added both to `crc`.
     private mutating func appendFrame(_ type: RecordType, tail: [UInt8]) {
         let start = frames.count
         precondition(start % 8 == 0, "frames are aligned to 8 bytes")
         let dataCount = scratch.count + tail.count
-        // Type and tags take one byte each.
+        // The record's type and the tags of its first two fields take one byte each.
         let head = 3 + Wire.varintSize(UInt64(crc.value))
         let count = dataCount == 0 ? head : head + 1 + Wire.varintSize(UInt64(dataCount)) + dataCount
         let padding = (8 - count % 8) % 8

@@ -2,7 +2,7 @@ package import Base
 internal import MartletEtcdProto
 package import Platform
 
-/// An open segment.
+/// An open segment file of the WAL, with its parsed name and its path.
 package struct SegmentFile {
     package var name: SegmentName
     package var path: String
@@ -15,7 +15,8 @@ package struct SegmentFile {
     }
 }
 
-/// Reads the records of consecutive segments and checks each of them.
+/// Reads the records of consecutive WAL segments and verifies their framing and checksums. Call `next()` until it
+/// returns nil, and decode each record with `content(of:after:)` before reading the next one.
 ///
 /// Invariants: `offset` is the end of the last good record of the current segment; `crc` covers the data of all records
 /// that were returned.
@@ -23,12 +24,12 @@ package struct RecordReader {
     package struct Record {
         package var type: Int64
         package var crc: UInt32
-        /// The range of the data in the reader's `buffer`; valid until the next call.
+        /// The range of the record's data in the reader's `buffer`. It is valid until the next call of `next()`.
         package var data: Range<Int>
         /// Where the frame starts: the position of its segment in the list, and the offset in that segment.
         package var segment: Int
         package var offset: Int64
-        /// The type that the record's place demands; nil behind the head of a segment.
+        /// The type that the record must have because it is in the head of a segment, or nil for all later records.
         var requiredType: RecordType?
     }
 
@@ -43,20 +44,20 @@ package struct RecordReader {
     package private(set) var segment = 0
     package private(set) var offset: Int64 = 0
     private var size: Int64
-    /// The records of the current segment's head that have not been read.
+    /// The types of the records at the head of the current segment that have not been read yet.
     private var restOfHead: ArraySlice<RecordType> = RecordReader.head[...]
     package private(set) var crc = CRC32C()
 
-    /// Bytes per read, unless a record is larger.
+    /// The number of bytes to read at a time, unless a record is larger.
     private static let chunk: Int64 = 1 << 20
     /// The unit that a disk writes atomically, in bytes.
     private static let sector: Int64 = 512
-    /// The most bytes of a frame before its data.
+    /// The largest number of bytes in a frame before its data: the length word and the record's first fields.
     private static let maxHeadBytes: Int64 = 32
 
     /// - Parameters:
-    ///   - segments: in ascending order.
-    ///   - endsLog: whether the last of them is the log's last segment, whose end may be torn by a crash.
+    ///   - segments: the segments to read, in ascending order.
+    ///   - endsLog: whether the last of `segments` is the log's last segment, whose end may be torn by a crash.
     package init(_ segments: [SegmentFile], endsLog: Bool = true) throws(WALError) {
         precondition(!segments.isEmpty)
         assert(zip(segments, segments.dropFirst()).allSatisfy { $0.name < $1.name }, "segments out of order")
@@ -65,7 +66,8 @@ package struct RecordReader {
         size = try onDisk { () throws(DiskError) in try segments[0].file.size() }
     }
 
-    /// Reads the log's last segment from the frame at `offset` on, which continues `crc`.
+    /// Creates a reader for the log's last segment that starts at the frame at `offset`. `crc` is the checksum of all
+    /// data before that frame.
     init(_ segment: SegmentFile, at offset: Int64, crc: UInt32) throws(WALError) {
         try self.init([segment])
         self.offset = offset
@@ -73,7 +75,8 @@ package struct RecordReader {
         restOfHead = []
     }
 
-    /// The next record; nil at the end of the last segment. A segment ends at its last byte or at a zero length word.
+    /// Returns the next record, or nil at the end of the last segment. A segment ends at its last byte or at a zero
+    /// length word.
     package mutating func next() throws(WALError) -> Record? {
         while true {
             if size > offset {
@@ -84,7 +87,8 @@ package struct RecordReader {
                     if error.isRepairable, try isRecordIntact() { throw .wrongLength(file: fileName, offset: offset) }
                     throw error
                 }
-                // A crash can lose the sector with a length word and keep the next one, but not a part of a sector.
+                // A zero length word followed by an intact record is damage, unless the word ends a sector: a crash can
+                // lose one sector and keep the next, but cannot lose part of a sector.
                 if (offset + 8) % RecordReader.sector != 0, try isRecordIntact() {
                     throw .wrongLength(file: fileName, offset: offset)
                 }
@@ -167,8 +171,8 @@ package struct RecordReader {
         crc = computed
     }
 
-    /// Whether a crash during the write explains a bad record: it is in the last segment, and its part of at least one
-    /// sector is all zeros.
+    /// Whether a bad record looks like a write that a crash has torn: the record is in the last segment, and its bytes
+    /// in at least one sector are all zeros.
     private func isTorn(_ total: Int64) -> Bool {
         guard isInTail else { return false }
         var at = offset + 8
@@ -181,14 +185,16 @@ package struct RecordReader {
         return false
     }
 
-    /// Whether the frame at `offset` is complete and continues the checksum, if its length is taken from the record's
-    /// fields. The checksum does not cover the length word, and a wrong one must not pass for the end of the log.
+    /// Whether the frame at `offset` is complete and has a valid checksum when its length is taken from the record's
+    /// fields instead of the length word. The checksum does not cover the length word, and a damaged word must not be
+    /// mistaken for the end of the log.
     private mutating func isRecordIntact() throws(WALError) -> Bool {
         let available = min(RecordReader.maxHeadBytes, size - offset)
         try load(available)
         let start = Int(offset - bufferOffset)
         var cursor = WireCursor((start + 8)..<(start + Int(available)))
-        // The tags and values of type and checksum, and the tag and length of the data.
+        // Read six varints: the tag and value of the type, the tag and value of the checksum, and the tag and length of
+        // the data.
         var head: [UInt64] = []
         while head.count < 6, let number = try? cursor.varint(in: buffer.span) { head.append(number) }
         guard head.count == 6, head[0] == 0x08, head[2] == 0x10, head[4] == 0x1A, (1...UInt64(size)).contains(head[5])
@@ -202,7 +208,8 @@ package struct RecordReader {
         return UInt64(computed.value) == head[3]
     }
 
-    /// Makes sure that `count` bytes from `offset` on are in the buffer. The caller has compared `count` with the size.
+    /// Loads at least `count` bytes from `offset` on into the buffer. The caller has checked that the segment is long
+    /// enough.
     private mutating func load(_ count: Int64) throws(WALError) {
         assert(count >= 8 && count <= size - offset, "\(count) bytes at \(offset) of \(size)")
         if offset >= bufferOffset, offset + count <= bufferOffset + Int64(buffer.count) { return }

@@ -1,25 +1,28 @@
 internal import Platform
 internal import Synchronization
 
-/// Segments that have lost their names, and whose blocks are freed in steps. Any thread may use it.
+/// Holds purged WAL segments open after they are unlinked, so that their blocks can be freed gradually with
+/// `freeStep()`. Any thread may use it.
 ///
-/// A file system frees a file's blocks at the last `close`. One that discards them keeps the device busy meanwhile, for
-/// a whole segment some tens of milliseconds, and the log's syncs wait behind that.
+/// A file system frees all of a file's blocks at the last `close`. If it also discards them, a whole segment keeps the
+/// device busy for some tens of milliseconds, and the WAL's syncs have to wait.
 package final class RemovedSegments: Sendable {
-    /// The pause between two steps. With etcd's size of a segment they free 80 MB a second.
+    /// The pause between two calls of `freeStep()`. With etcd's segment size, the steps free 80 MB a second.
     package static let pause: Duration = .milliseconds(50)
-    /// A further segment is freed at once: the log then grows faster than the steps free it, or their thread hangs.
+    /// The most segments that wait to be freed. Any further segment is freed at once, because the log then grows faster
+    /// than the steps free space, or the thread that runs them hangs.
     private static let limit: Int = 4
 
     private let stepBytes: Int64
-    /// Oldest first.
+    /// The unlinked segments that still have blocks, oldest first.
     private let files: Mutex<[any DiskFile]> = Mutex([])
 
     init(segmentSize: Int64) { stepBytes = max(1, segmentSize / 16) }
 
     package var isEmpty: Bool { files.withLock { $0.isEmpty } }
 
-    /// Takes over a file whose removal is durable. A file that a link or a reader still has is closed unchanged.
+    /// Takes ownership of a segment whose removal is durable. If the file has another link or another reader, it is
+    /// closed without being truncated.
     func add(_ file: any DiskFile) {
         let isKept: Bool =
             file.isOrphan
@@ -39,6 +42,7 @@ package final class RemovedSegments: Sendable {
         files.withLock { $0.removeAll { $0 === file } }
     }
 
+    /// Frees all waiting segments at once.
     /// - Returns: false if there was nothing to free.
     @discardableResult
     func freeAll() -> Bool {

@@ -14,7 +14,7 @@ package struct SegmentName: Hashable, Comparable, Sendable, CustomStringConverti
         self.index = index
     }
 
-    /// Nil for any other name.
+    /// Parses the file name of a segment. Returns nil if the name does not have the segment format.
     package init?(_ name: String) {
         let text = Array(name.utf8)
         guard text.count == 37, text[16] == UInt8(ascii: "-"), text[33...].elementsEqual(".wal".utf8),
@@ -28,7 +28,7 @@ package struct SegmentName: Hashable, Comparable, Sendable, CustomStringConverti
     }
 }
 
-/// The path of a name in `directory`.
+/// Returns the path of the file `name` in `directory`.
 func join(_ directory: String, _ name: String) -> String {
     assert(!directory.isEmpty, "an empty path would be the root directory")
     return directory + "/" + name

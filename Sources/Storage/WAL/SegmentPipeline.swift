@@ -1,27 +1,28 @@
 public import Platform
 internal import Synchronization
 
-/// Allocates the next segment in advance, so that a cut does not wait for the file system.
+/// Preallocates the next WAL segment, so that a cut (the switch to a new segment) does not wait for the file system.
 ///
 /// Any thread may call `prepare` while the log's thread writes: typically a second thread does so after the log is
 /// opened and after each save that reports a cut. Without such calls the log allocates each segment during the cut.
 public final class SegmentPipeline: Sendable {
     private struct State {
         var ready: PreparedSegment?
-        /// How many segments were allocated. Their names alternate between 0.tmp and 1.tmp, so that a new one never
-        /// replaces the one that a cut is using.
+        /// The number of segments allocated so far. Their names alternate between 0.tmp and 1.tmp, so that a new
+        /// segment never replaces the one that a cut is using.
         var made = 0
         var closed = false
     }
 
-    /// The old segments that still take space. They are the first to go on a full disk.
+    /// The purged segments whose blocks are not freed yet. On a full disk they are freed before anything else.
     package let removed: RemovedSegments
     private let disk: any Disk
     private let directory: String
     private let size: Int64
     private let keepsAllSegments: Bool
     private let state = Mutex(State())
-    /// Apart from the state, whose lock is held during an allocation.
+    /// The value of `isOverdue`. It is an atomic outside `state`, because the lock of `state` is held during an
+    /// allocation.
     private let overdue = Atomic<Bool>(false)
     private let isSpaceRequested = Atomic<Bool>(false)
 
@@ -44,14 +45,16 @@ public final class SegmentPipeline: Sendable {
         }
     }
 
-    /// Whether the disk is so full that the log has no next segment though it needs one, or has given up space.
+    /// Whether the disk is so full that the log could not allocate a segment that it needs, or has given up
+    /// preallocated space. A successful `prepare()` clears it.
     public var isOverdue: Bool { overdue.load(ordering: .relaxed) }
 
     func markOverdue() { overdue.store(true, ordering: .relaxed) }
 
-    /// Frees the removed segments on a full disk, or else half of the prepared one. The other half remains for
-    /// deletions and compactions, so the disk does not count as full. The next cut needs the whole segment again.
-    /// - Returns: false if neither is there.
+    /// Frees space on a full disk without setting `isOverdue`: the purged segments if there are any, or else half of
+    /// the prepared segment. The other half stays in reserve for deletions and compactions, so the disk does not count
+    /// as full. The next cut needs the whole segment again.
+    /// - Returns: false if there was nothing to free.
     package func lendRoom() -> Bool {
         if removed.freeAll() { return true }
         return state.withLock { state in
@@ -63,13 +66,15 @@ public final class SegmentPipeline: Sendable {
         }
     }
 
-    /// Frees the space of one segment on a full disk: the prepared one, or the oldest that the log does not need.
-    /// - Returns: false if there is none. The log's next save then frees the unwritten part of its last segment.
+    /// Frees the space of one segment on a full disk: the prepared segment, or else the oldest one that the log does
+    /// not need.
+    /// - Returns: false if there is no such segment. The log's next save then frees the unwritten part of its last
+    ///   segment.
     public func makeRoom() -> Bool {
         let isFreed = state.withLock { state in
             if state.closed { return false }
             if let ready = state.ready.take() {
-                // The other name may be that of a cut in progress.
+                // Reuse this name for the next segment, because a cut in progress may be using the other name.
                 state.made -= 1
                 try? ready.file.close()
                 return (try? disk.remove(ready.path)) != nil
@@ -86,7 +91,7 @@ public final class SegmentPipeline: Sendable {
         isSpaceRequested.load(ordering: .relaxed) && isSpaceRequested.exchange(false, ordering: .relaxed)
     }
 
-    /// The prepared segment, or a new one if there is none.
+    /// Hands over the prepared segment for a cut, or allocates a new one if none is prepared.
     func take() throws(DiskError) -> PreparedSegment {
         try state.withLock { state throws(DiskError) in
             precondition(!state.closed, "a closed log has no next segment")
@@ -110,7 +115,7 @@ public final class SegmentPipeline: Sendable {
         return ready
     }
 
-    /// Removes the prepared segments that a kill has left. The caller has locked the log.
+    /// Removes the prepared segments that a killed process has left behind. The caller has locked the log.
     static func removeLeftovers(on disk: any Disk, directory: String) {
         for number in 0...1 { try? disk.remove(path(number, in: directory)) }
     }
@@ -153,8 +158,9 @@ struct PreparedSegment: Sendable {
 }
 
 extension DiskFile {
-    /// Allocates all blocks up to `length`, or none: ext4 keeps those that it has found, which are the disk's last.
-    /// - Parameter size: the file's.
+    /// Preallocates the file up to `length`. On ENOSPC it truncates the file back to `size`, because ext4 keeps a
+    /// partial allocation, which would use up the disk's last free blocks.
+    /// - Parameter size: the file's current size.
     func grow(from size: Int64, to length: Int64) throws(DiskError) {
         do throws(DiskError) { try allocate(upTo: length) } catch {
             if error.reason == .noSpace { try? truncate(to: size) }

@@ -2,7 +2,8 @@ public import Base
 public import MartletEtcdProto
 public import Platform
 
-/// Why a log cannot be created, read or written. The texts begin as etcd's do, then give the place and the remedy.
+/// The reason why a WAL cannot be created, read or written. Each message begins like etcd's, and then gives the
+/// location and the remedy.
 public enum WALError: Error, Equatable, Sendable {
     case disk(DiskError)
     /// The disk is full. The records stay in memory and are written with the next save, which may be empty.
@@ -11,7 +12,7 @@ public enum WALError: Error, Equatable, Sendable {
     case exists(directory: String)
     /// The directory holds no segment.
     case notFound(directory: String)
-    /// No segment is old enough to hold the entries after the index.
+    /// No segment is old enough to hold the entries that follow the snapshot at `index`.
     case noSegment(directory: String, index: LogIndex)
     /// A segment is missing before `file`.
     case missingSegment(file: String, expected: UInt64, found: UInt64)
@@ -21,9 +22,9 @@ public enum WALError: Error, Equatable, Sendable {
     /// - Parameter isTail: whether this is the last segment, where a crash during a write explains the error.
     case unexpectedEnd(file: String, offset: Int64, needed: Int64, available: Int64, isTail: Bool)
     case checksumMismatch(file: String, offset: Int64, expected: UInt32, found: UInt32)
-    /// The length word at `offset` is not that of the intact record behind it.
+    /// The length word at `offset` does not match the intact record that follows it.
     case wrongLength(file: String, offset: Int64)
-    /// The data of a record are intact, and are not of its type.
+    /// A record's data is intact, but does not match the record's type.
     case wrongRecordType(file: String, offset: Int64)
     /// The record, or the message in it, cannot be decoded.
     case malformed(file: String, offset: Int64, reason: WireError)
@@ -33,14 +34,15 @@ public enum WALError: Error, Equatable, Sendable {
     case metadataMissing(directory: String)
     /// The last segment has no record, although its first records are durable before it gets its name.
     case emptySegment(file: String)
-    /// An entry does not continue the entries before it.
+    /// An entry's index leaves a gap after the entries before it.
     case entryGap(file: String, offset: Int64, expected: LogIndex, found: LogIndex)
     case snapshotNotFound(directory: String, index: LogIndex)
     case snapshotMismatch(file: String, offset: Int64, index: LogIndex, expected: Term, found: Term)
     /// An earlier write or sync failed; the content of the disk is unknown until the log is opened again.
     case failed(file: String)
 
-    /// Whether `WriteAheadLog.repair` can fix it: the log ends inside a record, as after a crash during a write.
+    /// Whether `WriteAheadLog.repair` can fix this error: the log ends inside a record, as after a crash during a
+    /// write.
     public var isRepairable: Bool {
         if case .unexpectedEnd(_, _, _, _, isTail: true) = self { true } else { false }
     }

@@ -12,7 +12,8 @@ package enum RecordType: Int64, Sendable {
     case snapshot = 5
 }
 
-/// The member that owns the log: in the head of every segment, as `Metadata { NodeID = 1; ClusterID = 2 }`.
+/// Identifies the member and the cluster that own a WAL. The head of every segment stores it as
+/// `Metadata { NodeID = 1; ClusterID = 2 }`.
 public struct WALMetadata: Hashable, Sendable {
     public var memberID: MemberID
     public var clusterID: ClusterID
@@ -35,12 +36,12 @@ public struct WALMetadata: Hashable, Sendable {
     }
 }
 
-/// The record of a raft snapshot: a point from which the log can be read, as
+/// The WAL's record of a raft snapshot, which marks a point from which the log can be read. It is stored as
 /// `Snapshot { index = 1; term = 2; conf_state = 3 }`.
 public struct WALSnapshot: Hashable, Sendable {
     public var index: LogIndex
     public var term: Term
-    /// The membership at `index`; nil in logs of 3.4 and in the first record of a log.
+    /// The membership at `index`. It is nil in logs of etcd 3.4 and in a log's first snapshot record.
     public var confState: ConfState?
 
     public init(index: LogIndex = .zero, term: Term = .zero, confState: ConfState? = nil) {

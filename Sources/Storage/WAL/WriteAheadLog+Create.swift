@@ -15,7 +15,8 @@ extension WriteAheadLog {
     /// Creates a log in `directory`; the directory above it must exist.
     ///
     /// The first segment is written in `<directory>.tmp`, which is then renamed: a crash leaves the whole log or none.
-    /// A directory that exists may be a mount point or hold other files, so it stays, and the segment is moved into it.
+    /// If `directory` already exists, it may be a mount point or hold other files. It is then kept, and the segment is
+    /// moved into it.
     public static func create(
         on disk: any Disk, clock: any Clock, directory: String, metadata: WALMetadata, options: Options = Options()
     ) throws(WALError) -> WriteAheadLog {
@@ -65,17 +66,18 @@ extension WriteAheadLog {
         try file.write(head.span.bytes, at: 0)
         if options.syncs {
             try file.syncData()
-            // Without this the segment's name could be lost in a crash after the rename.
+            // Without a sync of the directory, a crash after the rename could lose the segment's name.
             try disk.syncDirectory(directory)
         }
         try file.close()
     }
 
-    /// Removes what an earlier attempt has left. Fails if the directory holds other files, which are not ours.
+    /// Removes the temporary directory that an interrupted `create` has left. Fails if the directory holds unknown
+    /// files.
     private static func removeAttempt(on disk: any Disk, _ directory: String, _ segment: String) throws(DiskError) {
         precondition(directory.hasSuffix(".tmp"), "\(directory) may hold a log")
         guard try disk.exists(directory) else { return }
-        // etcd tests each directory that it makes by writing `.touch`.
+        // etcd tests each directory that it creates by writing a file `.touch`, which may have been left behind too.
         for file in [segment, join(directory, ".touch")] where try disk.exists(file) { try disk.remove(file) }
         try disk.remove(directory)
     }

@@ -4,7 +4,8 @@ internal import MartletRaftProto
 package import Platform
 internal import RaftCore
 
-/// Zeros in the last segment that look like a torn write, although they are where synced entries were.
+/// Describes data loss in the WAL's last segment: zeros that look like a torn write, but that have replaced synced
+/// entries. `WriteAheadLog.findHole` detects it.
 package struct WALHole: Equatable, Sendable, CustomStringConvertible {
     package var file: String
     package var offset: Int64
@@ -20,10 +21,12 @@ package struct WALHole: Equatable, Sendable, CustomStringConvertible {
 }
 
 extension WriteAheadLog {
-    /// Looks behind the end of the log, which `open` and `repair` erase, for proof that no crash has caused it.
+    /// Searches the bytes after the apparent end of the log for proof that synced entries were lost, which no crash
+    /// explains. Call it before `open` and `repair`, which erase those bytes.
     ///
-    /// A save writes its entries, then its hard state, and one with entries is synced before the next begins. So any
-    /// record behind a hard state shows that the entries before it were durable. docs/formats/wal.md, "Reading".
+    /// A save writes its entries and then its hard state, and a save with entries is synced before the next save
+    /// begins. So any record after a hard state proves that the entries before that hard state were durable. See
+    /// docs/formats/wal.md, "Reading".
     /// - Returns: nil if there is no proof, or if the segment has damage that `open` refuses.
     /// - Complexity: O(bytes of records in the last segment).
     package static func findHole(on disk: any Disk, directory: String) throws(WALError) -> WALHole? {
@@ -46,14 +49,17 @@ extension WriteAheadLog {
         return WALHole(file: name.description, offset: end, lastIndex: last, durableIndex: saves.durable)
     }
 
-    /// The search for records gives up after this many zeros, so that a start does not read all the reserved space.
+    /// The search for records gives up after this many zero bytes, so that a start does not read all the preallocated
+    /// space.
     private static let maxHoleBytes: Int = 1 << 20
-    /// Each costs a read, and a value may be full of bytes that look like records.
+    /// The most holes that the search skips. Each one costs a read, and a stored value may be full of bytes that look
+    /// like records.
     private static let maxHoles: Int = 64
-    /// The length word, and the tags and values of type and checksum.
+    /// The size of a frame's head: the length word, and the tags and values of the type and the checksum.
     private static let headBytes: Int = 16
 
-    /// The next bytes that look like the head of a record. Only the checksums of the records behind it can tell.
+    /// Finds the next bytes from `start` on that look like the head of a frame, and returns that frame's end and stored
+    /// checksum. Only the checksums of the following records can confirm that it is a real frame.
     private static func nextFrame(in file: any DiskFile, from start: Int64) throws(WALError) -> (
         end: Int64, crc: UInt32
     )? {
@@ -87,18 +93,20 @@ extension WriteAheadLog {
     }
 }
 
-/// What a sequence of records shows about the saves that wrote them.
+/// Follows a sequence of WAL records to find the highest index that they prove to have been durable.
 private struct SaveTracker {
     /// The highest index that the log has had.
     private(set) var newest: LogIndex
-    /// The same as of the last hard state.
+    /// The value of `newest` at the last hard state record.
     private var saved: LogIndex = .zero
-    /// The same as of the last hard state that has a record behind it.
+    /// The value of `newest` at the last hard state that another record follows. The entries up to this index were
+    /// synced.
     private(set) var durable: LogIndex = .zero
 
     init(newest: LogIndex) { self.newest = newest }
 
-    /// - Returns: the damage at which the records end, if any.
+    /// Reads all remaining records of `reader`.
+    /// - Returns: the damage that ended the records, or nil if they ended normally.
     mutating func read(_ reader: inout RecordReader) throws(WALError) -> WALError? {
         do throws(WALError) {
             while let record = try reader.next() {

@@ -4,17 +4,18 @@ internal import MartletRaftProto
 public import Platform
 public import RaftCore
 
-/// The content of a log after a snapshot.
+/// The state that `WriteAheadLog.open` has read from the log after a snapshot, from which raft restarts.
 public struct WALContents: Sendable {
     public var metadata: WALMetadata
     /// The last hard state in the log.
     public var hardState: HardState
-    /// Consecutive, beginning with the first entry after the snapshot.
+    /// The consecutive entries that follow the snapshot.
     public var entries: [Entry]
 }
 
 extension WriteAheadLog {
-    /// No log counts this far. A higher index or sequence number is damage, and could overflow at a later write.
+    /// The highest valid index or segment sequence number. No real log reaches it, so a higher number is damage, and
+    /// could overflow at a later write.
     private static let highestNumber: UInt64 = UInt64(Int64.max)
 
     /// Opens a log for appending and reads the records after `snapshot`, which must be one of `validSnapshots`.
@@ -41,7 +42,8 @@ extension WriteAheadLog {
         while let record = try reader.next() { try replay.take(record, from: reader) }
         guard reader.offset > 0 else { throw .emptySegment(file: reader.fileName) }
         if !replay.foundStart {
-            // Locked, too: a purge must leave the record to the next start.
+            // The snapshot's record is in an earlier segment. Lock those segments too, so that a purge keeps the record
+            // for the next start.
             let first = try position(ofRecordOf: snapshot, in: all[...start], on: disk, directory)
             segments = try lock(all[first..<start], on: disk, directory) + segments
         }
@@ -66,12 +68,14 @@ extension WriteAheadLog {
             if options.rewritesTail { try rewrite(tail, upTo: end) }
             reserved = try clearTail(tail, from: end)
             guard options.syncs else { return }
-            // Before new records are written: a crash must not mix their sectors with the old ones.
+            // Sync the zeroed tail before new records are written, so that a crash cannot mix new sectors with stale
+            // ones.
             try tail.syncData()
-            // The names too: the sync of the directory may have failed after the last segment was renamed.
+            // Sync the directory too: its sync may have failed after the last segment was renamed.
             try disk.syncDirectory(directory)
             do throws(DiskError) { try disk.syncDirectory(parent(of: directory)) } catch {
-                // If the log is a mount point, this process may lack access to the parent, or it may not support syncs.
+                // Ignore all but I/O errors: if the log is a mount point, this process may lack access to the parent,
+                // or the parent may not support syncs.
                 guard error.reason != .io else { throw error }
             }
         }
@@ -97,8 +101,11 @@ extension WriteAheadLog {
         return segments
     }
 
-    /// Searches the segments before the last of `names`. A member that has recorded a leader's snapshot, and stopped
-    /// before it saved the commit index, may get the entries up to it afterwards, in segments behind the record.
+    /// Searches the segments before the last of `names` for the record of `snapshot`, and returns the position of the
+    /// segment that holds it.
+    ///
+    /// The record can be that early if a member recorded a leader's snapshot, stopped before it saved the commit index,
+    /// and then received the entries up to the snapshot, which went into later segments.
     private static func position(
         ofRecordOf snapshot: WALSnapshot, in names: ArraySlice<SegmentName>, on disk: any Disk, _ directory: String
     ) throws(WALError) -> Int {
@@ -110,7 +117,7 @@ extension WriteAheadLog {
         throw .snapshotNotFound(directory: directory, index: snapshot.index)
     }
 
-    /// Bytes per read and write.
+    /// The number of bytes that `rewrite` reads and writes at a time.
     private static let rewriteStep: Int64 = 1 << 20
 
     /// Writes a file's first `end` bytes over themselves, so that the next sync writes them to the disk. The segments
@@ -127,8 +134,9 @@ extension WriteAheadLog {
         precondition(offset == end, "\(file.path) was rewritten up to \(offset) instead of \(end)")
     }
 
-    /// Zeroes the file from `end` on. It keeps its size if the disk has room: XFS needs more blocks than it frees.
-    /// - Returns: its size, up to which the blocks are allocated.
+    /// Zeroes the file from `end` on, by truncating it and allocating the blocks again. On a full disk the file may
+    /// stay truncated, because XFS needs more blocks for the allocation than the truncation frees.
+    /// - Returns: the file's new size, up to which its blocks are allocated.
     private static func clearTail(_ file: any DiskFile, from end: Int64) throws(DiskError) -> Int64 {
         let size = try file.size()
         if size == end { return end }
@@ -142,13 +150,13 @@ extension WriteAheadLog {
         }
     }
 
-    /// The snapshots from which the log can be opened, in the order of their records: those up to the commit index of
-    /// the last hard state. A snapshot file without such a record, or with one beyond the commit index, was not
-    /// finished before a crash.
+    /// Returns the snapshots from which the log can be opened, in the order of their records. They are the recorded
+    /// snapshots up to the commit index of the last hard state. A snapshot file without a record, or with a record
+    /// beyond the commit index, was not finished before a crash.
     ///
     /// Reads segments from the last one back, without locks or changes. Ignores a torn end: `open` reports it.
-    /// - Parameter index: once the newest snapshot at or before it is found, only the heads of the other segments are
-    ///   read, to check that they belong to the same member; nil to read everything.
+    /// - Parameter index: limits the search. Once the newest snapshot at or before this index is found, only the heads
+    ///   of the older segments are read, to check that they belong to the same member. Pass nil to read everything.
     /// - Complexity: O(bytes of the segments that are read).
     public static func validSnapshots(
         on disk: any Disk, directory: String, reaching index: LogIndex? = nil
@@ -182,8 +190,9 @@ extension WriteAheadLog {
         return snapshots.filter { $0.index <= commit ?? .zero }
     }
 
-    /// The snapshots in one segment, the commit index of its last hard state, and its metadata; nil if it has none.
-    /// - Parameter headOnly: only up to the metadata.
+    /// Reads one segment and returns its snapshot records, the commit index of its last hard state, and its metadata.
+    /// The last two are nil if the segment has no such record.
+    /// - Parameter headOnly: whether to stop reading after the metadata record.
     private static func scan(
         _ name: SegmentName, isLast: Bool, headOnly: Bool, on disk: any Disk, _ directory: String
     ) throws(WALError) -> (snapshots: [WALSnapshot], commit: LogIndex?, metadata: [UInt8]?) {
@@ -217,7 +226,7 @@ extension WriteAheadLog {
         return (snapshots, commit, metadata)
     }
 
-    /// The segments of a directory in ascending order; other names are ignored.
+    /// Returns the names of the segments in `directory`, in ascending order. Other files are ignored.
     package static func segmentNames(on disk: any Disk, _ directory: String) throws(WALError) -> [SegmentName] {
         let names = try onDisk { () throws(DiskError) in try disk.list(directory) }
         let segments = names.compactMap { SegmentName($0) }.sorted()
@@ -230,13 +239,13 @@ extension WriteAheadLog {
     }
 }
 
-/// The state of a log that is being opened, as of the last record read.
+/// Accumulates the metadata, hard state and entries of a log while `open` reads its records one by one.
 private struct ReplayState {
     let start: WALSnapshot
     var metadata: [UInt8]?
     var hardState = HardState()
     var entries: [Entry] = []
-    /// The index of the last entry read, which may be before the start.
+    /// The index of the last entry read, which may be below the index of the snapshot `start`.
     var lastIndex = LogIndex.zero
     var foundStart = false
 
@@ -263,13 +272,14 @@ private struct ReplayState {
         }
     }
 
-    /// An entry replaces the earlier one with its index, and all entries after that.
+    /// Adds an entry, which replaces any earlier entry with the same index and all entries after that one.
     private mutating func take(
         _ entry: Entry, _ record: RecordReader.Record, _ reader: RecordReader
     ) throws(WALError) {
         lastIndex = entry.index
         guard entry.index > start.index else {
-            // The snapshot covers it, but it invalidates the entries that followed it when it was written.
+            // The snapshot covers this entry, so it is not kept. But it still replaces all entries with a higher index
+            // that were written before it.
             entries.removeAll()
             return
         }

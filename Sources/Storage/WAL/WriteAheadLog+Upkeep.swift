@@ -1,20 +1,20 @@
 public import Platform
 
-/// The result of a repair.
+/// Describes what `WriteAheadLog.repair` has done, for the caller to log.
 public struct WALRepair: Sendable, Equatable {
     /// The path of the truncated segment.
     public var file: String
-    /// The path of the copy made before; empty if the disk had no room for it.
+    /// The path of the copy that was made before the truncation. It is empty if the disk had no space for a copy.
     public var copy: String
-    /// The end of its last valid record, and the file's new size.
+    /// The offset at which the segment's last valid record ends, which is the file's new size.
     public var offset: Int64
-    /// How many bytes were removed; mostly zeros allocated in advance.
+    /// The number of bytes removed. Most of them are usually preallocated zeros.
     public var removedBytes: Int64
 }
 
 extension WriteAheadLog {
-    /// Truncates a log that ends inside a record, as after a crash during a write, to its last valid record. The
-    /// segment is first copied to `<name>.broken`, which replaces an older copy, if the disk has room.
+    /// Truncates a log that ends inside a record, as after a crash during a write, to its last valid record. If the
+    /// disk has space, the segment is first copied to `<name>.broken`, which replaces an older copy.
     ///
     /// - Returns: nil if the last segment ends with a whole record.
     /// - Throws: any other damage, which cannot be repaired.
@@ -63,7 +63,7 @@ extension WriteAheadLog {
         while at < size {
             let bytes = try source.read(at: at, count: Int(min(1 << 20, size - at)))
             if bytes.isEmpty { break }
-            // Zeros stay a hole: most of a segment is only allocated.
+            // Skip blocks of zeros, so that the copy is sparse: most of a segment is usually only preallocated.
             if bytes.contains(where: { $0 != 0 }) { try copy.write(bytes.span.bytes, at: at) }
             at += Int64(bytes.count)
         }
@@ -72,9 +72,9 @@ extension WriteAheadLog {
     }
 
     /// Removes the oldest segments until `count` are left, and stops at the first locked one: an open log locks all
-    /// segments that it may need. May be called on any thread. 0 keeps all.
-    /// - Parameter firstLocked: the sequence number of the open log's first segment, if the caller knows it. Older ones
-    ///   are removed even if they cannot be opened for the lock, as after a copy by another user.
+    /// segments that it may need. A `count` of 0 keeps all segments. Any thread may call this.
+    /// - Parameter firstLocked: the sequence number of the open log's first segment, if the caller knows it. Older
+    ///   segments are removed even if they cannot be opened for locking, as after a copy by another user.
     /// - Returns: the paths of the removed segments.
     public static func purge(
         on disk: any Disk, directory: String, keeping count: Int, firstLocked: UInt64 = 0
@@ -82,7 +82,8 @@ extension WriteAheadLog {
         try purge(on: disk, directory: directory, keeping: count, firstLocked: firstLocked, into: nil)
     }
 
-    /// Removes this log's oldest segments in the same way, and leaves their blocks to `pipeline.removed`.
+    /// Removes this log's oldest unlocked segments until `count` are left. On a local disk, `pipeline.removed` frees
+    /// their blocks later, in steps.
     package func purge(keeping count: Int) throws(WALError) -> [String] {
         try Self.purge(
             on: disk, directory: directory, keeping: count, firstLocked: firstLocked,
@@ -107,7 +108,8 @@ extension WriteAheadLog {
         return removed
     }
 
-    /// Makes the removal durable, so that a crash leaves no gap between segments, and brings back no truncated one.
+    /// Removes a segment, or returns false if it is locked. The removal is made durable, so that a crash neither leaves
+    /// a gap between segments nor brings back a segment that has been truncated since.
     private static func removeUnlocked(
         _ path: String, on disk: any Disk, isUnused: Bool, into later: RemovedSegments?
     ) throws(DiskError) -> Bool {

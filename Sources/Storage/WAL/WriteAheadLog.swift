@@ -4,9 +4,9 @@ public import RaftCore
 
 /// A member's log of entries and hard states on disk, in etcd's format (`docs/formats/wal.md`).
 ///
-/// One thread owns it and makes all calls; only `pipeline` may be used by others. After a failed write or sync all
+/// One thread owns the log and makes all calls; other threads may use only `pipeline`. After a failed write or sync all
 /// calls fail with `.failed`, because the content of the disk is then unknown: the log has to be opened, and perhaps
-/// repaired, again. Only a write that fails because the disk is full may be repeated; see `WALError.noSpace`.
+/// repaired, again. Only a write that fails because the disk is full may be retried; see `WALError.noSpace`.
 ///
 /// Invariants:
 /// 1. Segments before the last one end with their data; the last one holds zeros from `offset` on.
@@ -16,14 +16,17 @@ public final class WriteAheadLog {
     public struct Options: Sendable {
         /// A segment is closed once its records take this many bytes.
         public var segmentSize: Int64 = 64_000_000
-        /// False for `--unsafe-no-fsync`: no syncs, and a power loss may lose acknowledged writes.
+        /// Whether the log is synced. It is false for `--unsafe-no-fsync`, with which a power loss may lose
+        /// acknowledged writes.
         public var syncs = true
-        /// Whether a log that is synced uses its file's `DiskAppender`.
+        /// Whether a log that is synced uses direct I/O through its file's `DiskAppender`, which bypasses the page
+        /// cache.
         package var writesDirectly: Bool = true
         /// Whether old segments stay even on a full disk.
         package var keepsAllSegments: Bool = false
         #if DEBUG
-            /// A deliberate error for tests: the log takes the page cache's content for durable when it is opened.
+            /// Injects a bug for tests: `open` assumes that the page cache's content is durable, and does not rewrite
+            /// the last segment.
             package var trustsPageCache = false
         #endif
 
@@ -39,13 +42,13 @@ public final class WriteAheadLog {
         }
     }
 
-    /// The size and the times of a save.
+    /// The size and the durations of one save, for metrics.
     public struct SaveStatistics: Sendable, Equatable {
         public var bytes = 0
         public var writeDuration: Duration = .zero
-        /// Nil if there was no sync.
+        /// The duration of the sync, or nil if the save did not sync.
         public var syncDuration: Duration?
-        /// Whether a new segment was created: the next one can be prepared.
+        /// Whether the save has cut the log, that is, started a new segment. The caller can then prepare the next one.
         public var isCut = false
 
         public init() {}
@@ -57,10 +60,10 @@ public final class WriteAheadLog {
     /// The index of the last entry that was written.
     public private(set) var lastIndex: LogIndex
 
-    /// The segment that records are written to.
+    /// The path of the last segment, to which records are written.
     public var tailPath: String { segments[segments.count - 1].path }
 
-    /// Nil if the log is written through the page cache.
+    /// The sector size of direct writes in bytes, or nil if the log is written through the page cache.
     package var directSectorBytes: Int? { appender?.sector }
 
     /// The sequence number of the oldest segment that this log has locked.
@@ -75,21 +78,23 @@ public final class WriteAheadLog {
     private var offset: Int64
     /// The size of the last segment, all of whose blocks are allocated.
     private var reserved: Int64
-    /// False once the disk had no room for more of the last segment than a write needs.
+    /// Whether the last segment grows in steps larger than a write needs. It becomes false once such a step has failed,
+    /// and true again with the next segment.
     private var reservesAhead: Bool = true
-    /// Where the hard state begins that ends the encoder's frames, as long as no write of them has been tried.
+    /// The start of the hard state at the end of the encoder's frames, as long as no write of these frames has been
+    /// attempted. The next save rewinds to this mark and so replaces that hard state.
     private var unwrittenState: RecordEncoder.Mark?
-    /// For the last segment, if its disk has one and the log is synced.
+    /// The direct-I/O writer for the last segment, or nil if the disk has none or the log is not synced.
     private var appender: (any DiskAppender)?
-    /// The bytes before `offset` that no sync has covered; nil on a local disk. NFS reports at a later write that it
-    /// had no space for them.
+    /// A copy of the bytes before `offset` that no sync has covered yet, or nil on a local disk. NFS may report only at
+    /// a later write that it had no space for these bytes, and they must then be written again.
     private var unsynced: [UInt8]?
     private var mayHaveLostUnsynced: Bool = false
     private var encoder: RecordEncoder
     private var hardState: HardState
     private var isUsable = true
 
-    /// The state of a log that has been created or read.
+    /// The initial state that `create` and `open` pass to the log's initializer.
     struct Opened {
         var segments: [SegmentFile]
         var offset: Int64
@@ -129,8 +134,9 @@ public final class WriteAheadLog {
     /// Appends entries, then the hard state, with one write and at most one sync; creates a new segment when this one
     /// is full. O(bytes).
     /// - Parameters:
-    ///   - hardState: nil or empty if it has not changed.
-    ///   - entries: consecutive, the first at most at `lastIndex` + 1; they replace those from that index on.
+    ///   - hardState: the new hard state, or nil or empty if it has not changed.
+    ///   - entries: consecutive entries, the first at most at `lastIndex` + 1. They replace the log's entries from that
+    ///     index on.
     ///   - sync: whether everything saved so far is durable when the call returns. May be false if there are no entries
     ///     and neither term nor vote has changed, or if the caller calls `sync` before it acts on the save.
     @discardableResult
@@ -143,7 +149,8 @@ public final class WriteAheadLog {
                 first.index > .zero && first.index <= lastIndex.next(), "entry \(first.index) after \(lastIndex)")
         }
         assert(zip(entries, entries.dropFirst()).allSatisfy { $0.term <= $1.term }, "terms fall from entry to entry")
-        // Saves that a full disk has put off become one. A hard state among them would pass for proof of a sync.
+        // Merge the saves that a full disk has deferred into one, with a single hard state at its end. `findHole` would
+        // take a hard state in the middle as proof of a sync that never happened.
         let formerState: RecordEncoder.Mark? = unwrittenState.take()
         if let formerState { encoder.rewind(to: formerState) }
         var expected = entries.first?.index ?? lastIndex
@@ -164,8 +171,8 @@ public final class WriteAheadLog {
         return try flush(sync: sync)
     }
 
-    /// What raft relies on after a restart: term and commit index never fall, a vote is given once in a term, and
-    /// committed entries are in the log or in a snapshot.
+    /// Checks the invariants that raft relies on after a restart: term and commit index never decrease, a vote is given
+    /// once in a term, and committed entries are in the log or in a snapshot.
     private func check(_ next: HardState) {
         let last = hardState
         precondition(next.term >= last.term, "term \(next.term) after \(last.term)")
@@ -188,7 +195,7 @@ public final class WriteAheadLog {
     }
 
     /// Makes everything saved so far durable.
-    /// - Returns: how long it took.
+    /// - Returns: the duration of the sync.
     @discardableResult
     public func sync() throws(WALError) -> Duration {
         try checkUsable()
@@ -228,19 +235,21 @@ public final class WriteAheadLog {
             statistics.isCut = true
         } else if sync && options.syncs {
             try attempt { () throws(DiskError) in try syncTail() }
-            // Only a start reads the log. Its pages would push the backend's out of the cache.
+            // Drop the written pages from the page cache, once per MiB. The log is read only at start-up, and its pages
+            // would evict the backend's.
             if offset >> 20 != (offset - Int64(statistics.bytes)) >> 20 {
                 tail.file.releaseCache(upTo: (offset >> 20) << 20)
             }
         } else {
             return statistics
         }
-        // A direct write is what the sync would otherwise wait for.
+        // A direct write counts as sync time, because it does the I/O that the sync would otherwise wait for.
         statistics.syncDuration = clock.now() - (directSince ?? written)
         return statistics
     }
 
-    /// - Returns: when the write began, if it has bypassed the page cache.
+    /// Writes `bytes` at the end of the last segment, with direct I/O if possible.
+    /// - Returns: the time at which a direct write began, or nil if the write went through the page cache.
     private func append(_ bytes: GatheredBytes) throws(DiskError) -> Instant? {
         if let appender {
             let start: Instant = clock.now()
@@ -250,8 +259,8 @@ public final class WriteAheadLog {
         return nil
     }
 
-    /// Nil if the disk has no room for it. The last segment then grows beyond its size, so that the entries which make
-    /// room can be written.
+    /// Returns the next segment for a cut, or nil if the disk has no space for it. The last segment then grows beyond
+    /// its normal size, so that entries that free space, such as deletions, can still be written.
     private func takeNextSegment() throws(DiskError) -> PreparedSegment? {
         if pipeline.isOverdue { return nil }
         do throws(DiskError) { return try pipeline.take() } catch {
@@ -261,7 +270,8 @@ public final class WriteAheadLog {
         }
     }
 
-    /// Frees the unwritten part of the last segment, but for a margin for the entries that make room.
+    /// Frees the preallocated space of the last segment after `end`, except for a margin for entries that free space,
+    /// such as deletions.
     private func releasePreallocation(after end: Int64) throws(DiskError) {
         let margin = options.segmentSize / 16
         guard reserved > end + 2 * margin else { return }
@@ -270,8 +280,9 @@ public final class WriteAheadLog {
         pipeline.markOverdue()
     }
 
-    /// Allocates the blocks for a write: a full disk must not interrupt it. A segment that is shorter than its size
-    /// grows in steps, since each allocation makes the next sync commit the file system's journal.
+    /// Allocates the blocks for a write in advance, so that a full disk cannot interrupt the write. A segment that is
+    /// shorter than `options.segmentSize` grows in large steps, because each allocation makes the next sync commit the
+    /// file system's journal.
     private func reserve(upTo end: Int64) throws(DiskError) {
         guard end > reserved else { return }
         let ahead: Int64 = min(end + options.segmentSize / 16, options.segmentSize)
@@ -301,7 +312,7 @@ public final class WriteAheadLog {
         let path = join(directory, name.description)
         try disk.rename(prepared.path, to: path)
         if options.syncs { try disk.syncDirectory(directory) }
-        // Opened again, so that errors name the file by its final path.
+        // Reopen the segment, so that errors name the file by its final path.
         try prepared.file.close()
         segments.append(try SegmentFile.openLocked(name, on: disk, at: path))
         appender = makeAppender()
@@ -312,8 +323,8 @@ public final class WriteAheadLog {
 
     // MARK: Closing
 
-    /// Releases the locks on segments that are not needed to read from `index` on, so that `purge` may remove them: all
-    /// before the newest one that begins before `index`.
+    /// Releases the locks on the segments that are not needed to read from `index` on, so that `purge` may remove them.
+    /// The newest segment that begins before `index` stays locked, as do all later ones.
     public func releaseLocks(upTo index: LogIndex) throws(WALError) {
         precondition(index <= lastIndex, "segments up to \(index) are still to be written")
         let firstAfter = segments.firstIndex { $0.name.index >= index } ?? segments.count
@@ -367,7 +378,8 @@ public final class WriteAheadLog {
     }
 }
 
-/// A separate function, so that no reference to the buffer is left when it is cleared, and it keeps its memory.
+/// Writes `bytes` at `offset`. This is a separate function so that no reference to the buffer remains afterwards, which
+/// lets the buffer keep its memory when it is cleared.
 private func write(_ bytes: [UInt8], to file: any DiskFile, at offset: Int64) throws(DiskError) {
     try file.write(bytes.span.bytes, at: offset)
 }
@@ -382,7 +394,7 @@ extension SegmentFile {
 }
 
 extension RecordEncoder {
-    /// The first records of a segment that continues another one.
+    /// Appends the records that begin every segment after the first: checksum, metadata and the current hard state.
     mutating func appendHead(metadata: [UInt8], hardState: HardState) {
         appendChecksum()
         append(.metadata, metadata)

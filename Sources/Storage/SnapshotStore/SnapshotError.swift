@@ -1,7 +1,7 @@
 package import MartletEtcdProto
 package import Platform
 
-/// Why a snapshot file cannot be written or read. The texts begin as etcd's do.
+/// The reason why a snapshot file cannot be written or read. Each message begins like etcd's.
 package enum SnapshotError: Error, Equatable, Sendable {
     case disk(DiskError)
     /// The file is empty, or has no data or no checksum.

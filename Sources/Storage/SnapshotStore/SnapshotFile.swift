@@ -3,8 +3,8 @@ internal import MartletEtcdProto
 internal import MartletRaftProto
 package import RaftCore
 
-/// The content of a `.snap` file: `{ crc = 1; data = 2 }`, the CRC-32C of the data and an encoded `raftpb.Snapshot`.
-/// `docs/formats/snap.md`.
+/// Encodes and decodes a `.snap` file. The file is the protobuf message `{ crc = 1; data = 2 }`, where `data` is an
+/// encoded `raftpb.Snapshot` and `crc` is its CRC-32C. See `docs/formats/snap.md`.
 package enum SnapshotFile {
     package static func encode(_ snapshot: Snapshot) -> [UInt8] {
         var data: [UInt8] = []
@@ -20,7 +20,8 @@ package enum SnapshotFile {
         return out
     }
 
-    /// - Parameter file: the path that errors name.
+    /// Decodes the content of a snapshot file and verifies its checksum.
+    /// - Parameter file: the file's path, for error messages.
     package static func decode(_ bytes: [UInt8], file: String) throws(SnapshotError) -> Snapshot {
         guard !bytes.isEmpty else { throw .empty(file: file) }
         let stored: UInt64

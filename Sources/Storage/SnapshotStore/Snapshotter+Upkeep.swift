@@ -1,8 +1,9 @@
 package import Base
 
 extension Snapshotter {
-    /// Removes the oldest snapshot files until `count` are left. 0 keeps all. Keeps all databases received from
-    /// leaders, because one of them may be about to be installed; `releaseSnapDBs(below:)` removes those.
+    /// Removes the oldest snapshot files until `count` are left. A `count` of 0 keeps all. Databases received from
+    /// leaders are never removed here, because one of them may be about to be installed; `releaseSnapDBs(below:)`
+    /// removes those.
     /// - Returns: the paths of the removed files.
     package func purge(keeping count: Int) throws(SnapshotError) -> [String] {
         precondition(count >= 0, "\(count) snapshots to keep")

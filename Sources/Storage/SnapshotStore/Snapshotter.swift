@@ -2,22 +2,23 @@ package import Base
 package import Platform
 package import RaftCore
 
-/// The raft snapshot files of a member, in etcd's format: one file for each snapshot, named by term and index.
+/// Saves, loads and purges the raft snapshot files of a member, in etcd's format: one file for each snapshot, named by
+/// term and index.
 ///
-/// Holds only the directory's path, so any thread may use it, but only one at a time may save or purge.
+/// A `Snapshotter` has no mutable state, so any thread may use it, but only one thread at a time may save or purge.
 package struct Snapshotter: Sendable {
-    /// The size and the times of a save.
+    /// The size and the durations of one save, for metrics.
     package struct SaveStatistics: Sendable, Equatable {
         package var bytes: Int
         package var writeDuration: Duration
         package var syncDuration: Duration
     }
 
-    /// A file that could not be read at start, for the log.
+    /// A snapshot file that could not be read at start-up, for the caller to log.
     package struct Broken: Sendable, Equatable {
         package var file: String
         package var reason: SnapshotError
-        /// Its new path; nil if renaming it failed, with the reason in `renameFailure`.
+        /// The file's new path, or nil if renaming it failed. `renameFailure` then has the reason.
         package var renamedTo: String?
         package var renameFailure: DiskError?
     }
@@ -36,7 +37,7 @@ package struct Snapshotter: Sendable {
 
     // MARK: Writing
 
-    /// Writes a snapshot that has an index, and makes the file and its name durable. A failure leaves no file. The
+    /// Writes a non-empty snapshot, and makes the file and its name durable. A failure leaves no file. The snapshot's
     /// record in the write-ahead log must be written after this call.
     @discardableResult
     package func save(_ snapshot: Snapshot) throws(SnapshotError) -> SaveStatistics {
@@ -71,7 +72,7 @@ package struct Snapshotter: Sendable {
         try names().filter { $0.hasSuffix(".snap") }.reversed()
     }
 
-    /// Reads one file.
+    /// Reads and decodes the snapshot file `name` of the directory.
     package func load(_ name: String) throws(SnapshotError) -> Snapshot {
         let path = join(name)
         let bytes = try onDisk { () throws(DiskError) in
@@ -81,8 +82,8 @@ package struct Snapshotter: Sendable {
         return try SnapshotFile.decode(bytes, file: path)
     }
 
-    /// The newest snapshot that can be read and is valid. Unreadable files are reported and renamed to `<name>.broken`,
-    /// so that the next start ignores them; files that are not valid stay.
+    /// Returns the newest snapshot that can be read and satisfies `isValid`. Unreadable files are reported and renamed
+    /// to `<name>.broken`, so that the next start ignores them. Files that only fail `isValid` are left in place.
     /// - Parameter isValid: whether the write-ahead log has a record of the snapshot; see
     ///   `WriteAheadLog.validSnapshots`.
     package func loadNewest(

@@ -4,11 +4,11 @@ package import Base
 public enum ConfChangeError: Error, Hashable {
     /// The change would leave no voter.
     case removedAllVoters
-    /// A simple change in a joint configuration.
+    /// A simple change was applied while the configuration is joint.
     case simpleInJoint
-    /// A simple change of more than one voter: the old and new majorities might not overlap.
+    /// A simple change affects more than one voter, so the old and new majorities might not overlap.
     case moreThanOneVoterChanged
-    /// A joint configuration cannot be entered from another.
+    /// The change would enter a joint configuration, but the configuration is already joint.
     case alreadyJoint
     /// A configuration without voters cannot become joint.
     case noVoters
@@ -40,7 +40,8 @@ package struct Changer: Sendable {
     /// The last index of the log, where the probing of new members starts.
     package var lastIndex: LogIndex
 
-    /// Set only by `SeededFault.changeManyVotersAtOnce`.
+    /// Whether a simple change may affect several voters, which is unsafe. Only the injected fault
+    /// `SeededFault.changeManyVotersAtOnce` sets it.
     var allowsManyVoters = false
 
     package init(tracker: Tracker, lastIndex: LogIndex) {
@@ -100,7 +101,7 @@ package struct Changer: Sendable {
         return try checked(configuration, progress)
     }
 
-    /// Rebuilds a snapshot's configuration from changes like those that led to it.
+    /// Rebuilds a snapshot's configuration by applying a sequence of changes that produces it.
     package static func restore(
         _ state: ConfState, tracker: Tracker, lastIndex: LogIndex
     ) throws(ConfChangeError) -> Outcome {
@@ -183,7 +184,7 @@ package struct Changer: Sendable {
     ) {
         assert(id != .none, "node zero cannot be a member")
         if learner { configuration.learners.insert(id) } else { configuration.voters.incoming.insert(id) }
-        // Initially active, so that the next quorum check does not fail before the new member can respond.
+        // A new member starts as recently active, so that the next quorum check does not fail before it can respond.
         progress.insert(
             id,
             Progress(
@@ -232,7 +233,7 @@ package struct Changer: Sendable {
 }
 
 extension ConfState {
-    /// The same membership with sorted lists, as `MembershipConfig.confState` returns them.
+    /// A copy of this membership with sorted lists, as `MembershipConfig.confState` returns them.
     var normalized: ConfState {
         var result = self
         result.voters.sort()

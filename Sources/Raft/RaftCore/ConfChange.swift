@@ -16,10 +16,10 @@ public enum ConfChangeType: UInt8, Sendable, Hashable {
 public struct ConfChangeSingle: Sendable, Hashable {
     /// The kind of change.
     public var type: ConfChangeType
-    /// The node. A change of node zero is skipped.
+    /// The ID of the node to change. A change of node zero is skipped.
     public var nodeID: MemberID
 
-    /// A change of this kind to this node.
+    /// Creates a change of the given kind to the given node.
     @inlinable public init(_ type: ConfChangeType, _ nodeID: MemberID) {
         self.type = type
         self.nodeID = nodeID
@@ -28,26 +28,26 @@ public struct ConfChangeSingle: Sendable, Hashable {
 
 /// How a change of several voters passes through a joint configuration. The raw values are raftpb's.
 public enum ConfChangeTransition: UInt8, Sendable, Hashable {
-    /// Joint only if needed; the leader then leaves it automatically.
+    /// Uses a joint configuration only if the change needs one. The leader then leaves it automatically.
     case auto = 0
-    /// Joint; the leader leaves it automatically.
+    /// Always uses a joint configuration, which the leader leaves automatically.
     case jointImplicit = 1
-    /// Joint until an empty change is proposed.
+    /// Always uses a joint configuration, which lasts until the application proposes an empty change.
     case jointExplicit = 2
 }
 
-/// A configuration change of the first form: one node, one step.
+/// A configuration change of one node in one step, as in raftpb's `ConfChange`.
 public struct ConfChange: Sendable, Hashable {
     /// The application's ID for the request. Raft ignores it.
     public var id: UInt64
     /// The kind of change.
     public var type: ConfChangeType
-    /// The node. A change of node zero is skipped.
+    /// The ID of the node to change. A change of node zero is skipped.
     public var nodeID: MemberID
     /// Application data that is available when the change is applied. Raft ignores it.
     public var context: [UInt8]
 
-    /// A change of one node.
+    /// Creates a change of one node.
     @inlinable public init(id: UInt64 = 0, type: ConfChangeType, nodeID: MemberID, context: [UInt8] = []) {
         self.id = id
         self.type = type
@@ -56,9 +56,11 @@ public struct ConfChange: Sendable, Hashable {
     }
 }
 
-/// A configuration change of the second form: any number of nodes, through a joint configuration where needed.
+/// A configuration change of any number of nodes, through a joint configuration where needed, as in raftpb's
+/// `ConfChangeV2`.
 ///
-/// Without changes and with the transition `auto` it leaves the joint configuration. See the Raft thesis, section 4.3.
+/// A value with no `changes` and the transition `auto` leaves the joint configuration. See the Raft thesis, section
+/// 4.3.
 public struct ConfChangeV2: Sendable, Hashable {
     /// Whether the change uses a joint configuration, and how the cluster leaves it.
     public var transition: ConfChangeTransition
@@ -67,7 +69,7 @@ public struct ConfChangeV2: Sendable, Hashable {
     /// Application data that is available when the change is applied. Raft ignores it.
     public var context: [UInt8]
 
-    /// A change of any number of nodes. Without arguments it leaves a joint configuration.
+    /// Creates a change of any number of nodes. With the default arguments, the change leaves a joint configuration.
     @inlinable public init(
         transition: ConfChangeTransition = .auto, changes: [ConfChangeSingle] = [], context: [UInt8] = []
     ) {
@@ -76,7 +78,7 @@ public struct ConfChangeV2: Sendable, Hashable {
         self.context = context
     }
 
-    /// The same change in the second form.
+    /// Converts a single-node `ConfChange` into the equivalent `ConfChangeV2`.
     @inlinable public init(_ change: ConfChange) {
         self.init(changes: [ConfChangeSingle(change.type, change.nodeID)], context: change.context)
     }
@@ -90,11 +92,11 @@ public struct ConfChangeV2: Sendable, Hashable {
 public enum ConfChangeDecodingError: Error, Hashable {
     /// The bytes end within a field.
     case truncated(offset: Int)
-    /// A tag with field number zero or an unknown wire type.
+    /// A field's tag has the field number zero or an unknown wire type.
     case badTag(offset: Int)
-    /// A varint of more than ten bytes.
+    /// A varint is longer than ten bytes.
     case varintTooLong(offset: Int)
-    /// A value that is not in the enumeration.
+    /// An enumeration field has an unknown value.
     case unknownValue(field: String, value: UInt64)
 }
 

@@ -4,7 +4,7 @@ internal import Base
 // Numeric fields are always written, as etcd up to 3.6 does; absent ones are read as zero.
 
 extension ConfChange {
-    /// raftpb: id = 1, type = 2, node_id = 3, context = 4.
+    /// Encodes the change as raftpb's `ConfChange`: id = 1, type = 2, node_id = 3, context = 4.
     public func encoded() -> [UInt8] {
         var out = ProtobufWriter()
         out.field(1, id)
@@ -36,7 +36,7 @@ extension ConfChange {
 }
 
 extension ConfChangeV2 {
-    /// raftpb: transition = 1, changes = 2 {type = 1, node_id = 2}, context = 3.
+    /// Encodes the change as raftpb's `ConfChangeV2`: transition = 1, changes = 2 {type = 1, node_id = 2}, context = 3.
     public func encoded() -> [UInt8] {
         var out = ProtobufWriter()
         out.field(1, UInt64(transition.rawValue))
@@ -83,7 +83,7 @@ extension ConfChangeV2 {
     /// The entry that proposes this change.
     public var entry: Entry { Entry(type: .confChangeV2, term: .zero, index: .zero, data: encoded()) }
 
-    /// Reads the change that an entry of either form carries; nil for a normal entry.
+    /// Decodes the change in a `confChange` or `confChangeV2` entry. Returns nil for a normal entry.
     public static func carried(by entry: Entry) throws(ConfChangeDecodingError) -> ConfChangeV2? {
         switch entry.type {
         case .normal: nil

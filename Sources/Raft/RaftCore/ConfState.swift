@@ -13,7 +13,7 @@ public struct ConfState: Sendable, Hashable {
     /// Whether the leader leaves the joint configuration automatically once it is applied.
     public var autoLeave: Bool
 
-    /// A membership with these lists; empty without arguments.
+    /// Creates a membership from these lists. The default arguments give an empty membership.
     @inlinable public init(
         voters: [MemberID] = [], learners: [MemberID] = [], votersOutgoing: [MemberID] = [],
         learnersNext: [MemberID] = [], autoLeave: Bool = false
@@ -35,7 +35,7 @@ public struct SnapshotMetadata: Sendable, Hashable {
     /// The term of the entry at `index`.
     public var term: Term
 
-    /// Metadata with these values; empty without arguments.
+    /// Creates the metadata of a snapshot. The default arguments give that of the empty snapshot.
     @inlinable public init(confState: ConfState = ConfState(), index: LogIndex = .zero, term: Term = .zero) {
         self.confState = confState
         self.index = index
@@ -50,7 +50,7 @@ public struct Snapshot: Sendable, Hashable {
     /// The log position and the membership of the snapshot.
     public var metadata: SnapshotMetadata
 
-    /// A snapshot with these contents; empty without arguments.
+    /// Creates a snapshot. The default arguments give the empty snapshot.
     @inlinable public init(data: [UInt8] = [], metadata: SnapshotMetadata = SnapshotMetadata()) {
         self.data = data
         self.metadata = metadata

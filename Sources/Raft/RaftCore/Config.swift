@@ -2,10 +2,10 @@ public import Base
 
 /// How a leader confirms its leadership before it serves a read.
 public enum ReadOnlyOption: UInt8, Sendable, Hashable {
-    /// By heartbeat responses of a quorum. Does not depend on clocks.
+    /// The leader waits for heartbeat responses from a quorum. This does not depend on clocks.
     case safe = 0
-    /// By a lease of one election timeout since a quorum last responded. Depends on bounded clock drift, and requires
-    /// `checkQuorum`.
+    /// The leader relies on a lease that lasts one election timeout after a quorum last responded. This depends on
+    /// bounded clock drift, and requires `checkQuorum`.
     case leaseBased = 1
 }
 
@@ -37,26 +37,28 @@ public struct Config: Sendable {
     /// Whether a leader steps down when no quorum has responded for an election timeout.
     public var checkQuorum = false
     /// Whether a leader checks its quorum at every tick. It then steps down one election timeout after a quorum last
-    /// responded, and requests that another voter start an election. Otherwise it checks once in an election timeout,
-    /// and steps down after one to two. A new leader waits two for the first responses. Requires `checkQuorum`.
+    /// responded, and asks another voter to start an election. A new leader waits two election timeouts for the first
+    /// responses. If this is false, a leader checks once per election timeout, and so steps down after one to two
+    /// timeouts. Requires `checkQuorum`.
     public var checksQuorumEachTick = false
     /// Whether followers that lose their leader campaign in a fixed order (`ElectionOrder`) instead of after random
     /// times. After a failed campaign, and without a former leader, the time is random in any case.
     public var ordersCampaigns = false
-    /// Whether `checksQuorumEachTick` and `ordersCampaigns` wait half an election timeout longer. Without it they act
-    /// at the start of the span in which random timers run out, so every pause of that length brings an election.
+    /// Whether `checksQuorumEachTick` and `ordersCampaigns` wait half an election timeout longer. Without this delay
+    /// they act after about one election timeout, when random timers only begin to expire, so every pause of that
+    /// length causes an election.
     public var outlastsShortPauses: Bool = false
-    /// Whether a leader repeats an unanswered probe without entries when the peer responds to a heartbeat. Otherwise
-    /// each heartbeat response triggers all entries of the probe again, up to `maxSizePerMessage`. A peer that returns
-    /// and responds to all queued heartbeats is then flooded.
+    /// Whether a leader retries an unanswered probe without its entries when the peer responds to a heartbeat.
+    /// Otherwise each heartbeat response makes the leader resend all entries of the probe, up to `maxSizePerMessage`,
+    /// which floods a peer that comes back and responds to all queued heartbeats.
     public var repeatsProbesEmpty = false
     /// Whether a follower leaves out the response to an append that only raises its commit index, if it has
     /// acknowledged that append's index before. A leader that lacks the first response sends the append again, and gets
     /// an answer.
     public var omitsRepeatedAcknowledgements: Bool = false
-    /// Whether a leader answers a peer's read request without heartbeats if the two are a quorum, as in a cluster of
-    /// three. The peer ignores a response from a past term, so accepting it proves what a heartbeat would. No clock is
-    /// involved.
+    /// Whether a leader answers a peer's read request without a round of heartbeats if the leader and that peer form a
+    /// quorum, as in a cluster of three. The peer ignores a response from a past term, so its acceptance of the
+    /// response proves what a heartbeat would. No clock is involved.
     public var countsReaderForQuorum: Bool = false
     /// Whether a node requests pre-votes before it raises its term, so that a partitioned node does not disrupt the
     /// cluster (Raft thesis, section 9.6).
@@ -71,16 +73,16 @@ public struct Config: Sendable {
     public var stepDownOnRemoval = false
     /// The seed of the random election timeouts. It is combined with `id`, so the nodes of a cluster may share it.
     public var seed: UInt64 = 0
-    /// Receives log lines. If nil, none are created.
+    /// The destination of log lines. If it is nil, no lines are formatted.
     public var log: LogSink?
-    /// Receives state transitions. If nil, none are created.
+    /// The destination of state transitions. If it is nil, no trace events are created.
     public var trace: TraceSink?
     #if DEBUG
-        /// A fault to inject, for the tests of the checkers.
+        /// A bug to inject, so that tests can show that the safety checkers detect it.
         package var fault: SeededFault?
     #endif
 
-    /// A configuration with default values.
+    /// Creates a configuration with default values for all other options.
     public init(id: MemberID, electionTicks: Int = 10, heartbeatTicks: Int = 1) {
         self.id = id
         self.electionTicks = electionTicks
@@ -125,7 +127,7 @@ public enum ConfigError: Error, Hashable {
     case appliedOutOfRange(applied: LogIndex, firstApplied: LogIndex, lastIndex: LogIndex)
     /// The stored membership is inconsistent.
     case confState(ConfChangeError)
-    /// `bootstrap(_:)` on a log that is not empty.
+    /// `bootstrap(_:)` was called on a log that is not empty.
     case notEmpty(lastIndex: LogIndex)
 }
 

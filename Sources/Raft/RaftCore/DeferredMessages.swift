@@ -1,11 +1,13 @@
 internal import Base
 
-/// Messages that wait until earlier state is durable, in order.
+/// An ordered queue of messages that may be delivered only once the node's earlier state is durable.
 ///
-/// A single acknowledgement of a node to itself, which every batch of a leader has, is stored without an array.
+/// The common case, a leader's single acknowledgement of its own batch, is stored in the `lone` fields, so that it
+/// needs no array allocation.
 struct DeferredMessages: Sendable {
     private var loneTerm: Term = .zero
-    /// Zero means none. Otherwise `many` is empty.
+    /// The index of the node's single acknowledgement to itself, or zero if there is none. If it is set, `many` is
+    /// empty.
     private var loneIndex: LogIndex = .zero
     private var loneID: MemberID = .none
     private var many: [Message] = []
@@ -35,22 +37,22 @@ struct DeferredMessages: Sendable {
         Message(type: .appendResponse, to: loneID, from: loneID, term: loneTerm, index: loneIndex)
     }
 
-    /// All messages.
+    /// All deferred messages in order, including the node's acknowledgement to itself.
     var all: [Message] {
         assert(loneIndex == .zero || many.isEmpty, "messages are stored in both forms")
         return loneIndex == .zero ? many : [loneMessage]
     }
 
-    /// The messages to other nodes. Allocates only if there are also messages to this one.
+    /// Returns the messages to nodes other than `id`. Allocates only if there are also messages to `id`.
     func toOthers(than id: MemberID) -> [Message] {
         if many.allSatisfy({ $0.to != id }) { return many }
         return many.filter { $0.to != id }
     }
 
-    /// The acknowledgement to this node, if it is the only message.
+    /// The term and index of the node's acknowledgement to itself, if that is the only deferred message.
     var lone: (term: Term, index: LogIndex)? { loneIndex == .zero ? nil : (loneTerm, loneIndex) }
 
-    /// The messages to this node. Must not be called if `lone` is set.
+    /// Returns the messages that node `id` sends to itself. Must not be called if `lone` is set.
     func toSelf(_ id: MemberID) -> [Message] {
         assert(lone == nil, "the acknowledgement to this node would be lost")
         return many.filter { $0.to == id }

@@ -92,7 +92,7 @@ extension ConfChangeTransition {
 }
 
 extension MemberID {
-    /// The ID as a message's sender or recipient.
+    /// The ID as etcd's transcripts print it for a message's sender or recipient.
     var target: String {
         switch self {
         case .none: "None"
@@ -150,14 +150,14 @@ extension HardState: CustomStringConvertible {
 }
 
 extension ConfState {
-    /// The text in transcripts.
+    /// The membership as etcd's test transcripts print it.
     package var text: String {
         func list(_ ids: [MemberID]) -> String { "[\(ids.map { String($0.rawValue) }.joined(separator: " "))]" }
         return
             "Voters:\(list(voters)) VotersOutgoing:\(list(votersOutgoing)) Learners:\(list(learners)) LearnersNext:\(list(learnersNext)) AutoLeave:\(autoLeave)"
     }
 
-    /// The text format of protobuf.
+    /// The membership in protobuf's text format, for log lines.
     var protobufText: String {
         func list(_ name: String, _ ids: [MemberID]) -> [String] { ids.map { "\(name):\($0.rawValue)" } }
         let fields =
@@ -168,12 +168,13 @@ extension ConfState {
 }
 
 extension Snapshot {
-    /// The text in transcripts, without the data.
+    /// The snapshot as etcd's test transcripts print it, without its data.
     package var text: String { "Index:\(metadata.index) Term:\(metadata.term) ConfState:\(metadata.confState.text)" }
 }
 
 extension ConfChangeSingle: CustomStringConvertible {
-    /// `v1` adds a voter, `l1` a learner, `r1` removes, `u1` updates.
+    /// The change in etcd's notation: for node 1, `v1` adds it as a voter, `l1` adds it as a learner, `r1` removes it
+    /// and `u1` updates it.
     public var description: String {
         switch type {
         case .addNode: "v\(nodeID.rawValue)"
@@ -185,7 +186,8 @@ extension ConfChangeSingle: CustomStringConvertible {
 }
 
 extension Entry {
-    /// The text in transcripts: term, index, type, and the data as a quoted string or as configuration changes.
+    /// The entry as etcd's test transcripts print it: term, index, type, and the data as a quoted string or as
+    /// configuration changes.
     package var text: String {
         let formatted: String
         switch type {
@@ -202,7 +204,7 @@ extension Entry {
 }
 
 extension Message {
-    /// The text in transcripts. Lines after the first begin with `indent`.
+    /// Formats the message as etcd's test transcripts do. Lines after the first begin with `indent`.
     package func text(indent: String = "") -> String {
         var text = "\(from.target)->\(to.target) \(type.name) Term:\(term) Log:\(logTerm)/\(index)"
         if reject { text += " Rejected (Hint: \(rejectHint))" }
@@ -241,7 +243,7 @@ func describe(proposed entry: Entry, _ change: ConfChangeV2) -> String {
     return text
 }
 
-/// Bytes as a double-quoted string with Go's escape sequences.
+/// Formats bytes as a double-quoted string with Go's escape sequences.
 package func quoted(_ bytes: [UInt8]) -> String {
     var text = "\""
     var decoder = UTF8()
@@ -281,7 +283,7 @@ package func quoted(_ bytes: [UInt8]) -> String {
     return text + "\""
 }
 
-/// Letters, marks, numbers, punctuation, symbols and the ASCII space.
+/// Whether `scalar` is printed without an escape: a letter, mark, number, punctuation, symbol or the ASCII space.
 private func isPrintable(_ scalar: Unicode.Scalar) -> Bool {
     if scalar.value < 0x80 { return scalar.value >= 0x20 && scalar.value < 0x7F }
     switch scalar.properties.generalCategory {

@@ -7,13 +7,13 @@ internal import Base
 /// campaign at once. With this order no voter campaigns before the others' leases have expired, and each one
 /// has time to win before the next starts. See docs/internals/consensus.md.
 package struct ElectionOrder: Equatable {
-    /// Ticks between two voters' campaigns, if the election timeout allows it. The nodes' ticks are not synchronised,
-    /// so at least one tick less remains: enough for two message round trips.
+    /// The ticks between two voters' campaigns, if the election timeout is long enough. The nodes' ticks are not
+    /// synchronised, so the real gap may be one tick shorter, which is still enough for two message round trips.
     package static let spacing = 3
-    /// How many times a voter repeats its pre-vote requests, one tick apart. Peers whose lease expires a little later
-    /// ignore the first ones. A pre-vote request changes neither term nor vote anywhere.
+    /// How many times a voter retries its pre-vote requests, one tick apart, because peers whose leader lease expires a
+    /// little later ignore the first requests. Retries are harmless: a pre-vote request changes no term and no vote.
     package static let retries = 4
-    /// Ticks for which a voter does not campaign after it has granted a pre-vote.
+    /// The number of ticks for which a voter does not campaign after it has granted a pre-vote.
     package static let backoff = 2
 
     /// The number of voters that campaign before this one.
@@ -21,7 +21,8 @@ package struct ElectionOrder: Equatable {
     /// The number of voters, not counting the leader.
     package let count: Int
 
-    /// - Parameter voters: ascending.
+    /// Computes the place of voter `id` in the order that follows the loss of `leader`.
+    /// - Parameter voters: all voters, in ascending order.
     package init(of id: MemberID, after leader: MemberID, among voters: [MemberID]) {
         let behind = voters.count { $0 > leader && $0 < id }
         let ahead = voters.count { $0 < leader && $0 < id }
@@ -31,9 +32,9 @@ package struct ElectionOrder: Equatable {
         assert(place <= count, "place \(place) among \(count) voters")
     }
 
-    /// The ticks without a leader after which this voter campaigns. They are more than the election timeout, during
-    /// which the other voters grant nothing, and less than twice that, like a random timeout. Nil if the range is too
-    /// small to give each voter a tick of its own.
+    /// Returns the ticks without a leader after which this voter campaigns. Like a random timeout, the result is
+    /// between one and two election timeouts; during the first one the other voters grant no votes. Returns nil if that
+    /// range is too small to give each voter a tick of its own.
     package func timeout(electionTicks: Int) -> Int? {
         let availableTicks = electionTicks - 2
         let gaps = count - 1
@@ -56,7 +57,8 @@ extension Raft {
         return order.timeout(electionTicks: config.electionTicks).map { $0 + graceTicks } ?? randomizedElectionTimeout
     }
 
-    /// Allows repeated pre-vote requests when a campaign follows the loss of a leader, and counts each repetition.
+    /// Updates `preVoteRetries` before a campaign: refills it if this follower has just lost its leader, and counts it
+    /// down for each retry of a pre-candidate.
     mutating func countPreVoteRetries() {
         if role == .follower && leader != .none {
             preVoteRetries = ElectionOrder.retries
@@ -75,9 +77,9 @@ extension Raft {
         electionElapsed = max(electionElapsed, electionTimeout - ElectionOrder.backoff - order.place)
     }
 
-    /// Counts the ticks since each peer's last response. The leader steps down when no quorum has responded within an
-    /// election timeout and its grace. It first sends `timeoutNow` to a voter: if that arrives, the followers need not
-    /// wait for their own timeouts.
+    /// Counts the ticks since each peer's last response, and steps down if no quorum has responded within an election
+    /// timeout plus `graceTicks`. Before stepping down, the leader sends `timeoutNow` to the most up-to-date voter: if
+    /// that message arrives, the followers need not wait for their own timeouts.
     mutating func checkQuorumEachTick() {
         precondition(role == .leader, "only a leader checks its quorum")
         if !hasHeardQuorum { hasHeardQuorum = tracker.quorumActive }
@@ -87,7 +89,8 @@ extension Raft {
                 tracker.progress[at: p].recentActive = false
             }
         }
-        // The first responses need a whole round trip, for which the election has had up to two timeouts.
+        // A new leader waits two election timeouts: its first responses need a whole round trip, and the election
+        // itself allowed up to two timeouts for one.
         let timeout: Int = config.electionTicks + (hasHeardQuorum ? graceTicks : config.electionTicks)
         if tracker.quorumResponded(within: timeout) { return }
         warn("\(id) stepped down to follower since quorum is not active")

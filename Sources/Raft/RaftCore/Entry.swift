@@ -14,14 +14,14 @@ public enum EntryType: UInt8, Sendable, Hashable {
 public struct Entry: Sendable, Hashable {
     /// The type of `data`.
     public var type: EntryType
-    /// The term of the leader that appended it.
+    /// The term of the leader that appended the entry.
     public var term: Term
     /// The position in the log, starting at 1.
     public var index: LogIndex
     /// The command of the state machine, or an encoded configuration change; empty for the entry of a new leader.
     public var data: [UInt8]
 
-    /// An entry with these values. In a proposal, term and index are zero.
+    /// Creates an entry. In a proposal, term and index are zero.
     @inlinable public init(type: EntryType = .normal, term: Term, index: LogIndex, data: [UInt8] = []) {
         self.type = type
         self.term = term
@@ -34,12 +34,12 @@ public struct Entry: Sendable, Hashable {
 public struct HardState: Sendable, Hashable {
     /// The latest term that the node has seen.
     public var term: Term
-    /// The candidate that got the node's vote in `term`; none if there is none.
+    /// The candidate that this node voted for in `term`, or `.none` if it has not voted.
     public var vote: MemberID
     /// The commit index.
     public var commit: LogIndex
 
-    /// A hard state with these values; empty without arguments.
+    /// Creates a hard state. The default arguments give the empty hard state.
     @inlinable public init(term: Term = .zero, vote: MemberID = .none, commit: LogIndex = .zero) {
         self.term = term
         self.vote = vote

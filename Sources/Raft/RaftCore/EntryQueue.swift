@@ -81,7 +81,7 @@ struct EntryQueue: Sendable {
         assert(hasConsistentChunks)
     }
 
-    /// Invariants 1 and 2. O(chunks).
+    /// Whether the chunks satisfy invariants 1 and 2 of `EntryQueue`. O(chunks).
     private var hasConsistentChunks: Bool {
         head < Self.chunkSize && chunks.dropLast().allSatisfy { $0.count == Self.chunkSize }
             && chunks.reduce(0) { $0 + $1.count } == head + count

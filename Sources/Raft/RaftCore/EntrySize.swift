@@ -1,7 +1,8 @@
 internal import Base
 
 extension Entry {
-    /// The size in bytes of the entry's protobuf encoding, to which the limits on messages and applying refer.
+    /// The size in bytes of the entry's protobuf encoding. The size limits on messages and on entries to apply count
+    /// these bytes.
     public var encodedSize: UInt64 {
         var size = 2 + varintSize(term.rawValue) + varintSize(index.rawValue)
         if type != .normal { size += 2 }

@@ -1,8 +1,10 @@
 internal import Base
 
-/// The append messages in flight to one peer: a ring buffer of their last indexes and payload sizes.
+/// Limits the append messages that a leader has sent to one peer without an acknowledgement yet. Check `isFull` before
+/// sending, `add` each message that is sent, and call `free(through:)` when the peer acknowledges an index.
 ///
-/// The count is limited strictly. The limit on bytes may be exceeded by one message. The buffer grows on demand.
+/// The messages' last indexes and payload sizes are kept in a ring buffer that grows on demand. The limit on the count
+/// is strict, but the limit on bytes may be exceeded by one message.
 struct Inflights: Sendable {
     private struct Sent {
         var index: LogIndex
@@ -10,7 +12,7 @@ struct Inflights: Sendable {
     }
 
     let maxCount: Int
-    /// In payload bytes. Zero means no limit.
+    /// The limit on payload bytes in flight. Zero means no limit.
     let maxBytes: UInt64
     private(set) var count = 0
     private(set) var bytes: UInt64 = 0

@@ -10,7 +10,7 @@ public struct MemoryStorage: Storage {
     private var base: (index: LogIndex, term: Term) = (.zero, .zero)
     private var log = EntryQueue()
 
-    /// The empty storage of a new node.
+    /// Creates the empty storage of a new node.
     public init() {}
 
     public var initialState: (hardState: HardState, confState: ConfState) { (hardState, latest.metadata.confState) }

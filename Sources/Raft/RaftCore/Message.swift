@@ -91,7 +91,7 @@ public enum MessageType: UInt8, Sendable, Hashable, CaseIterable {
         self == .appendResponse || self == .vote || self == .voteResponse || self == .preVoteResponse
     }
 
-    /// Whether the message has no term: only proposals and read requests.
+    /// Whether messages of this type carry no term, which is true only of proposals and read requests.
     @inlinable var isTermless: Bool { self == .propose || self == .readIndex }
 }
 
@@ -138,7 +138,7 @@ public struct Message: Sendable, Hashable {
     /// Messages to deliver once the local storage work is done.
     public var responses: [Message]
 
-    /// A message with these fields.
+    /// Creates a message. Omitted fields have their zero values.
     @inlinable public init(
         type: MessageType, to: MemberID = .none, from: MemberID = .none, term: Term = .zero, logTerm: Term = .zero,
         index: LogIndex = .zero, entries: [Entry] = [], commit: LogIndex = .zero, vote: MemberID = .none,

@@ -33,7 +33,8 @@ public struct Progress: Sendable {
     public internal(set) var flowPaused = false
     /// Whether the peer is a learner.
     public internal(set) var isLearner: Bool
-    /// The last entry that the peer has reported to have in memory; zero if it reports none. A crash may lose it.
+    /// The index of the last entry that the peer reports to have in memory, or zero if it reports none. Unlike `match`,
+    /// the entry may not be durable, so a crash of the peer can lose it.
     var received: LogIndex = .zero
     /// The highest commit index sent to the peer.
     var sentCommit: LogIndex = .zero
@@ -92,8 +93,8 @@ public struct Progress: Sendable {
         next = max(match, received).next()
     }
 
-    /// The peer has the entries up to `index` in memory.
-    /// - Parameter hasGap: whether later ones were lost.
+    /// Records the peer's report that it has the entries up to `index` in memory, and resumes sending after them.
+    /// - Parameter hasGap: whether appends after `index` were lost, and must be sent again.
     mutating func noteReceived(_ index: LogIndex, hasGap: Bool) {
         received = index
         if state == .probe || hasGap {
@@ -131,13 +132,14 @@ public struct Progress: Sendable {
         }
     }
 
-    /// Whether the peer has not been sent this commit index, and has been sent entries that it would commit.
+    /// Whether sending `committed` to the peer is useful: the index is higher than the last one sent, and the peer has
+    /// been sent entries that it could then commit.
     func canBumpCommit(_ committed: LogIndex) -> Bool {
         committed > sentCommit && sentCommit < next.previous()
     }
 
     /// Handles an acknowledgement up to `index`.
-    /// - Returns: false if it is stale.
+    /// - Returns: false if the acknowledgement is stale.
     mutating func acknowledge(_ index: LogIndex) -> Bool {
         if index <= match { return false }
         match = index
@@ -147,7 +149,7 @@ public struct Progress: Sendable {
     }
 
     /// Handles the rejection of an append whose previous entry is `rejected`. `hint` is where the logs may match.
-    /// - Returns: false if it is stale.
+    /// - Returns: false if the rejection is stale.
     mutating func reject(_ rejected: LogIndex, hint: LogIndex) -> Bool {
         if state == .replicate {
             if rejected <= match { return false }
@@ -175,14 +177,14 @@ public struct Progress: Sendable {
 
 /// The progress of all members, ascending by ID.
 public struct ProgressMap: Sendable {
-    /// Ascending.
+    /// The IDs of all members, in ascending order.
     public private(set) var ids: [MemberID] = []
     private var values: [Progress] = []
 
-    /// An empty map.
+    /// Creates an empty map.
     public init() {}
 
-    /// How many members there are.
+    /// The number of members.
     public var count: Int { ids.count }
     /// Whether there are no members. `Status.progress` is empty except on a leader.
     public var isEmpty: Bool { ids.isEmpty }

@@ -6,17 +6,17 @@ public enum VoteResult: Sendable, Hashable {
     case pending
     /// A quorum can no longer be reached.
     case lost
-    /// A quorum has granted.
+    /// A quorum has granted its vote.
     case won
 }
 
 /// A set of voters that decides by majority. An empty set agrees to everything: it is the outgoing half of a
 /// configuration that is not joint.
 public struct MajorityConfig: Sendable, Hashable {
-    /// Ascending, without duplicates.
+    /// The voters' IDs, in ascending order and without duplicates.
     public private(set) var ids: [MemberID]
 
-    /// A set of these voters.
+    /// Creates a set of the given voters.
     public init(_ ids: some Sequence<MemberID> = []) {
         self.ids = []
         for id in ids { insert(id) }
@@ -24,7 +24,7 @@ public struct MajorityConfig: Sendable, Hashable {
 
     /// Whether there are no voters, so that the set agrees to everything.
     public var isEmpty: Bool { ids.isEmpty }
-    /// How many voters there are.
+    /// The number of voters.
     public var count: Int { ids.count }
     /// Whether a node is a voter. O(n).
     @inlinable public func contains(_ id: MemberID) -> Bool { ids.contains(id) }
@@ -39,9 +39,9 @@ public struct MajorityConfig: Sendable, Hashable {
 
     mutating func remove(_ id: MemberID) { ids.removeAll { $0 == id } }
 
-    /// The highest index that more than half have acknowledged; `LogIndex.max` for an empty set.
+    /// Returns the highest index that a majority of the voters has acknowledged, or `LogIndex.max` for an empty set.
     ///
-    /// O(n²), on the stack up to seven voters.
+    /// The cost is O(n²), and nothing is allocated for up to seven voters.
     /// - Parameter acknowledged: the index that a voter has acknowledged; nil counts as zero.
     public func committedIndex(_ acknowledged: (MemberID) -> LogIndex?) -> LogIndex {
         let index = quorumIndex(acknowledged)
@@ -73,7 +73,7 @@ public struct MajorityConfig: Sendable, Hashable {
         }
     }
 
-    /// The state of a vote.
+    /// Returns whether a vote is won, lost or still pending in this set.
     /// - Parameter vote: whether a voter has granted; nil if it has not responded.
     public func voteResult(_ vote: (MemberID) -> Bool?) -> VoteResult {
         if ids.isEmpty { return .won }
@@ -100,7 +100,7 @@ public struct JointConfig: Sendable, Hashable {
     /// The voters of the old configuration; empty unless joint.
     public internal(set) var outgoing: MajorityConfig
 
-    /// A configuration with these two sets.
+    /// Creates a configuration from its incoming and outgoing voters.
     public init(incoming: MajorityConfig = MajorityConfig(), outgoing: MajorityConfig = MajorityConfig()) {
         self.incoming = incoming
         self.outgoing = outgoing
@@ -125,7 +125,7 @@ public struct JointConfig: Sendable, Hashable {
         min(incoming.committedIndex(acknowledged), outgoing.committedIndex(acknowledged))
     }
 
-    /// Won if both sets grant; lost as soon as one cannot.
+    /// Returns the outcome of a vote. It is won when both sets grant it, and lost as soon as one set cannot.
     public func voteResult(_ vote: (MemberID) -> Bool?) -> VoteResult {
         let a = incoming.voteResult(vote)
         let b = outgoing.voteResult(vote)

@@ -4,7 +4,7 @@ internal import Base
 enum CampaignType {
     case preElection
     case election
-    /// Requested by the leader: voters grant it in spite of their leases.
+    /// A campaign that the leader has requested for a leadership transfer. Voters grant it despite their leader leases.
     case transfer
 
     /// The context of the vote requests of a transfer.
@@ -12,7 +12,7 @@ enum CampaignType {
 }
 
 extension Raft {
-    /// Starts a campaign, if this node may.
+    /// Starts a campaign, unless this node is the leader, cannot be promoted, or has unapplied configuration changes.
     mutating func hup(_ campaign: CampaignType) {
         if role == .leader { return debug("\(id) ignoring MsgHup because already leader") }
         if !isPromotable { return warn("\(id) is unpromotable and can not campaign") }
@@ -66,7 +66,8 @@ extension Raft {
                 type: request, to: voter, from: id, term: requestTerm, logTerm: last.term, index: last.index)
             if campaign == .transfer { message.context = CampaignType.transferContext }
             if request.waitsForAppend {
-                // A candidate that restarted in its former term could otherwise request, and win, the same votes again.
+                // Send the request only once the new term is durable. Otherwise a candidate could restart in its former
+                // term, and request and win the same votes again.
                 sendAfterAppend(message)
             } else {
                 trace(.sent(message))
@@ -89,7 +90,7 @@ extension Raft {
         )
         // Before the first election there is no term for the rejection to carry.
         if !granted && term == .zero { return }
-        // A grant carries the requested term: for a pre-vote that is one this node has not entered.
+        // A granted response carries the requested term, which for a pre-vote is a term that this node has not entered.
         sendAfterAppend(
             Message(type: m.type.voteResponse, to: m.from, term: granted ? m.term : term, reject: !granted))
         if granted && m.type == .vote {

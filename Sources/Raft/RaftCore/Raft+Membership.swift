@@ -28,7 +28,8 @@ extension Raft {
         trace(.configurationChanged(state))
         if role != .leader { return state }
         if !tracker.progress.contains(id) || isLearner {
-            // By default it keeps leading, so that the other members still receive the commit of its removal.
+            // By default a removed or demoted leader keeps leading, so that the other members still learn that the
+            // change is committed.
             if config.stepDownOnRemoval { becomeFollower(term, leader: .none) }
             return state
         }
@@ -63,7 +64,7 @@ extension Raft {
         }
     }
 
-    /// Starts the log of a new cluster with committed entries that add its founding members.
+    /// Starts the log of a new cluster with committed entries that add its initial members.
     mutating func bootstrap(_ peers: [FoundingPeer]) throws(ConfigError) {
         guard log.storage.lastIndex == .zero else { throw .notEmpty(lastIndex: log.storage.lastIndex) }
         becomeFollower(Term(1), leader: .none)
@@ -80,7 +81,7 @@ extension Raft {
         assert(log.committed == log.lastIndex, "the new log has other entries than the founding members'")
         trace(.appended(previous: .zero, last: log.lastIndex, term: term))
         trace(.committed(log.committed))
-        // Applied at once, so that the node can campaign. Applying the entries again has no effect.
+        // Apply the changes at once, so that the node can campaign. Applying the entries again later has no effect.
         for peer in peers {
             do { _ = try apply(ConfChangeV2(ConfChange(type: .addNode, nodeID: peer.id))) } catch {
                 throw .confState(error)
@@ -89,14 +90,14 @@ extension Raft {
     }
 }
 
-/// A founding member of a new cluster.
+/// An initial member of a new cluster, as passed to `RawNode.bootstrap(_:)`.
 public struct FoundingPeer: Sendable, Hashable {
     /// The member's ID.
     public var id: MemberID
     /// Application data about the member: the context of the configuration change that adds it.
     public var context: [UInt8]
 
-    /// A founding member with its application data.
+    /// Creates an initial member with its application data.
     @inlinable public init(id: MemberID, context: [UInt8] = []) {
         self.id = id
         self.context = context

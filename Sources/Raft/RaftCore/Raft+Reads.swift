@@ -1,8 +1,8 @@
 internal import Base
 
 extension Raft {
-    /// Whether an entry of this leader's term is committed. Before that, earlier leaders may have committed more than
-    /// this one knows.
+    /// Whether an entry of this leader's term is committed. Until then, the leader's commit index may be lower than
+    /// what earlier leaders have committed, so it cannot serve reads.
     private var hasCommittedInTerm: Bool { log.term(at: log.committed) == term }
 
     /// Handles a read request on the leader.
@@ -15,7 +15,7 @@ extension Raft {
         }
     }
 
-    /// Continues the requests that waited for the first commit of the term.
+    /// Resumes the read requests that waited for the first commit of this leader's term.
     mutating func releasePendingReads() {
         if pendingReads.isEmpty { return }
         guard hasCommittedInTerm else {
@@ -29,7 +29,7 @@ extension Raft {
     private mutating func confirmLeadership(for request: ReadOnly.Request) {
         var request = request
         request.index = log.committed
-        // No other leader can be elected without the only voter.
+        // The only voter needs no confirmation, because no other leader can be elected without its vote.
         let decidesAlone = tracker.isSingleton && tracker.configuration.voters.contains(id)
         if decidesAlone || config.readOnly == .leaseBased || has(.readWithoutQuorum) { return respond(to: request) }
         if config.countsReaderForQuorum, isQuorum(with: request.from) { return respond(to: request) }
@@ -38,8 +38,9 @@ extension Raft {
         broadcastHeartbeat()
     }
 
-    /// A later leader needs the vote of one of the two. This node is still in its term after the read began, and the
-    /// peer takes the response only if it is in no later one.
+    /// Whether this leader and `peer` form a quorum, in which case a read of that peer needs no heartbeats. A later
+    /// leader would need the vote of one of the two. But this node is still in its term after the read began, and the
+    /// peer accepts the response only if it has not entered a later term.
     private func isQuorum(with peer: MemberID) -> Bool {
         guard peer != .none, peer != id else { return false }
         return tracker.configuration.voters.committedIndex { $0 == id || $0 == peer ? LogIndex(1) : nil } == LogIndex(1)

@@ -1,10 +1,11 @@
 internal import Base
 
-// A follower with a slow disk reports in its heartbeat responses which entries it has in memory. The leader goes on
+// A follower with a slow disk reports in its heartbeat responses which entries it has in memory. The leader continues
 // replicating from there, so that the follower can apply what others have committed. Such a report never moves the
-// match index. It uses fields that etcd leaves empty and ignores: docs/internals/consensus.md.
+// match index. It uses fields that etcd leaves empty and ignores; see docs/internals/consensus.md.
 extension Raft {
-    /// Adds the last entry that is known to be the leader's, and whether an append could not be taken since.
+    /// Adds this follower's report to a heartbeat response: its last entry that is known to match the leader's log, its
+    /// commit index, and whether it has rejected an append since.
     mutating func reportReceived(in response: inout Message) {
         let last = log.last
         let index = last.term == term ? last.index : log.committed
@@ -16,9 +17,9 @@ extension Raft {
         hasRejectedAppend = false
     }
 
-    /// Takes what a heartbeat response says about the entries that its sender has in memory.
-    /// - Returns: whether it has all entries and the commit index. The response to another append would only wait for
-    ///   its disk.
+    /// Handles the report in a heartbeat response about the entries that the follower has in memory.
+    /// - Returns: whether the follower has all entries and the commit index. Another append would then be useless,
+    ///   because its response would only wait for the follower's disk.
     mutating func handleReceived(_ m: Message, _ p: Int) -> Bool {
         guard m.index > .zero, m.index >= tracker.progress[at: p].match, tracker.progress[at: p].state != .snapshot,
             log.matches(EntryID(term: m.logTerm, index: m.index))

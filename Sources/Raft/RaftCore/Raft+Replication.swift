@@ -114,7 +114,7 @@ extension Raft {
         }
     }
 
-    /// The entries of the last append, reused for the next peer if it needs the same ones.
+    /// A cache of the entries in the last append message, which the next peer reuses if it needs the same entries.
     struct SharedEntries {
         var from: LogIndex = .zero
         var entries: [Entry] = []
@@ -125,6 +125,7 @@ extension Raft {
         sendAppend(p, &shared)
     }
 
+    /// Sends one append to a peer unless it is paused, or a snapshot if the entries that it needs are compacted.
     /// - Parameters:
     ///   - p: the position of the peer's progress.
     ///   - sendIfEmpty: whether a message without entries, which conveys the commit index, is worth sending.
@@ -137,7 +138,8 @@ extension Raft {
         guard let previousTerm = log.term(at: next.previous()) else { return sendSnapshot(p) }
 
         var entries: [Entry] = []
-        // With a full in-flight window only empty appends are sent. Their response frees it even if all of it was lost.
+        // At the in-flight limit only empty appends are sent. The response to one unblocks replication even if all
+        // appends in flight were lost.
         if tracker.progress[at: p].state != .replicate || !tracker.progress[at: p].inflights.isFull {
             if shared.from == next {
                 entries = shared.entries
@@ -192,7 +194,7 @@ extension Raft {
         assert(role == .leader, "only a leader sends heartbeats")
         let context = readOnly.isEmpty ? [] : ReadOnly.context(readOnly.counter)
         for p in 0..<tracker.progress.count where tracker.progress.ids[p] != id {
-            // At most the peer's match index: entries after that may be another leader's.
+            // Send a commit index of at most the peer's match index: its entries after that may be another leader's.
             let match = has(.heartbeatCommitUnclamped) ? log.committed : tracker.progress[at: p].match
             let commit = min(match, log.committed)
             tracker.progress[at: p].sentCommit = commit
@@ -244,7 +246,7 @@ extension Raft {
             sendAppend(p)
         }
         if member != id {
-            // The acknowledgement may have freed room for several messages.
+            // The acknowledgement may have freed in-flight capacity for several messages.
             var shared = SharedEntries()
             while sendAppend(p, &shared, sendIfEmpty: false) {}
         }
@@ -268,8 +270,8 @@ extension Raft {
         confirmReads(m)
     }
 
-    /// Repeats the last probe without its entries, which may still be in transit. If they were lost, the response to
-    /// this message moves the peer to replication.
+    /// Retries the last probe without its entries, which may still be in transit. If they were lost, the response to
+    /// this empty probe moves the peer to the `replicate` state.
     private mutating func retryProbe(_ p: Int) {
         let previous = tracker.progress[at: p].next.previous()
         guard let previousTerm = log.term(at: previous) else {

@@ -9,7 +9,7 @@ extension Raft {
         try process(m)
     }
 
-    /// Processes a valid message: of a peer, of this node to itself, or of its own storage.
+    /// Processes a valid message from a peer, from this node to itself, or from its own storage.
     mutating func process(_ m: Message) throws(StepError) {
         trace(.received(m))
         if m.term > term {
@@ -62,10 +62,11 @@ extension Raft {
     private mutating func handleLowerTerm(_ m: Message) {
         switch m.type {
         case .heartbeat where config.checkQuorum || config.preVote, .append where config.checkQuorum || config.preVote:
-            // Leases and pre-votes can keep the new term from a deposed leader. This response carries it.
+            // Leader leases and pre-votes can prevent a deposed leader from learning the new term, so send it a
+            // response that carries the term.
             sendAfterAppend(Message(type: .appendResponse, to: m.from, term: term))
         case .preVote:
-            // A pre-candidate with a stale term needs the current one, or it would repeat its request forever.
+            // A pre-candidate with a stale term needs the current one, or it would retry its request forever.
             let last = log.last
             info(
                 "\(id) [logterm: \(last.term), index: \(last.index), vote: \(vote)] rejected \(m.type.name) from \(m.from) [logterm: \(m.logTerm), index: \(m.index)] at term \(term)"

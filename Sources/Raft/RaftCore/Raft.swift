@@ -19,7 +19,7 @@ public struct ReadState: Sendable, Hashable {
     /// The context of the request, unchanged.
     public var context: [UInt8]
 
-    /// A read state for the request with this context.
+    /// Creates the read state for the request with this context.
     @inlinable public init(index: LogIndex, context: [UInt8]) {
         self.index = index
         self.context = context
@@ -54,22 +54,24 @@ public struct ReadState: Sendable, Hashable {
     var electionElapsed = 0
     var heartbeatElapsed = 0
     var randomizedElectionTimeout = 0
-    /// How many more times an ordered campaign may repeat its pre-vote requests.
+    /// How many more times this node may retry the pre-vote requests of an ordered campaign (see `ElectionOrder`).
     var preVoteRetries = 0
-    /// Ticks for which this node does not campaign because another node does.
+    /// The remaining ticks for which this node does not campaign, because it has granted a pre-vote to another node.
     var backoffTicks = 0
     /// Whether a quorum has responded to this leader yet.
     var hasHeardQuorum: Bool = false
     var random: SeededGenerator
-    /// See `Raft+Received.swift`.
+    /// Whether this follower reports in its heartbeat responses which entries it has in memory. See
+    /// `Raft+Received.swift`.
     var reportsReceivedEntries = false
     var hasRejectedAppend = false
-    /// See ``RawNode/deferredConfChange``.
+    /// The index of a committed, unapplied configuration change that does not prevent a campaign. See
+    /// ``RawNode/deferredConfChange``.
     var deferredConfChange: LogIndex?
 
     var tracker: Tracker
     var readOnly = ReadOnly()
-    /// The end of the last append that this follower has accepted from its leader; zero before the first.
+    /// The last index of the last append that this follower has accepted from its leader, or zero before the first.
     var acknowledgedIndex: LogIndex = .zero
     var readStates: [ReadState] = []
     /// Read requests received before the first commit of this leader's term.
@@ -80,7 +82,7 @@ public struct ReadState: Sendable, Hashable {
     /// Messages to send, or to deliver to this node itself, once all earlier state is durable.
     var afterAppend = DeferredMessages()
 
-    // Last, so that the offsets of the other fields do not depend on the type of the storage.
+    // The log is the last field, so that the offsets of the other fields do not depend on the type of the storage.
     @usableFromInline var log: RaftLog<S>
 
     init(_ config: Config, storage: S) throws(ConfigError) {
@@ -106,7 +108,8 @@ public struct ReadState: Sendable, Hashable {
             guard hardState.commit <= log.lastIndex else {
                 throw .commitOutOfRange(commit: hardState.commit, lastIndex: log.lastIndex)
             }
-            // It may be below the snapshot's index: a commit index alone need not be durable.
+            // The stored commit index may be below the snapshot's index, because a change of the commit index alone
+            // need not be durable.
             log.commit(to: hardState.commit)
             term = hardState.term
             vote = hardState.vote
@@ -257,7 +260,7 @@ public struct ReadState: Sendable, Hashable {
         assert(!tracker.progress[at: own].isLearner, "a learner cannot lead")
         tracker.progress[at: own].becomeReplicate()
         tracker.progress[at: own].recentActive = true
-        // The log's tail may hold an unapplied configuration change, so new ones are refused until all of it is
+        // The log's tail may hold an unapplied configuration change, so new changes are refused until the whole log is
         // applied.
         pendingConfIndex = log.lastIndex
         trace(.becameLeader(term: term, lastIndex: log.lastIndex))
@@ -324,9 +327,10 @@ public struct ReadState: Sendable, Hashable {
         if let sink = config.trace { sink.record(id, event()) }
     }
 
-    /// Runs after every event: a few comparisons in a release build, O(members) in a debug build.
+    /// Checks the node's invariants after every event. It costs a few comparisons in a release build, and O(members) in
+    /// a debug build.
     func checkInvariants() {
-        // The checkers of the property tests must find a seeded fault, not these assertions.
+        // Skip the assertions when a fault is injected: the checkers of the property tests must be the ones to find it.
         if hasFault { return }
         precondition(role != .leader || leader == id)
         precondition(role != .candidate || vote == id)

@@ -22,15 +22,15 @@ struct EntryID: Sendable, Hashable {
     private let maxApplyingSize: UInt64
     private var applyingSize: UInt64 = 0
     private var applyingPaused = false
-    /// The entries that were last appended or handed out together. Peers, storage and state machine mostly need the
-    /// same range and share this array. Once it is uniquely referenced, its memory is reused.
+    /// A cache of the entries that were last appended or handed out together. Peers, storage and state machine mostly
+    /// need the same range, and share this array. Its memory is reused once it is uniquely referenced.
     private var recent: [Entry] = []
     private var isRecentStale = true
     /// The size of `recent` in encoded bytes.
     private var recentSize: UInt64 = 0
-    /// The largest stale `recent` whose memory is kept, in encoded bytes.
+    /// The largest size of a stale `recent` array, in encoded bytes, whose memory is kept for reuse.
     private static var maxKeptSize: UInt64 { 1 << 16 }
-    // Last, so that the offsets of the other fields do not depend on the type of the storage.
+    // The storage is the last field, so that the offsets of the other fields do not depend on its type.
     var storage: S
 
     init(storage: S, maxApplyingSize: UInt64) {
@@ -83,7 +83,8 @@ struct EntryID: Sendable, Hashable {
         return id.term > own.term || (id.term == own.term && id.index >= own.index)
     }
 
-    /// The largest index up to `index` whose own term is at most `term`, and that term, zero if it is unknown.
+    /// Finds the last entry at or before `index` whose term is at most `term`, which is where two logs may match. The
+    /// returned term is zero if that entry's term is unknown.
     func findConflict(from index: LogIndex, term: Term) -> EntryID {
         var index = index
         while index > .zero {
@@ -96,7 +97,7 @@ struct EntryID: Sendable, Hashable {
 
     enum SliceError: Error { case compacted }
 
-    /// Entries from `from` to the end, a prefix of at most `maxSize` bytes and one entry at least.
+    /// Returns the entries from `from` to the end of the log, limited to `maxSize` bytes but at least one entry.
     mutating func entries(from: LogIndex, maxSize: UInt64) throws(SliceError) -> [Entry] {
         let last = lastIndex
         if from > last { return [] }
@@ -126,11 +127,11 @@ struct EntryID: Sendable, Hashable {
     /// Marks `recent` as stale: it no longer equals the log, or no further request for it is expected.
     private mutating func forgetRecent() {
         isRecentStale = true
-        // Emptying a shared array would allocate another one.
+        // Drop a large array instead of emptying it, because emptying a shared array would allocate another one.
         if recentSize > Self.maxKeptSize { recent = [] }
     }
 
-    /// The entries in `from..<to`, a prefix of at most `maxSize` bytes and one entry at least.
+    /// Returns the entries in `from..<to`, limited to `maxSize` bytes but at least one entry.
     func slice(from: LogIndex, to: LogIndex, maxSize: UInt64) throws(SliceError) -> [Entry] {
         precondition(from <= to && to <= lastIndex.next(), "slice out of bounds")
         if from < firstIndex { throw .compacted }
@@ -244,7 +245,8 @@ struct EntryID: Sendable, Hashable {
         applying = max(applying, index)
         applyingSize = applyingSize > size ? applyingSize - size : 0
         applyingPaused = applyingSize >= maxApplyingSize
-        // A peer that still lacks these entries is behind, and reads them from the log.
+        // Release the cached entries once they are applied. A peer that still lacks them is lagging, and gets them from
+        // the log.
         if !isRecentStale, let last = recent.last, last.index <= applied { forgetRecent() }
     }
 

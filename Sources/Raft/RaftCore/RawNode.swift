@@ -19,15 +19,16 @@ public struct RawNode<S: Storage>: Sendable {
     private var appendsDone: UInt64 = 0
     private var applySequence: UInt64 = 0
     private var appliesDone: UInt64 = 0
-    /// Late receipts are logged once for each term: a disk that has hung returns thousands.
+    /// The term of the last stale `AppendReceipt` that was logged. Stale receipts are logged only once per term,
+    /// because a disk that recovers from a hang returns thousands of them.
     private var ignoredTerm: Term = .zero
     /// Whether committed entries are handed out for applying before this node's own copy is durable, also with
     /// `Config.asyncStorageWrites`. The application must not store their effects before the entries.
     public var appliesUnstableEntries = false
     @usableFromInline var raft: Raft<S>
 
-    /// Creates a node that continues from the state in `storage`. With an empty storage it waits until a leader adds
-    /// it.
+    /// Creates a node that continues from the state in `storage`. A node with an empty storage waits until a leader
+    /// adds it to the cluster.
     @_specialize(where S == MemoryStorage)
     public init(_ config: Config, storage: S) throws(ConfigError) {
         raft = try Raft(config, storage: storage)
@@ -39,7 +40,7 @@ public struct RawNode<S: Storage>: Sendable {
     /// The ID of this node.
     public var id: MemberID { raft.id }
 
-    /// The storage. The application writes to it what a `Ready` contains, and compacts it.
+    /// The node's log storage. The application writes the content of each `Ready` to it, and compacts it.
     public var storage: S {
         _read { yield raft.log.storage }
         _modify { yield &raft.log.storage }
@@ -52,9 +53,9 @@ public struct RawNode<S: Storage>: Sendable {
         @_specialize(where S == MemoryStorage) set { raft.reportsReceivedEntries = newValue }
     }
 
-    /// The index of a committed configuration change that the application holds back. Unlike other unapplied changes,
-    /// it does not keep this node from campaigning. That is as safe as not knowing of the commit: the node's
-    /// configuration is one change behind, and a second committed change still stops it.
+    /// The index of a committed configuration change that the application has not applied yet on purpose. Unlike other
+    /// unapplied changes, it does not keep this node from campaigning. That is as safe as not knowing of the commit:
+    /// the node's configuration is one change behind, and a second committed change still prevents a campaign.
     package var deferredConfChange: LogIndex? {
         @_specialize(where S == MemoryStorage) get { raft.deferredConfChange }
         @_specialize(where S == MemoryStorage) set { raft.deferredConfChange = newValue }
@@ -99,12 +100,13 @@ public struct RawNode<S: Storage>: Sendable {
         try propose(entries: batch.map { Entry(term: .zero, index: .zero, data: $0) })
     }
 
-    /// Proposes a configuration change of the first form. If it may not be proposed now, it becomes an empty entry.
+    /// Proposes a single-node configuration change. If the change is not allowed now, it becomes an empty entry.
     public mutating func proposeConfChange(_ change: ConfChange) throws(ProposalError) {
         try propose(entries: [change.entry])
     }
 
-    /// Proposes a configuration change of the second form. If it may not be proposed now, it becomes an empty entry.
+    /// Proposes a configuration change of any number of nodes. If the change is not allowed now, it becomes an empty
+    /// entry.
     public mutating func proposeConfChange(_ change: ConfChangeV2) throws(ProposalError) {
         try propose(entries: [change.entry])
     }
@@ -138,8 +140,8 @@ public struct RawNode<S: Storage>: Sendable {
     @_specialize(where S == MemoryStorage)
     public mutating func step(_ message: Message) throws(StepError) {
         if message.type.isLocal { throw .localMessage(message.type) }
-        // A peer may not send in the name of this node or its storage. A transfer request names the target as its
-        // sender, and a former leader forwards this node's own proposals and reads back to it.
+        // A peer may not send in the name of this node or its storage. There are two exceptions: a transfer request
+        // names the target as its sender, and a former leader forwards this node's own proposals and reads back to it.
         if message.from.isLocalThread
             || (message.from == raft.id && !message.type.isTermless && message.type != .transferLeader)
         {
@@ -230,14 +232,14 @@ public struct RawNode<S: Storage>: Sendable {
         raft.checkInvariants()
     }
 
-    /// Starts the log of a new cluster. Every founding member calls this once, with the same list, on an empty storage
+    /// Starts the log of a new cluster. Every initial member calls this once, with the same list, on an empty storage
     /// and before its first `Ready`.
     @_specialize(where S == MemoryStorage)
     public mutating func bootstrap(_ peers: [FoundingPeer]) throws(ConfigError) {
         defer { raft.checkInvariants() }
         precondition(readySequence == 0, "a cluster is bootstrapped after the first Ready")
         try raft.bootstrap(peers)
-        // With this the first Ready includes the new term and commit index.
+        // Reset the previous hard state, so that the first `Ready` includes the new term and commit index.
         previousHardState = HardState()
     }
 
@@ -324,8 +326,8 @@ public struct RawNode<S: Storage>: Sendable {
     }
 
     private func receipt(for ready: Ready, sequence: UInt64) -> AppendReceipt {
-        // While any entry is unstable, every work includes the log's last entry ID, even if it has no entries itself:
-        // an earlier report may have been ignored because the term had changed.
+        // While any entry is unstable, every receipt includes the log's last entry ID, even if its `AppendWork` has no
+        // entries: an earlier receipt may have been ignored because the term had changed.
         AppendReceipt(
             id: raft.id, sequence: sequence, term: raft.term,
             last: raft.log.unstable.entries.isEmpty ? nil : raft.log.last, snapshot: ready.snapshot,
@@ -345,7 +347,7 @@ public struct RawNode<S: Storage>: Sendable {
         }
     }
 
-    /// Reports that a `Ready` is processed completely. Only in synchronous mode.
+    /// Reports that a `Ready` is processed completely. Must not be called with `Config.asyncStorageWrites`.
     @_specialize(where S == MemoryStorage)
     public mutating func advance(_ ready: Ready) {
         precondition(!raft.config.asyncStorageWrites, "Advance must not be called when using AsyncStorageWrites")
@@ -372,7 +374,8 @@ public struct RawNode<S: Storage>: Sendable {
         assert(receipt.term <= raft.term, "the receipt is of the future term \(receipt.term)")
         appendsDone = receipt.sequence
         if let lone = receipt.deferred.lone {
-            // The same effect as processing the acknowledgement, without creating the message.
+            // Handle the node's acknowledgement to itself directly, which has the same effect as `process` but creates
+            // no message.
             if lone.term == raft.term && raft.role == .leader, let own = raft.tracker.progress.position(raft.id) {
                 raft.tracker.progress[at: own].recentActive = true
                 raft.acknowledged(own, to: lone.index)
@@ -387,7 +390,7 @@ public struct RawNode<S: Storage>: Sendable {
             }
         }
         if receipt.term == raft.term {
-            // An earlier work may have reported the same last entry.
+            // Skip the last entry if an earlier receipt has already reported it as durable.
             if let last = receipt.last, last.index >= raft.log.unstable.offset { raft.stable(last) }
         } else if receipt.last != nil, exchange(&ignoredTerm, with: receipt.term) != receipt.term {
             raft.info(
@@ -409,11 +412,12 @@ public struct RawNode<S: Storage>: Sendable {
 
     // MARK: Observation
 
-    // Inlinable, because a caller that keeps the node in an object would otherwise copy all of it for each call.
+    // These getters are inlinable, because a caller that keeps the node in an object would otherwise copy the whole
+    // node for each call.
 
     /// Whether this node is the leader of its term. A later term may already have another leader.
     @inlinable public var isLeader: Bool {
-        // With `==` another module calls `rawValue`, and copies the whole node for the time of that call.
+        // Use pattern matching: with `==`, another module would call `rawValue` and copy the whole node for that call.
         if case .leader = raft.role { true } else { false }
     }
     /// The leader of the current term, if known.
@@ -426,11 +430,11 @@ public struct RawNode<S: Storage>: Sendable {
     @inlinable public var applied: LogIndex { raft.log.applied }
     /// The last index of the log, durable or not.
     public var lastIndex: LogIndex { raft.log.lastIndex }
-    /// Entries behind this one are not known to be durable.
+    /// The index of the last entry that is known to be durable in this node's storage.
     public var stableIndex: LogIndex { raft.log.unstable.offset.previous() }
     /// The membership that this node currently uses.
     public var configuration: MembershipConfig { raft.tracker.configuration }
-    /// The number of append works that were handed out and not reported yet.
+    /// The number of `AppendWork` values that were handed out and not yet reported to `appended(_:)`.
     public var outstandingAppends: Int { Int(appendSequence - appendsDone) }
 
     /// The state of this node without its membership. O(1).
@@ -449,7 +453,8 @@ public struct RawNode<S: Storage>: Sendable {
 
     /// The term of an entry in memory, durable or not.
     package func term(at index: LogIndex) throws(StorageError) -> Term {
-        // The storage has the entries before a leader's snapshot until that is installed.
+        // Ask the unstable log first: until a leader's snapshot is installed, the storage still has the entries that it
+        // replaces.
         if let term = raft.log.unstable.term(at: index) { return term }
         return try storage.term(at: index)
     }

@@ -6,7 +6,7 @@ internal import Base
 /// that it returns.
 struct ReadOnly: Sendable {
     struct Request: Sendable {
-        /// The member that sent the request; none or this node for a local one.
+        /// The member that sent the request. For a local request it is `.none` or this node's ID.
         var from: MemberID
         /// The request's entries, returned unchanged with the response.
         var entries: [Entry]
@@ -19,7 +19,7 @@ struct ReadOnly: Sendable {
     private var confirmed: UInt64 = 0
     private var acks: [(id: MemberID, counter: UInt64)] = []
 
-    /// The number of the newest request: the context of heartbeats while requests wait.
+    /// The number of the newest read request. Heartbeats carry it as their context while requests are waiting.
     var counter: UInt64 { confirmed + UInt64(requests.count) }
     var isEmpty: Bool { requests.isEmpty }
 

@@ -2,12 +2,12 @@ public import Base
 
 /// The volatile state of a node: its role and leader. It is not persisted.
 public struct SoftState: Sendable, Hashable {
-    /// The leader; none if unknown.
+    /// The current leader, or `.none` if it is unknown.
     public var leader: MemberID
     /// The node's role.
     public var role: Role
 
-    /// A soft state. The defaults are those of a follower without a leader.
+    /// Creates a soft state. The defaults are those of a follower without a leader.
     @inlinable public init(leader: MemberID = .none, role: Role = .follower) {
         self.leader = leader
         self.role = role
@@ -46,7 +46,7 @@ public struct Ready: Sendable {
     /// The entries to apply, with asynchronous storage writes.
     public internal(set) var apply: ApplyWork?
 
-    /// Identifies the value, so that `advance(_:)` accepts only the outstanding one.
+    /// The sequence number of this `Ready`, so that `advance(_:)` accepts only the outstanding one.
     var sequence: UInt64 = 0
 
     init() {}
@@ -72,14 +72,14 @@ public struct AppendWork: Sendable {
     public let snapshot: Snapshot?
     /// Whether the write must be synced before `responses` are sent and the receipt is returned.
     public let mustSync: Bool
-    /// Pass it to `RawNode.appended(_:)` once the work is done and `responses` are sent.
+    /// The token to pass to `RawNode.appended(_:)` once the write is done and `responses` are sent.
     public let receipt: AppendReceipt
 
-    /// Whether the work consists only of a new commit index. That needs no sync and no message depends on it. It may be
-    /// written together with later work, and counts as done when the work before it is.
+    /// Whether this work stores only a new commit index, which needs no sync and on which no message depends. Such work
+    /// may be written together with later work, and counts as done as soon as the work before it is done.
     public var isCommitOnly: Bool { entries.isEmpty && snapshot == nil && !mustSync && receipt.deferred.isEmpty }
 
-    /// Whether the receipt also reports entries of earlier works.
+    /// Whether the receipt reports entries as durable. They may be entries of earlier `AppendWork` values.
     public var reportsEntries: Bool { receipt.last != nil }
 
     /// Messages to send to peers once the work is done. Allocates only if there are also messages to this node.
@@ -101,8 +101,8 @@ public struct AppendWork: Sendable {
     }
 }
 
-/// The completion of an `AppendWork`: the node's own acknowledgement or vote, and the index up to which the log is
-/// stable.
+/// The token that reports an `AppendWork` as done when it is passed to `RawNode.appended(_:)`. It carries the node's
+/// own acknowledgement or vote, and the index up to which the log is then durable.
 public struct AppendReceipt: Sendable {
     let id: MemberID
     let sequence: UInt64
@@ -124,9 +124,9 @@ public struct AppendReceipt: Sendable {
 
 /// Committed entries to apply to the state machine.
 public struct ApplyWork: Sendable {
-    /// In the order of the log.
+    /// The entries to apply, in log order.
     public let entries: [Entry]
-    /// Pass it to `RawNode.applied(_:)` once the entries are applied.
+    /// The token to pass to `RawNode.applied(_:)` once the entries are applied.
     public let receipt: ApplyReceipt
 
     /// The work in the form of etcd's `MsgStorageApply`, with its response.
@@ -137,7 +137,7 @@ public struct ApplyWork: Sendable {
     }
 }
 
-/// The completion of an `ApplyWork`.
+/// The token that reports an `ApplyWork` as done when it is passed to `RawNode.applied(_:)`.
 public struct ApplyReceipt: Sendable {
     let sequence: UInt64
     /// The index of the last entry to apply.
@@ -151,7 +151,7 @@ extension SoftState: CustomStringConvertible {
 }
 
 extension Ready {
-    /// In the form of transcripts.
+    /// Formats this `Ready` as etcd's test transcripts do.
     package func text(from id: MemberID) -> String {
         var lines: [String] = []
         if let softState { lines.append(softState.description) }

@@ -10,7 +10,7 @@ public struct BasicStatus: Sendable, Hashable {
     public var softState: SoftState
     /// The applied index.
     public var applied: LogIndex
-    /// The target of a leadership transfer; none if there is none.
+    /// The target of a leadership transfer, or `.none` if no transfer is in progress.
     public var transferee: MemberID
 }
 

@@ -18,10 +18,11 @@ public enum LogLevel: Int, Sendable, Hashable, Comparable {
 public struct LogSink: Sendable {
     /// The lowest level that is written.
     public var level: LogLevel
-    /// Called on the thread that drives the node, in the middle of a step: it must not call back into the node.
+    /// Writes one line. It is called on the thread that drives the node, in the middle of a step, so it must not call
+    /// back into the node.
     public var write: @Sendable (LogLevel, String) -> Void
 
-    /// A sink for lines of this level and above.
+    /// Creates a sink for lines of this level and above.
     public init(level: LogLevel = .info, write: @escaping @Sendable (LogLevel, String) -> Void) {
         self.level = level
         self.write = write
@@ -33,13 +34,13 @@ public struct LogSink: Sendable {
 public enum TraceEvent: Sendable, Hashable {
     /// The node starts from its storage. `applied` is the application's value; `last` is the last index of the log.
     case started(HardState, applied: LogIndex, last: LogIndex, configuration: ConfState)
-    /// If the term is new, the vote is cleared.
+    /// The node has become a follower. If the term is new, its vote is cleared.
     case becameFollower(term: Term, leader: MemberID)
-    /// Term and vote are unchanged.
+    /// The node has become a pre-candidate. Its term and vote are unchanged.
     case becamePreCandidate(term: Term)
-    /// The node has voted for itself.
+    /// The node has become a candidate, and has voted for itself.
     case becameCandidate(term: Term)
-    /// `lastIndex` is the last index of the log before the first entry of the new term.
+    /// The node has become the leader. `lastIndex` is the last index of the log before the first entry of the new term.
     case becameLeader(term: Term, lastIndex: LogIndex)
     /// A follower has received a message from a new leader, or has cleared its leader.
     case leaderChanged(MemberID)
@@ -66,9 +67,10 @@ public enum TraceEvent: Sendable, Hashable {
 
 /// The destination of state transitions. Without one, events are not created.
 public struct TraceSink: Sendable {
-    /// Called on the thread that drives the node, in the middle of a step: it must not call back into the node.
+    /// Records one event. It is called on the thread that drives the node, in the middle of a step, so it must not call
+    /// back into the node.
     public var record: @Sendable (MemberID, TraceEvent) -> Void
 
-    /// A sink that calls `record` with the node's ID and the event.
+    /// Creates a sink that calls `record` with the node's ID and the event.
     public init(record: @escaping @Sendable (MemberID, TraceEvent) -> Void) { self.record = record }
 }

@@ -2,7 +2,7 @@ internal import Base
 
 /// The membership that a node currently uses.
 public struct MembershipConfig: Sendable, Hashable {
-    /// The voters.
+    /// The members that vote, in the incoming set and, in a joint configuration, the outgoing set.
     public internal(set) var voters = JointConfig()
     /// Whether the leader leaves the joint configuration automatically once it is applied.
     public internal(set) var autoLeave = false
@@ -11,7 +11,7 @@ public struct MembershipConfig: Sendable, Hashable {
     /// Voters of the outgoing half that become learners when the cluster leaves the joint configuration.
     public internal(set) var learnersNext = MajorityConfig()
 
-    /// A configuration without members.
+    /// Creates a configuration without members.
     public init() {}
 
     /// The membership in the form that snapshots use.
@@ -26,7 +26,7 @@ public struct MembershipConfig: Sendable, Hashable {
 package struct Tracker: Sendable {
     package var configuration = MembershipConfig()
     package var progress = ProgressMap()
-    /// In the order of arrival. Only a member's first response counts.
+    /// The responses to this node's vote requests, in the order of arrival. Only a member's first response counts.
     private var votes: [(id: MemberID, granted: Bool)] = []
     let maxInflightMessages: Int
     let maxInflightBytes: UInt64
@@ -73,7 +73,7 @@ package struct Tracker: Sendable {
         votes.append((id, granted))
     }
 
-    /// The state of the election. The counts include only voters.
+    /// Counts the granted and rejected votes of the voters, and returns the outcome of the election so far.
     func tally() -> (granted: Int, rejected: Int, result: VoteResult) {
         var granted = 0
         var rejected = 0

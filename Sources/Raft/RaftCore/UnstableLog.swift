@@ -21,7 +21,8 @@ struct UnstableLog: Sendable {
 
     var end: LogIndex { offset + entries.count }
 
-    /// The last index; nil if it is the storage's.
+    /// The index of the last unstable entry or of the pending snapshot. It is nil if there is neither, and the log then
+    /// ends in the storage.
     var lastIndex: LogIndex? {
         if !entries.isEmpty { return end.previous() }
         return snapshot?.metadata.index
@@ -37,7 +38,8 @@ struct UnstableLog: Sendable {
 
     var hasEntriesToWrite: Bool { offsetInProgress < end }
     var hasSnapshotToWrite: Bool { hasSnapshot && !snapshotInProgress }
-    /// `snapshot != nil` would copy the snapshot for its `==`.
+    /// Whether a snapshot is pending. This uses pattern matching, because `snapshot != nil` would copy the snapshot for
+    /// its `==`.
     private var hasSnapshot: Bool { if case .some = snapshot { true } else { false } }
 
     /// Appends to `result` the entries that have not been handed out for writing.
@@ -63,7 +65,8 @@ struct UnstableLog: Sendable {
         case mismatch(Term)
     }
 
-    /// Removes the entries up to `index`, which are durable. Ignored if the entry at `index` has been replaced since.
+    /// Removes the entries up to `index`, which have become durable. Does nothing and returns the reason if the report
+    /// is stale, for example because the entry at `index` has been replaced since.
     mutating func stable(to index: LogIndex, term: Term) -> Stale? {
         guard let own = self.term(at: index) else { return .missing }
         if index < offset { return .matchesSnapshot }
@@ -101,7 +104,7 @@ struct UnstableLog: Sendable {
         assert(snapshot.map { $0.metadata.index < first } ?? true, "an append would replace the pending snapshot")
         if first == end { return .appended }
         if first <= offset {
-            // Stored entries from `first` on are obsolete: this part hides them until they are overwritten.
+            // Stored entries from `first` on are obsolete: the unstable log hides them until they are overwritten.
             offset = first
             offsetInProgress = first
             entries.removeAll()

@@ -18,8 +18,8 @@ extension ClientBootstrap {
     ) -> EventLoopFuture<any Channel> {
         do {
             if let traffic, let proxy, try proxy.carries(traffic, to: host, port: port) {
-                let patient: ClientBootstrap = connectTimeout(ForwardProxy.tunnelTimeout)
-                return patient.dial(proxy.host, port: proxy.port, on: eventLoop, names: names) { channel in
+                let bootstrap = connectTimeout(ForwardProxy.tunnelTimeout)
+                return bootstrap.dial(proxy.host, port: proxy.port, on: eventLoop, names: names) { channel in
                     prepare(channel).flatMapThrowing { try proxy.tunnel(channel, to: host, port: port) }
                 }.flatMapErrorThrowing { error in
                     // Of another type, so that the proxy's refusal does not pass for the end of a peer.

@@ -71,7 +71,8 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
     }
 
     private func fail(_ error: HTTPParserError, _ context: ChannelHandlerContext) {
-        (state, buffer) = (.failed, ByteBuffer())
+        state = .failed
+        buffer = ByteBuffer()
         context.fireErrorCaught(error)
     }
 
@@ -114,7 +115,9 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         let line: ArraySlice<UInt8> = hasReturn ? whole.dropLast() : whole
         switch state {
         case .requestLine where line.isEmpty: break
-        case .requestLine: (head, state) = (try Self.requestLine(line), .fields)
+        case .requestLine:
+            head = try Self.requestLine(line)
+            state = .fields
         case .fields where line.isEmpty: try beginBody(context)
         case .trailers where line.isEmpty: endRequest(context)
         case .fields, .trailers: try addField(line)
@@ -124,7 +127,8 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
             guard hasReturn, !line.contains(UInt8(ascii: "\r")), line.first.map(Self.isBlank) == false,
                 whole.count < Self.chunkLineLimit, digits.count <= 16, let size = Self.number(digits, radix: 16)
             else { throw .invalidChunkSize }
-            (state, headBytes) = (size > 0 ? .chunk(left: size) : .trailers, 0)
+            state = size > 0 ? .chunk(left: size) : .trailers
+            headBytes = 0
         case .chunkEnd:
             guard hasReturn, line.isEmpty else { throw .invalidChunkSize }
             state = .chunkSize
@@ -158,7 +162,8 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
     }
 
     private func beginBody(_ context: ChannelHandlerContext) throws(HTTPParserError) {
-        (head.headers, fields) = (HTTPHeaders(fields), [])
+        head.headers = HTTPHeaders(fields)
+        fields = []
         let codings: [String] = head.version == .http1_0 ? [] : head.headers["Transfer-Encoding"]
         let lengths: [String] = head.headers["Content-Length"]
         guard head.headers["Host"].count <= 1 else { throw .invalidHeaderToken }
@@ -179,7 +184,10 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
     }
 
     private func endRequest(_ context: ChannelHandlerContext, next: State = .requestLine) {
-        (state, headBytes, fields, head.headers) = (next, 0, [], [:])
+        state = next
+        headBytes = 0
+        fields = []
+        head.headers = [:]
         context.fireChannelRead(wrapInboundOut(.end(nil)))
     }
 

@@ -99,7 +99,8 @@ private final class AcceptLimiter: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         limit.opened()
         own.opened()
-        let (listener, accepted): (any Channel, any Channel) = (context.channel, unwrapInboundIn(data))
+        let listener = context.channel
+        let accepted = unwrapInboundIn(data)
         accepted.closeFuture.whenComplete { [limit, own] _ in
             limit.closed()
             own.closed()

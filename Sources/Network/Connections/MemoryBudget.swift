@@ -69,7 +69,8 @@ public final class MemoryShare {
     private var isWatching: Bool = false
 
     public init(of budget: MemoryBudget, on eventLoop: any EventLoop) {
-        (self.budget, self.eventLoop) = (budget, eventLoop)
+        self.budget = budget
+        self.eventLoop = eventLoop
     }
 
     deinit {
@@ -100,7 +101,8 @@ public final class MemoryShare {
     /// The first round only reports, so that the other event loops can name larger holders.
     private func evictLargest() {
         let found: [Stalled] = findStalled(level).filter { $0.bytes > 0 }.sorted { $0.bytes > $1.bytes }
-        let (id, own): (ObjectIdentifier, Int) = (ObjectIdentifier(self), found.first?.bytes ?? 0)
+        let id = ObjectIdentifier(self)
+        let own = found.first?.bytes ?? 0
         let largest: Int? = budget.stalled.withLock { $0.updateValue(own, forKey: id) ?? 0 > 0 ? $0.values.max() : nil }
         var freed: Int = 0
         for client in found where client.bytes > (largest ?? .max) / 2 && freed < budget.parts.evicted {

@@ -32,7 +32,8 @@ public final class Waiters<Key: Hashable> {
             guard let attempt = attempts.removeValue(forKey: key), !attempt() else { return false }
             return attempts.updateValue(attempt, forKey: key) == nil
         }
-        (order, isScheduled) = (passedOver + order, false)
+        order = passedOver + order
+        isScheduled = false
         schedule()
     }
 }

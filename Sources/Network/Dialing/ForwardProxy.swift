@@ -27,7 +27,8 @@ package struct ForwardProxy: Sendable {
             (1...65_535).contains(url.port ?? 1)
         else { return nil }
         scheme = url.scheme?.lowercased() ?? ""
-        (host, port) = (name.isEmpty ? "localhost" : name, url.port ?? (scheme == "https" ? 443 : 80))
+        host = name.isEmpty ? "localhost" : name
+        port = url.port ?? (scheme == "https" ? 443 : 80)
         credentials = url.percentEncodedUser.map {
             Data(Self.unescaped("\($0):\(url.percentEncodedPassword ?? "")")).base64EncodedString()
         }
@@ -37,7 +38,8 @@ package struct ForwardProxy: Sendable {
     /// Whether a connection has to go through the proxy.
     /// - Throws: if it has to, but the proxy does not speak plain HTTP. Go's gRPC assumes that it does.
     package func carries(_ traffic: Traffic, to host: String, port: Int) throws(ValueError) -> Bool {
-        let (name, address): (String, [UInt8]?) = (host.lowercased(), SystemLookups.bytes(of: host))
+        let name = host.lowercased()
+        let address: [UInt8]? = SystemLookups.bytes(of: host)
         let isExcepted: Bool = (exceptions + ["127.0.0.0/8", "::1"]).contains { Self.excepts($0, name, address, port) }
         if isExcepted || name == "localhost" { return false }
         guard traffic == .grpc || scheme == "http" else {

@@ -16,7 +16,8 @@ public struct HTTP2ServerConfiguration: Sendable {
     /// other servers.
     public var memory = MemoryBudget(limit: ClientLimits.defaultBudget) {
         didSet {
-            (streamWindow, connectionWindow) = (Int32(memory.parts.streamWindow), Int32(memory.parts.connectionWindow))
+            streamWindow = Int32(memory.parts.streamWindow)
+            connectionWindow = Int32(memory.parts.connectionWindow)
         }
     }
     /// Bytes of one request's headers, counted as RFC 9113 section 10.5.1 does: name, value and 32 for each.

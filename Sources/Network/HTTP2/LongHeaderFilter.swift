@@ -13,8 +13,11 @@ struct LongHeaderFilter {
     /// The largest payload, as the server leaves SETTINGS_MAX_FRAME_SIZE at its default.
     private static let frameBytes: Int = 16 << 10
     private static let headerBytes: Int = 9
-    private static let (headers, continuation): (UInt8, UInt8) = (1, 9)
-    private static let (endHeaders, padded, priority): (UInt8, UInt8, UInt8) = (4, 8, 0x20)
+    private static let headers: UInt8 = 1
+    private static let continuation: UInt8 = 9
+    private static let endHeaders: UInt8 = 4
+    private static let padded: UInt8 = 8
+    private static let priority: UInt8 = 0x20
 
     /// Bytes that are passed on before the next frame begins; at first the client's preface.
     private var passing: Int = 24

@@ -16,7 +16,7 @@ package struct MessageReader {
     /// Bytes were received after the end of the message.
     package private(set) var hasSurplus = false
     /// In a server, the size that the buffer may have. Beyond it the buffer keeps little room for the rest.
-    var room: Int?
+    var allowance: Int?
 
     package init() {}
 
@@ -58,7 +58,7 @@ package struct MessageReader {
             // An array would double beyond the message's end.
             if bytes.count + count > bytes.capacity {
                 let arrived: Int = bytes.count + count
-                let size: Int = room.map { arrived <= $0 ? $0 : arrived + arrived / 4 } ?? Self.growth * arrived
+                let size: Int = allowance.map { arrived <= $0 ? $0 : arrived + arrived / 4 } ?? Self.growth * arrived
                 bytes.reserveCapacity(min(length, size))
             }
             bytes.append(contentsOf: chunk[index..<index + count])

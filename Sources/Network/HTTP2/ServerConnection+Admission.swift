@@ -75,7 +75,7 @@ extension ServerConnection {
         // The admitted calls may hold less than was kept for them: a lock, or one that was compressed.
         while account.isWaiting, admitRequests() {}
         guard context != nil else { return }
-        while let slot = overdrawn.popLast() {
+        while let slot = slotsOverLimit.popLast() {
             guard streams[slot].isReceivingMessage, account.isExcessive(slot, level) else { continue }
             respond(to: slot, with: refusalOfRequest())
         }
@@ -93,9 +93,10 @@ extension ServerConnection {
     /// Gives a unary call the window for its credit, and a streaming call what narrow windows take from it.
     func openWindow(_ slot: Int) {
         let wanted: Int = streams[slot].isExchange ? Int(configuration.streamWindow) : account.window(of: slot)
-        let more: Int = min(wanted, Int(Int32.max - configuration.streamWindow)) - initialWindow - streams[slot].widened
+        let more: Int =
+            min(wanted, Int(Int32.max - configuration.streamWindow)) - initialWindow - streams[slot].addedWindow
         guard more > 0 else { return }
-        streams[slot].widened += more
+        streams[slot].addedWindow += more
         session.widenWindow(of: streams[slot].id, by: Int32(more))
     }
 

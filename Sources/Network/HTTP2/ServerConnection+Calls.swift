@@ -9,7 +9,7 @@ extension ServerConnection {
     func didBeginRequest(_ stream: StreamID) {
         isSilent = false
         headSlot = -1
-        guard !isSentAway, !hasNamedLastStream else { return }
+        guard !hasErrorGoAway, !hasNamedLastStream else { return }
         guard openStreams + 1 <= configuration.maxOpenStreamsPerLoop - (loop.openStreams + 1) else {
             loop.service.refused(.streams)
             session.submitReset(stream, error: ErrorCode.refusedStream)
@@ -101,19 +101,19 @@ extension ServerConnection {
 
     func didReceiveData<Bytes: RandomAccessCollection<UInt8>>(_ stream: StreamID, _ bytes: Bytes)
     where Bytes.Index == Int {
-        let slot = isSentAway ? nil : session.slot(of: stream)
+        let slot = hasErrorGoAway ? nil : session.slot(of: stream)
         if let slot, streams[slot].isExchange { return receiveMessages(slot, bytes) }
         // The stream's window opens with the call's admission.
         session.consume(bytes.count, of: nil)
         guard let slot, streams[slot].isReceivingMessage else { return }
-        switch streams[slot].receive(bytes, limit: configuration.maxMessageBytes, room: account.buffer(of: slot)) {
+        switch streams[slot].receive(bytes, limit: configuration.maxMessageBytes, allowance: account.buffer(of: slot)) {
         case .success(let hasSurplus): if hasSurplus { session.consumeWithheld(bytes.count, of: stream) }
         case .failure(let status): return respond(to: slot, with: status)
         }
         count(slot, moved: bytes.count)
         if streams[slot].request.length > 0 { account.receive(streams[slot].request, in: slot, at: time) }
         if account.opensAllWindows { openWindow(slot) }
-        if holdsTooMuch { overdrawn.append(slot) }
+        if holdsTooMuch { slotsOverLimit.append(slot) }
     }
 
     /// Padding must not use up a request's credit. nghttp2 would return it only when it makes half of the window.

@@ -9,7 +9,7 @@ extension ServerConnection {
     public func begin(_ stream: StreamID, status: HTTPResponseStatus, headers: HTTPHeaders) {
         guard let slot = streamingSlot(stream), streams[slot].isHandedOver, !streams[slot].isGRPC else { return }
         streams[slot].beginResponse()
-        session.takeTurns(stream)
+        session.interleave(stream)
         if !session.submitResponse(stream, slot: slot, status: status, headers) {
             session.submitReset(stream, error: ErrorCode.cancel)
         }

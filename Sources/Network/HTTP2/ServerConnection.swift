@@ -34,7 +34,7 @@ public final class ServerConnection {
     }
     private var counted: Holdings = Holdings()
     /// Slots in which too much has arrived in this read, unless they get credit at its end.
-    var overdrawn: [Int] = []
+    var slotsOverLimit: [Int] = []
     var hasNarrowWindows: Bool = false
     /// A client whose streams block each other answers a ping, and one that only pauses does not. Nil before the ping.
     var hasAnsweredProbe: Bool?
@@ -50,7 +50,8 @@ public final class ServerConnection {
     var headSlot = -1
     var lastMetadata: (encoded: [UInt8], value: CallMetadata)?
     /// The buffers of ``admitRequests()``.
-    var admitted: [Int] = [], calls: [UnaryCall] = []
+    var admitted: [Int] = []
+    var calls: [UnaryCall] = []
     /// Events of streaming calls since the last hand-over to the service.
     var streamEvents: [StreamEvent] = []
     var cancellations: [StreamID] = []
@@ -83,7 +84,7 @@ public final class ServerConnection {
     /// clients will repeat them.
     private(set) var hasNamedLastStream: Bool = false
     /// GOAWAY with an error is queued; further input is ignored.
-    private(set) var isSentAway = false
+    private(set) var hasErrorGoAway = false
 
     var configuration: HTTP2ServerConfiguration { loop.configuration }
 
@@ -113,7 +114,7 @@ public final class ServerConnection {
                 (Setting.maxConcurrentStreams, min(configuration.maxConcurrentStreams, UInt32(Int32.max))),
                 (Setting.initialWindowSize, UInt32(configuration.streamWindow)),
                 (Setting.maxHeaderListSize, UInt32(configuration.maxHeaderListBytes)),
-                // Without it nghttp2 ignores `takeTurns(_:)`.
+                // Without it nghttp2 ignores `interleave(_:)`.
                 (Setting.noRFC7540Priorities, 1),
             ], window: configuration.connectionWindow)
     }
@@ -141,7 +142,7 @@ public final class ServerConnection {
     /// - Parameter isLong: a short response is sent before the long ones, which take turns.
     func beginBody(_ slot: Int, isLong: Bool) {
         let stream = streams[slot].id
-        if isLong { session.takeTurns(stream) }
+        if isLong { session.interleave(stream) }
         if !session.submitResponse(stream, slot: slot, isGzip: streams[slot].encoding == .gzip) {
             session.submitReset(stream, error: ErrorCode.cancel)
         }
@@ -192,7 +193,7 @@ public final class ServerConnection {
     }
 
     func receive(_ buffer: ByteBuffer) {
-        guard let context, !isClosing, !isSentAway else { return }
+        guard let context, !isClosing, !hasErrorGoAway else { return }
         isReading = true
         now = context.eventLoop.now
         lastRead = now
@@ -230,7 +231,7 @@ public final class ServerConnection {
 
     /// Writes everything that may be sent, while the channel is writable.
     func write() {
-        guard let context, !isWriting, !isClosing, !isSilent || isSentAway else { return }
+        guard let context, !isWriting, !isClosing, !isSilent || hasErrorGoAway else { return }
         isWriting = true
         defer { isWriting = false }
         readClock()
@@ -242,9 +243,9 @@ public final class ServerConnection {
                 if unsent != .anyFrames, resetRefusedStreams() { unsent = .anyFrames }
             }
             if loop.output.capacity > 2 * configuration.maxWriteBytes { loop.output = ByteBuffer() }
-            if session.isFinished || (isSentAway && unsent != .anyFrames) {
-                closeBehindOutput()
-            } else if isSentAway {
+            if session.isFinished || (hasErrorGoAway && unsent != .anyFrames) {
+                closeAfterOutput()
+            } else if hasErrorGoAway {
                 // The client does not read either, so the GOAWAY cannot be delivered.
                 close()
             }
@@ -320,7 +321,7 @@ public final class ServerConnection {
     /// Timeout for the client to read the last bytes.
     private static let closeTimeout = TimeAmount.seconds(10)
 
-    private func closeBehindOutput() {
+    private func closeAfterOutput() {
         guard let context, !isClosing else { return }
         isClosing = true
         let limit = context.eventLoop.assumeIsolated().scheduleTask(in: Self.closeTimeout) {
@@ -337,8 +338,8 @@ public final class ServerConnection {
 
     /// Sends a GOAWAY with a reason and closes the connection. Safe inside a callback of nghttp2: it only queues.
     func goAway(_ reason: String) {
-        guard !isSentAway else { return }
-        isSentAway = true
+        guard !hasErrorGoAway else { return }
+        hasErrorGoAway = true
         session.submitGoAway(error: ErrorCode.enhanceYourCalm, debug: reason)
     }
 
@@ -371,7 +372,8 @@ public final class ServerConnection {
 
     private func endDrainNotice() {
         guard awaitsDrainAcknowledgement, context != nil else { return }
-        (awaitsDrainAcknowledgement, hasNamedLastStream) = (false, true)
+        awaitsDrainAcknowledgement = false
+        hasNamedLastStream = true
         session.submitGoAway(error: ErrorCode.noError, debug: "graceful_stop")
     }
 
@@ -395,7 +397,8 @@ public final class ServerConnection {
     private func checkKeepalive() {
         guard let context, !isClosing else { return }
         let now = context.eventLoop.now
-        let (interval, timeout) = (configuration.keepaliveInterval, configuration.keepaliveTimeout)
+        let interval = configuration.keepaliveInterval
+        let timeout = configuration.keepaliveTimeout
         if let sent = keepalivePingSent {
             if now - sent >= timeout {
                 close()

@@ -35,7 +35,7 @@ struct ServerStream {
     private(set) var output: Int = 0
     private(set) var request: ClientAccount.Request = ClientAccount.Request()
     /// What has been added to the client's initial window.
-    var widened: Int = 0
+    var addedWindow: Int = 0
 
     /// Set with the client's END_STREAM.
     var requestEnded: Bool {
@@ -92,7 +92,8 @@ struct ServerStream {
         precondition(!isOpen)
         self.id = id
         hasSentData = false
-        (request, widened) = (ClientAccount.Request(), 0)
+        request = ClientAccount.Request()
+        addedWindow = 0
         state = .receivingHeaders
     }
 
@@ -114,16 +115,17 @@ struct ServerStream {
     /// - Parameter room: the size that the buffer may have.
     /// - Returns: whether there are bytes behind the message, which are dropped.
     mutating func receive<Chunk: RandomAccessCollection<UInt8>>(
-        _ chunk: Chunk, limit: Int, room: Int
+        _ chunk: Chunk, limit: Int, allowance: Int
     ) -> Result<Bool, GRPCStatus> where Chunk.Index == Int {
         // Taken out of the enum and put back, so that the message buffer is not copied.
         switch replaceState(with: .finished) {
         case .receivingMessage(var reader):
-            reader.room = room
+            reader.allowance = allowance
             let tooLarge = reader.append(chunk, limit: limit)
-            input = reader.bytes.count <= room ? reader.bytes.count : reader.heldBytes
+            input = reader.bytes.count <= allowance ? reader.bytes.count : reader.heldBytes
             state = .receivingMessage(reader)
-            (request.length, request.arrived) = (reader.length, reader.bytes.count)
+            request.length = reader.length
+            request.arrived = reader.bytes.count
             return tooLarge.map { .failure(.messageTooLarge($0, limit: limit)) } ?? .success(reader.hasSurplus)
         case .free, .receivingHeaders, .handedOver, .responding, .streaming, .exchanging, .finished:
             preconditionFailure("data in front of the headers or behind the end")
@@ -201,7 +203,10 @@ struct ServerStream {
         // Taken out of the enum and put back, so that the queue is not copied.
         switch replaceState(with: .finished) {
         case .streaming(var response):
-            defer { (state, output) = (.streaming(response), response.held) }
+            defer {
+                state = .streaming(response)
+                output = response.held
+            }
             return body(&response)
         case .exchanging(let exchange):
             state = .exchanging(exchange)
@@ -268,14 +273,21 @@ struct ServerStream {
     }
 
     /// Drops all messages: only trailers follow.
-    mutating func finish() { (state, metadata, input, output) = (.finished, nil, 0, 0) }
+    mutating func finish() {
+        state = .finished
+        metadata = nil
+        input = 0
+        output = 0
+    }
 
     /// The stream is closed.
     /// - Returns: true when the service has the call and must be notified.
     mutating func close() -> Bool {
         let isServed: Bool = awaitsResponse && !isReceivingMessage
         finish()
-        (state, metadataBytes, deadline) = (.free, 0, nil)
+        state = .free
+        metadataBytes = 0
+        deadline = nil
         return isServed
     }
 

@@ -156,7 +156,7 @@ final class Session {
 
     /// Lets the stream's body share the connection with others, frame by frame (RFC 9218's `incremental`). By default
     /// nghttp2 sends the oldest response to its end.
-    func takeTurns(_ stream: StreamID) {
+    func interleave(_ stream: StreamID) {
         var priority = nghttp2_extpri(urgency: UInt32(NGHTTP2_EXTPRI_DEFAULT_URGENCY), inc: 1)
         nghttp2_session_change_extpri_stream_priority(pointer, stream, &priority, 1)
     }

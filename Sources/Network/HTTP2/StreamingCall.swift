@@ -80,7 +80,7 @@ final class Exchange {
         guard response.isGRPC else { return emit(.message(stream, Array(chunk)), bytes: chunk.count, into: &events) }
         var index = chunk.startIndex
         while index < chunk.endIndex {
-            reader.room = 0
+            reader.allowance = 0
             if let tooLarge = reader.append(chunk, from: &index, limit: limit) {
                 throw .messageTooLarge(tooLarge, limit: limit)
             }

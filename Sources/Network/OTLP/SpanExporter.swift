@@ -35,7 +35,7 @@ package final class SpanExporter: Sendable {
         var dropped = 0
         /// A request is scheduled or in progress.
         var isSending = false
-        var requestsUnderWay = 0
+        var requestsInFlight = 0
         /// Succeeds when the queue is empty; nil until ``SpanExporter/close()``.
         var closing: EventLoopPromise<Void>?
         var connection: GRPCClientConnection?
@@ -67,7 +67,7 @@ package final class SpanExporter: Sendable {
             }
             state.waiting.append(span)
             defer { state.isSending = true }
-            return (!state.isSending, state.waiting.count == Self.batchLimit && state.requestsUnderWay == 0)
+            return (!state.isSending, state.waiting.count == Self.batchLimit && state.requestsInFlight == 0)
         }
         if fillsBatch { flush() }
         if isFirst { _ = eventLoop.scheduleTask(in: Self.interval) { self.send() } }
@@ -94,8 +94,8 @@ package final class SpanExporter: Sendable {
         let (spans, connection, isIdle) = state.withLock { state in
             let spans = Array(state.waiting.prefix(Self.batchLimit))
             state.waiting.removeFirst(spans.count)
-            if !spans.isEmpty { state.requestsUnderWay += 1 }
-            state.isSending = state.requestsUnderWay > 0
+            if !spans.isEmpty { state.requestsInFlight += 1 }
+            state.isSending = state.requestsInFlight > 0
             return (spans, state.connection, !state.isSending)
         }
         if isIdle { endClosing() }
@@ -117,7 +117,7 @@ package final class SpanExporter: Sendable {
     /// Spans of a failed request are not sent again: the collector may have received them.
     private func sent(_ count: Int, _ result: Result<[UInt8], any Error>) {
         let (sendsAtOnce, hasMore, dropped) = state.withLock { state in
-            state.requestsUnderWay -= 1
+            state.requestsInFlight -= 1
             if case .failure = result {
                 _ = state.connection?.close()
                 state.connection = nil

@@ -136,7 +136,8 @@ final class CallTunnel {
     }
 
     private func flush() {
-        let (calls, answers) = (exchange(&calls, with: []), exchange(&answers, with: []))
+        let calls = exchange(&self.calls, with: [])
+        let answers = exchange(&self.answers, with: [])
         guard let peer = core.peer(peer) else { return }
         let local = core.identity.localID
         if !calls.isEmpty { peer.queue(amongAppends: Message(callFrames: calls, from: local, to: peer.id)) }

@@ -110,7 +110,9 @@ final class ConnectionPool {
     }
 
     private func open() {
-        let (stream, urls, used) = (stream(), urls(), attempt)
+        let stream = stream()
+        let urls = urls()
+        let used = attempt
         var targets = urls.map { PeerTarget(url: $0) }
         if let stream, urls.contains(stream.url) { targets.insert(stream, at: 0) }
         let target = targets.isEmpty ? PeerTarget(url: "") : targets[used % targets.count]

@@ -97,7 +97,8 @@ package final class DatabaseReadAhead {
 
     private func read(_ count: Int) {
         guard !isOver else { return }
-        let (copy, start) = (copy, offset)
+        let copy = copy
+        let start = offset
         let piece = spare.popLast() ?? Piece()
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         threads.runIfActive(eventLoop: eventLoop) { try piece.fill(from: copy, at: start, count: count) }

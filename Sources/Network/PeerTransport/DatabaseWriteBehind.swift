@@ -109,7 +109,10 @@ package final class DatabaseWriteBehind {
         isWriting = true
         let chunks = pending
         pending = []
-        let (storage, number, known, start) = (storage, number, file, written)
+        let storage = storage
+        let number = number
+        let known = file
+        let start = written
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         threads.runIfActive(eventLoop: eventLoop) {
             let file = try known ?? storage.create(number)

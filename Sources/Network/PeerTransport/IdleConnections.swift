@@ -48,7 +48,7 @@ final class IdleConnections {
         add(Idle(channel: channel, yieldsAt: eventLoop.now + Self.leastAge, closesAt: .distantFuture))
     }
 
-    func isBusy(_ channel: any Channel) { idle[ObjectIdentifier(channel)] = nil }
+    func markBusy(_ channel: any Channel) { idle[ObjectIdentifier(channel)] = nil }
 
     /// The socket has taken the whole response.
     func answered(_ channel: any Channel) {
@@ -57,7 +57,8 @@ final class IdleConnections {
 
     func stop() {
         timer.take()?.task.cancel()
-        (open, idle) = ([], [:])
+        open = []
+        idle = [:]
     }
 
     private func add(_ entry: Idle) {
@@ -72,13 +73,13 @@ final class IdleConnections {
         timer?.task.cancel()
         let task = eventLoop.assumeIsolated().scheduleTask(deadline: due) { [weak self] in
             self?.timer = nil
-            self?.sweep()
+            self?.closeExpiredAndSurplus()
         }
         timer = (task, due)
     }
 
     /// Closes the connections whose time is over, and then the longest idle ones while there are too many.
-    private func sweep() {
+    private func closeExpiredAndSurplus() {
         let now = eventLoop.now
         for entry in idle.values.filter({ $0.closesAt <= now }) { close(entry.channel) }
         if open.count > capacity {

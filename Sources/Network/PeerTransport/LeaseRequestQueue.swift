@@ -9,12 +9,12 @@ package import Platform
 /// for another; more only while all together are below ``PeerLimits/leaseRequests``.
 package struct LeaseRequestQueue {
     private struct Client {
-        var underWay: Int = 0
+        var inFlight: Int = 0
         var waiting: CircularBuffer<ForwardedLeaseRequest> = CircularBuffer(initialCapacity: 2)
     }
 
     private var clients: [ClientKey?: Client] = [:]
-    private var underWay: Int = 0
+    private var inFlight: Int = 0
 
     package init() {}
 
@@ -27,20 +27,20 @@ package struct LeaseRequestQueue {
     /// The client's next request, if it may be sent now. Those that the member has already timed out are dropped.
     package mutating func next(of key: ClientKey?, at now: Instant) -> ForwardedLeaseRequest? {
         guard var client = clients.removeValue(forKey: key) else { return nil }
-        defer { if client.underWay > 0 { clients[key] = client } }
+        defer { if client.inFlight > 0 { clients[key] = client } }
         while let deadline = client.waiting.first?.deadline, deadline <= now { client.waiting.removeFirst() }
-        guard client.underWay == 0 || underWay < PeerLimits.leaseRequests, let request = client.waiting.popFirst()
+        guard client.inFlight == 0 || inFlight < PeerLimits.leaseRequests, let request = client.waiting.popFirst()
         else { return nil }
-        client.underWay += 1
-        underWay += 1
+        client.inFlight += 1
+        inFlight += 1
         return request
     }
 
     /// A request has ended. Call ``next(of:at:)`` afterwards.
     package mutating func finish(_ key: ClientKey?) {
-        assert(clients[key]?.underWay ?? 0 > 0, "no request is under way")
-        clients[key]?.underWay -= 1
-        underWay -= 1
+        assert(clients[key]?.inFlight ?? 0 > 0, "no request is under way")
+        clients[key]?.inFlight -= 1
+        inFlight -= 1
     }
 
     /// Removes and returns the client's requests that have not been sent.

@@ -61,19 +61,21 @@ final class OutgoingStream {
             write(messages)
             return true
         }
-        let room = PeerLimits.queuedStreamMessages - waiting.count
-        waiting.append(contentsOf: messages.prefix(room))
-        return messages.count <= room
+        let headroom = PeerLimits.queuedStreamMessages - waiting.count
+        waiting.append(contentsOf: messages.prefix(headroom))
+        return messages.count <= headroom
     }
 
     /// A socket with room takes each chunk before the next is made, so that a burst reuses the same memory.
     private func write(_ messages: [Message]) {
-        var (first, bytes): (Int, Int) = (0, 0)
+        var first = 0
+        var bytes = 0
         for index in messages.indices where index > 0 {
             bytes += messages[index - 1].sizeEstimate
             guard bytes + messages[index].sizeEstimate > Self.chunkBytes else { continue }
             write(chunk: messages[first..<index])
-            (first, bytes) = (index, 0)
+            first = index
+            bytes = 0
         }
         write(chunk: messages[first...])
     }

@@ -17,7 +17,7 @@ final class PeerProbes {
     /// The checksums of each peer that were last reported to the member.
     private var reportedChecksums: [MemberID: PeerChecksums] = [:]
     /// Whether each peer was last reported as a Martlet.
-    private(set) var reportedPrograms: [MemberID: Bool] = [:]
+    private(set) var reportedAsMartlet: [MemberID: Bool] = [:]
     /// When each peer was last probed at its request.
     private var requestedProbes: [MemberID: Instant] = [:]
 
@@ -51,13 +51,13 @@ final class PeerProbes {
 
     /// Reports a peer's program now if no probe has yet. The standby connections stay free.
     func identify(_ id: MemberID, then finish: @escaping () -> Void) {
-        guard reportedPrograms[id] == nil, let url = core.peer(id)?.urls.current else { return finish() }
+        guard reportedAsMartlet[id] == nil, let url = core.peer(id)?.urls.current else { return finish() }
         SinglePeerRequest.send(
             .GET, "/raft/probing", to: url, headers: [PeerHeader.checksums: ChecksumHeader.request],
             through: core.connector, timeout: PeerLimits.probeTimeout
         ) { [weak self] result in
             if case .success(let response) = result, response.status == 200 {
-                self?.reportProgram(in: response, of: id)
+                self?.reportImplementation(in: response, of: id)
             }
             finish()
         }
@@ -66,7 +66,7 @@ final class PeerProbes {
     private func probeAll(headers: HTTPHeaders) {
         let known = Set(core.peers.map(\.id))
         reportedChecksums = reportedChecksums.filter { known.contains($0.key) }
-        reportedPrograms = reportedPrograms.filter { known.contains($0.key) }
+        reportedAsMartlet = reportedAsMartlet.filter { known.contains($0.key) }
         requestedProbes = requestedProbes.filter { known.contains($0.key) }
         connectionIndex = (connectionIndex + 1) % StandbyConnections.count
         for peer in core.peers { probe(peer, headers: headers) }
@@ -88,7 +88,7 @@ final class PeerProbes {
         switch result {
         case .success(let response) where response.status == 200:
             reportChecksums(in: response, of: id)
-            reportProgram(in: response, of: id)
+            reportImplementation(in: response, of: id)
             peer.metrics.roundTrips.observe(response.roundTrip.inSeconds)
             guard let theirs = Self.milliseconds(of: response.body) else { return }
             // Its clock was read half a round trip ago.
@@ -99,15 +99,15 @@ final class PeerProbes {
                     id, "prober found high clock drift",
                     ["clock-drift": "\(difference)", "rtt": "\(response.roundTrip)"])
             }
-        case .success(let response): isUnhealthy(id, PeerFailure.status(response.status, ""))
-        case .failure(let error): isUnhealthy(id, error)
+        case .success(let response): probeFailed(id, PeerFailure.status(response.status, ""))
+        case .failure(let error): probeFailed(id, error)
         }
     }
 
-    private func reportProgram(in response: ReceivedResponse, of id: MemberID) {
+    private func reportImplementation(in response: ReceivedResponse, of id: MemberID) {
         let isMartlet: Bool = response.headers.contains(name: PeerHeader.checksums)
-        if reportedPrograms[id] != isMartlet, core.report(.program(of: id, isMartlet: isMartlet)) {
-            reportedPrograms[id] = isMartlet
+        if reportedAsMartlet[id] != isMartlet, core.report(.program(of: id, isMartlet: isMartlet)) {
+            reportedAsMartlet[id] = isMartlet
         }
     }
 
@@ -121,7 +121,7 @@ final class PeerProbes {
         if core.report(.effects(of: id, header.checksums)) { reportedChecksums[id] = header.checksums }
     }
 
-    private func isUnhealthy(_ id: MemberID, _ error: any Error) {
+    private func probeFailed(_ id: MemberID, _ error: any Error) {
         // An old reading would vouch for a clock that has stepped since.
         core.peer(id)?.metrics.clockDifference = nil
         warn(id, "prober detected unhealthy status", ["error": "\(NetworkErrorText.text(error))"])

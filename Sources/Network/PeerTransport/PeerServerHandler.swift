@@ -54,7 +54,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         switch unwrapInboundIn(data) {
         case .head(let head):
             requests += 1
-            core.idleConnections.isBusy(context.channel)
+            core.idleConnections.markBusy(context.channel)
             do throws(PeerRefusal) { try begin(head, context) } catch { refuse(error, context) }
             if case .request = state { core.idleConnections.awaitsRequest(context.channel) }
         case .body(var body): received(&body, context)
@@ -76,7 +76,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         case .post(_, let buffer): core.incoming.release(buffer.readableBytes)
         case .idle, .refused, .request, .awaitingDatabase: break
         }
-        (state, isAwaited) = (.idle, false)
+        state = .idle
+        isAwaited = false
         context.fireChannelInactive()
     }
 
@@ -230,8 +231,9 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
                 }
             }
         case .request(let route, let head, let body):
-            (state, isAwaited) = (.idle, true)
-            core.idleConnections.isBusy(context.channel)
+            state = .idle
+            isAwaited = true
+            core.idleConnections.markBusy(context.channel)
             let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
             endpoints.serve(
                 route, head, body: body, isAwaited: { [weak self] in self?.isAwaited ?? false },
@@ -292,7 +294,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         if !response.body.isEmpty {
             context.write(wrapOutboundOut(.body(.byteBuffer(ByteBuffer(bytes: response.body)))), promise: nil)
         }
-        let (channel, request) = (context.channel, requests)
+        let channel = context.channel
+        let request = requests
         context.writeAndFlush(wrapOutboundOut(.end(nil))).assumeIsolated().whenComplete { [weak self] _ in
             if closes { return channel.close(promise: nil) }
             // The next request may have begun meanwhile.

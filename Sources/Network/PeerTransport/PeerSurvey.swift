@@ -26,7 +26,8 @@ final class PeerSurvey {
         waiting.append(finish)
         guard remaining == 0 else { return }
         for id in connections.keys where core.peer(id) == nil { connections.removeValue(forKey: id)?.close() }
-        (reports, remaining) = ([:], core.peers.count)
+        reports = [:]
+        remaining = core.peers.count
         for peer in core.peers {
             let connection: PersistentConnection = connections[peer.id] ?? PersistentConnection(core.connector)
             connections[peer.id] = connection

@@ -41,7 +41,7 @@ final class PostPipeline {
 
     private func next() {
         guard !isStopped, !connection.isBusy, let message = queue.first else { return }
-        connection.send(core.request(bringing: message), to: urls.current ?? "") { [weak self] in self?.posted($0) }
+        connection.send(core.request(posting: message), to: urls.current ?? "") { [weak self] in self?.posted($0) }
     }
 
     private func posted(_ result: Result<ReceivedResponse, any Error>) {
@@ -71,7 +71,7 @@ final class PostPipeline {
 
 extension TransportCore {
     /// The request that brings a message, whose bytes are counted as sent.
-    func request(bringing message: Message) -> PeerRequest {
+    func request(posting message: Message) -> PeerRequest {
         var body: [UInt8] = []
         message.encode(to: &body)
         record(of: message.to).value.sentBytes += UInt64(body.count)

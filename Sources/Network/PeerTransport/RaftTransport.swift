@@ -77,7 +77,7 @@ package final class RaftTransport: PeerNetwork {
     private let core: NIOLoopBoundBox<TransportCore?>
     private let work: Mailbox<PeerWork>
     private let listeners = Mutex<[any Channel]>([])
-    private let divider = Mutex<ConnectionRouter?>(nil)
+    private let router = Mutex<ConnectionRouter?>(nil)
 
     package init(_ settings: Settings, eventLoop: any EventLoop, logger: Logger) {
         self.settings = settings
@@ -103,16 +103,16 @@ package final class RaftTransport: PeerNetwork {
     private func wake() {
         eventLoop.execute { [work, core] in
             // Work submitted before the start is queued until the core takes it.
-            if let core = core.value { Self.carryOut(work, core) }
+            if let core = core.value { Self.performQueued(work, core) }
         }
     }
 
     package func flush() {
         guard !work.isEmpty, eventLoop.inEventLoop, let core = core.value else { return }
-        Self.carryOut(work, core)
+        Self.performQueued(work, core)
     }
 
-    private static func carryOut(_ work: Mailbox<PeerWork>, _ core: TransportCore) {
+    private static func performQueued(_ work: Mailbox<PeerWork>, _ core: TransportCore) {
         var batch: [PeerWork] = []
         work.drain(into: &batch)
         for work in batch { core.perform(work) }
@@ -129,7 +129,7 @@ package final class RaftTransport: PeerNetwork {
             let core = TransportCore(settings, identity: identity, eventLoop: eventLoop, logger: logger)
             boxed.value = core
             core.start(host)
-            Self.carryOut(mailbox, core)
+            Self.performQueued(mailbox, core)
         }.get()
         for url in urls {
             guard let address = PeerAddress(url: url) else { throw PeerListenError(url: url, reason: "no address") }
@@ -160,7 +160,7 @@ package final class RaftTransport: PeerNetwork {
     /// etcd up to 3.5 answers gRPC on its peer ports, too.
     /// - Parameter divide: completes the pipeline of a connection: by its own handlers, or by the closure for HTTP/1.
     ///   Called on the transport's event loop.
-    package func share(_ divide: @escaping ConnectionRouter) { divider.withLock { $0 = divide } }
+    package func share(_ divide: @escaping ConnectionRouter) { router.withLock { $0 = divide } }
 
     private func bind(_ address: PeerAddress) async throws -> any Channel {
         let boxed = core
@@ -184,7 +184,7 @@ package final class RaftTransport: PeerNetwork {
             },
             accepted: { [self] channel in
                 guard let core = boxed.value, !core.isStopped else { throw PeerFailure.closed }
-                let divide = divider.withLock { $0 }
+                let divide = router.withLock { $0 }
                 core.idleConnections.accepted(channel, servesGRPC: divide != nil)
                 try tls?.install(on: channel)
                 if let divide {
@@ -250,7 +250,7 @@ package final class RaftTransport: PeerNetwork {
         let boxed = core
         try? await eventLoop.submit { boxed.value?.stop() }.get()
         // It refers to the clients' server, which refers to this transport.
-        divider.withLock { $0 = nil }
+        router.withLock { $0 = nil }
     }
 }
 
@@ -264,5 +264,8 @@ package struct PeerListenError: Error, CustomStringConvertible {
     package var reason: String
     package var description: String { "cannot listen on \(url): \(reason)" }
 
-    package init(url: String, reason: String) { (self.url, self.reason) = (url, reason) }
+    package init(url: String, reason: String) {
+        self.url = url
+        self.reason = reason
+    }
 }

@@ -50,7 +50,7 @@ extension TransportCore {
         let requests = exchange(&leaseRequests, with: [])
         guard !isStopped, let leader = requests.last?.leader else { return }
         // A member that has just started gets a burst before its first probe.
-        let isEtcd = probes?.reportedPrograms[leader] == false
+        let isEtcd = probes?.reportedAsMartlet[leader] == false
         var batch: [ForwardedLeaseRequest] = []
         for next in requests {
             guard !isEtcd, next.leader == leader, next.request.kind == .keepAlive else {

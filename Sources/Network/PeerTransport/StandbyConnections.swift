@@ -62,7 +62,7 @@ final class StandbyConnections {
     /// ignored.
     func post(_ message: Message) {
         guard let standby = standbys.first(where: \.isReady) else { return }
-        standby.connection.send(core.request(bringing: message), to: standby.url) { _ in }
+        standby.connection.send(core.request(posting: message), to: standby.url) { _ in }
     }
 
     func update(_ urls: [String]) {

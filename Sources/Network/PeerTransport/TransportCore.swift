@@ -28,7 +28,7 @@ final class TransportCore {
     private(set) var peers: [Peer] = []
     private var remotes: [(id: MemberID, remote: Remote)] = []
     private(set) var removedMembers: Set<MemberID> = []
-    private var snapshotsUnderWay = 0
+    private var snapshotsInFlight = 0
     var snapshotRateLimiter: SnapshotRateLimiter
     private var received: [Message] = []
     private var deliversSoon = false
@@ -200,17 +200,17 @@ final class TransportCore {
 
     private func send(_ snapshot: OutgoingSnapshot) {
         let id = snapshot.message.to
-        guard let peer = peer(id), snapshotsUnderWay < PeerLimits.snapshotsUnderWay else {
+        guard let peer = peer(id), snapshotsInFlight < PeerLimits.snapshotsUnderWay else {
             report(.snapshotSent(to: id, failed: true))
             return
         }
-        snapshotsUnderWay += 1
+        snapshotsInFlight += 1
         peer.metrics.snapshotsSent.begin()
         let start = now()
         let metrics = peer.record
         let sender = SnapshotSender(snapshot, to: peer, core: self) { [weak self, weak peer] sender, error in
             guard let self else { return }
-            snapshotsUnderWay -= 1
+            snapshotsInFlight -= 1
             peer?.snapshots.removeAll { $0 === sender }
             metrics.value.snapshotsSent.end(after: error == nil ? (now() - start).inSeconds : nil)
             if let error {

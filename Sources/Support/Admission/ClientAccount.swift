@@ -1,60 +1,73 @@
-/// The memory that one connection holds, and which of its streams may take more: a pure state machine. Streams are
-/// numbered by their slots, and times are in nanoseconds. See docs/internals/network.md, "Admission".
+/// Tracks the memory that one client connection holds, and decides which of its streams may take more. The connection
+/// reports its input and output, calls ``admit(_:at:into:)`` to learn which requests may proceed, and reserves memory
+/// for its responses.
+///
+/// This is a pure state machine. Streams are identified by their slot numbers, and times are in nanoseconds. A
+/// request's *credit* is the size to which its buffer may grow. A connection's *share* is the part of a memory pool
+/// that ``MemoryLevel`` allows it. See docs/internals/network.md, "Admission".
 ///
 /// Invariants:
-/// 1. `held` has only bytes that are allocated or reserved. An announced length limits its own connection alone.
-/// 2. Within its share a connection does not wait.
-/// 3. Above its share it goes on with one short request, one long request and one response at a time.
-/// 4. Both hold until a pool runs out. Stalled streams of the largest holders are ended then.
-/// 5. A request is in its lane's `queue` until the service gets it. Then it counts as work if the service says so.
+/// 1. `held` counts only bytes that are allocated or reserved. A length that a client has merely announced limits only
+///    that client's connection.
+/// 2. A connection that is within its share does not wait.
+/// 3. A connection that is above its share continues with one short request, one long request and one response at a
+///    time.
+/// 4. Invariants 2 and 3 hold until a pool runs out. Then the stalled streams of the connections that hold the most
+///    memory are ended.
+/// 5. A request stays in its lane's `queue` until the service gets it. From then on it counts as work, if the service
+///    calls ``count(work:times:)``.
 public struct ClientAccount: Sendable {
     /// A unary request whose length is known.
     public struct Request: Sendable {
         public var length: Int = 0
         public var arrived: Int = 0
         public var isComplete: Bool = false
-        /// It may turn out to be of any length.
+        /// Whether the request is compressed, in which case it may expand to any length.
         public var isCompressed: Bool = false
 
         public init() {}
     }
 
     struct Stream {
-        /// Tells the request's entry in its lane from those of the slot's former streams; 0 outside the lane.
+        /// A serial number that distinguishes this request's queue entry from the entries of earlier streams in the
+        /// same slot. It is 0 while the request is not queued.
         var ticket: Int = 0
         var request: Request = Request()
         /// The size that the request's buffer may have.
         var credit: Int = 0
-        /// When the request began or last got credit, and what the connection had `received` by then.
+        /// The time at which the request began or last got credit, and the connection's `received` count at that time.
         var credited: (time: Int64, received: Int) = (0, 0)
-        /// Bytes in memory, in each direction.
+        /// The bytes of input and of output that the stream has in memory.
         var input: Int = 0, output: Int = 0
-        /// The room for the output, and that for the next output.
+        /// The bytes of the response pool that are granted to the current output, and reserved for the next output.
         var granted: Int = 0, reserved: Int = 0
-        /// When the client last made progress, and the bytes that have moved since.
+        /// The time at which the client last made progress, and the bytes that it has sent or read since then.
         var since: Int64 = 0, moved: Int = 0
 
         var waitsForCredit: Bool { request.arrived >= credit && request.arrived < request.length }
         var awaitsInput: Bool { input + credit > 0 && !waitsForCredit && !request.isComplete }
         var responseBytes: Int { min(granted, output) + reserved }
+        /// The bytes of input beyond the stream's credit, plus the bytes of output beyond its grant.
         var unasked: Int { max(0, input - credit) + max(0, output - granted) }
 
         func isStalled(at now: Int64) -> Bool { (output > 0 || awaitsInput) && now - since >= ClientLimits.patience }
     }
 
-    /// Short and long requests have one each, so that a connection's flood of one kind lets its other calls pass.
+    /// A queue of requests that wait for admission. Short and long requests have separate lanes, so that a flood of one
+    /// kind does not block the connection's calls of the other kind.
     private struct Lane {
-        /// Oldest first. It may still name requests that have ended.
+        /// The queued requests, oldest first. The queue may still have entries of requests that have ended.
         var queue: [(slot: Int, ticket: Int)] = []
         var work: Int = 0
-        /// A request has found no room.
+        /// Whether a request in this lane is waiting for memory.
         var isWaiting: Bool = false
-        /// When a byte last arrived.
+        /// The time at which the last byte of a request in this lane arrived.
         var since: Int64 = 0
     }
 
     public private(set) var held: Holdings = Holdings()
-    /// Set once the connection ``isJammed(at:)``: all requests get their windows, and what lacks credit is unasked.
+    /// Whether every request gets a flow-control window for its whole length. The connection sets this once
+    /// ``isJammed(at:)`` is true. Input beyond a request's credit then counts as ``Holdings/unasked``.
     public var opensAllWindows: Bool = false
     private let budget: ClientLimits.Budget
     private let largestMessage: Int
@@ -62,7 +75,7 @@ public struct ClientAccount: Sendable {
     private var lanes: InlineArray<2, Lane> = InlineArray(repeating: Lane())
     private var tickets: Int = 0
     private var received: Int = 0
-    /// The response of a stream that holds none has found no room.
+    /// Whether a reservation has failed for a stream that has no output in memory.
     private var lacksResponseCapacity: Bool = false
 
     public init(_ budget: ClientLimits.Budget, largestMessage: Int) {
@@ -90,17 +103,18 @@ public struct ClientAccount: Sendable {
         }
     }
 
-    /// Counts bytes outside the messages, such as headers; negative ones when they are released.
+    /// Counts memory that is not part of a message, such as headers. Pass a negative number to release that memory.
     public mutating func count(unasked bytes: Int) { held.unasked += bytes }
 
-    /// Counts a call that the service works on; -1 times at its end.
+    /// Counts the memory of a call that the service is working on. Pass 1 for `times` when the call begins, and -1 when
+    /// it ends.
     public mutating func count(work requestBytes: Int, times: Int) {
         let bytes: Int = times * (requestBytes + ClientLimits.callBytes)
         lanes[Self.lane(of: requestBytes)].work += bytes
         held.requests += bytes
     }
 
-    /// Whether a stream is to be refused for the input that has come without credit.
+    /// Returns whether a stream must be refused because too much input has arrived without credit.
     public func isExcessive(_ slot: Int, _ level: MemoryLevel) -> Bool {
         held.unasked > level.unaskedShare && streams[slot].input > buffer(of: slot)
     }
@@ -123,7 +137,7 @@ public struct ClientAccount: Sendable {
 
     // MARK: Requests
 
-    /// The size that a request's buffer may have: its credit, and room for gRPC's prefix.
+    /// Returns the size that a request's buffer may have: its credit, plus space for gRPC's message prefix.
     public func buffer(of slot: Int) -> Int {
         streams[slot].credit > 0 ? streams[slot].credit + ClientLimits.narrowWindow : 0
     }
@@ -134,15 +148,16 @@ public struct ClientAccount: Sendable {
         return isOpen ? streams[slot].request.length + ClientLimits.narrowWindow : buffer(of: slot)
     }
 
-    /// Whether ``admit(_:at:into:)`` has to be asked again, even if nothing arrives.
+    /// Whether a request is waiting, so that ``admit(_:at:into:)`` must be called again even if no input arrives.
     public var isWaiting: Bool { lanes[0].isWaiting || lanes[1].isWaiting }
 
-    /// Whether new streams are to get narrow windows, because the first windows of waiting requests add up.
+    /// Returns whether new streams should get narrow flow-control windows. Each waiting request can fill its initial
+    /// window, and those bytes add up.
     public func needsNarrowWindows(hasThem: Bool) -> Bool {
         isWaiting && (hasThem || held.unasked > 2 * budget.streamWindow)
     }
 
-    /// More of a request has arrived.
+    /// Records that more bytes of a request have arrived, and queues the request if it is new.
     public mutating func receive(_ request: Request, in slot: Int, at now: Int64) {
         let lane: Int = Self.lane(of: size(of: request))
         received += request.arrived - streams[slot].request.arrived
@@ -156,13 +171,15 @@ public struct ClientAccount: Sendable {
         lanes[lane].queue.append((slot, tickets))
     }
 
-    /// Lets the requests go on, oldest first, that the connection can finish within its share. Otherwise the share
-    /// would fill with beginnings. O(those requests).
-    /// - Parameter slots: gets the complete requests that go to the service, and the others whose windows have grown.
+    /// Admits queued requests, oldest first, as long as the connection can finish them within its share. Admitting more
+    /// would fill the share with partial requests. O(admitted requests).
+    /// - Parameter slots: receives the slots of the complete requests that go to the service, and of the incomplete
+    ///   requests whose flow-control windows have grown.
     public mutating func admit(_ level: MemoryLevel, at now: Int64, into slots: inout [Int]) {
         var level: MemoryLevel = level
         for lane in 0..<2 where lanes[lane].isWaiting || !lanes[lane].queue.isEmpty {
-            // What the older requests hold once they have arrived, and the part of it that `level` lacks.
+            // `begun` is the memory that the older requests will hold once they have fully arrived. `promised` is the
+            // part of that memory which `level` does not count yet.
             var begun: Int = lanes[lane].work
             var promised = 0
             var seen = 0
@@ -204,7 +221,7 @@ public struct ClientAccount: Sendable {
         }
     }
 
-    /// The request leaves its lane.
+    /// Removes a request from its lane and releases its credit.
     public mutating func withdraw(_ slot: Int) {
         change(slot) {
             $0.ticket = 0
@@ -218,7 +235,7 @@ public struct ClientAccount: Sendable {
 
     // MARK: Responses
 
-    /// Keeps room for a stream's next output, in place of what was kept before.
+    /// Reserves memory for a stream's next output, replacing the stream's previous reservation.
     /// - Returns: false when the output has to wait; nothing has changed then.
     public mutating func reserve(_ bytes: Int, for slot: Int, _ level: MemoryLevel) -> Bool {
         let former: Int = streams[slot].reserved
@@ -234,18 +251,18 @@ public struct ClientAccount: Sendable {
         return hasCapacity || bytes <= former
     }
 
-    /// The same for bytes that are in memory already.
+    /// Sets a stream's reservation without checking the limits, for bytes that are already in memory.
     public mutating func hold(_ bytes: Int, for slot: Int) { change(slot) { $0.reserved = bytes } }
 
-    /// Counts all of a stream's output as granted, after it has grown by another encoding.
+    /// Counts all of a stream's output as granted. Call this after re-encoding has made the output larger.
     public mutating func grantOutput(of slot: Int) { change(slot) { $0.granted = $0.output } }
 
-    /// Takes output that cannot wait, and ends the stream's reservation.
+    /// Accounts for output that cannot wait for memory, and ends the stream's reservation.
     /// - Returns: false when the call is to be refused.
     public mutating func queue(_ bytes: Int, in slot: Int, _ level: MemoryLevel) -> Bool {
         let stream: Stream = streams[slot]
         if stream.reserved == 0, stream.output + bytes <= stream.granted { return true }
-        // The long response to a change cannot be made again, so it may exceed its connection's share.
+        // A long response to a write cannot be produced again later, so it may exceed its connection's share.
         let hasCapacity: Bool =
             bytes > budget.largestResponse
             ? level.held.oversized < budget.bytes
@@ -260,7 +277,8 @@ public struct ClientAccount: Sendable {
         return true
     }
 
-    /// A shorter response has to leave less free, so it finds room while slow readers of lists fill the pool.
+    /// Returns whether a response fits in the response pool. A shorter response needs to leave less of the pool free,
+    /// so it still fits while slow readers of large ranges fill the pool.
     private func fits(response bytes: Int, _ level: MemoryLevel) -> Bool {
         held.responses + bytes <= level.share(level.held.responses)
             || held.responses == 0 && level.free(level.held.responses) - bytes >= min(2 * bytes, budget.lastReserve)
@@ -268,8 +286,8 @@ public struct ClientAccount: Sendable {
 
     // MARK: Stalled streams
 
-    /// The socket has taken output at `time`. Streams that wait behind that output have not stalled, however slow the
-    /// link is. O(streams).
+    /// Records that the socket accepted output at `time`. Streams that wait behind that output do not count as stalled,
+    /// however slow the link is. O(streams).
     public mutating func noteOutputMoved(at time: Int64) {
         for slot in streams.indices where streams[slot].output > 0 {
             streams[slot].since = max(streams[slot].since, time)
@@ -279,15 +297,17 @@ public struct ClientAccount: Sendable {
     /// When a stream's client last made progress.
     public func lastProgress(of slot: Int) -> Int64 { streams[slot].since }
 
-    /// The stalled streams that hold bytes of a pool which has run out. O(streams).
+    /// Returns the stalled streams that hold memory of an exhausted pool, and how many such bytes they hold.
+    /// O(streams).
     public func stalled(_ level: MemoryLevel, at now: Int64) -> (slots: [Int], bytes: Int) {
         func bytes(_ slot: Int) -> Int { level.scarce(of: holdings(of: streams[slot])) }
         let slots: [Int] = streams.indices.filter { isEvictable(streams[$0], at: now) && bytes($0) > 0 }
         return (slots, slots.reduce(0) { $0 + bytes($1) })
     }
 
-    /// Where memory has run out, a request on a connection that only trickles has to get to its next credit. That may
-    /// take longer than etcd gives a change, since the server may in turn wait for its disk.
+    /// Returns whether a stream may be ended when memory has run out: the stream is stalled, or its request has not
+    /// reached its next credit in time on a very slow connection. That time limit is longer than etcd's timeout for a
+    /// write, because the server may itself be waiting for its disk.
     private func isEvictable(_ stream: Stream, at now: Int64) -> Bool {
         let time: Int64 = now - stream.credited.time
         let bytes: Int = received - stream.credited.received
@@ -295,15 +315,17 @@ public struct ClientAccount: Sendable {
         return stream.isStalled(at: now) || stream.ticket != 0 && !stream.request.isComplete && trickles
     }
 
-    /// Whether requests with credit stand still behind those without, as when a proxy passes frames on in their order.
+    /// Returns whether requests that have credit are stuck behind requests that have none. This happens when a proxy
+    /// forwards frames strictly in order.
     public func isJammed(at now: Int64) -> Bool {
         let quiet: [Int] = [0, 1].filter { now - lanes[$0].since >= ClientLimits.patience }
         return !opensAllWindows && quiet.contains { !blockers(in: lanes[$0], at: now).isEmpty }
     }
 
-    /// The stalled streams that use up the connection's own share, as when a proxy carries a stuck client. They have to
-    /// end; requests only after open windows have had time to help.
-    /// - Parameter isReading: whether the connection as a whole takes output.
+    /// Returns the stalled streams that use up the connection's own share, as when a proxy carries a stuck client. The
+    /// caller must end these streams. A stalled request is returned only after ``opensAllWindows`` has had time to
+    /// help.
+    /// - Parameter isReading: whether the client still reads output from the connection as a whole.
     public mutating func takeBlockers(isReading: @autoclosure () -> Bool, at now: Int64) -> [Int] {
         let requests: [Int] = (0..<2).flatMap { blockers(in: lanes[$0], at: now - 2 * ClientLimits.patience) }
         guard exchange(&lacksResponseCapacity, with: false), isReading() else { return requests }

@@ -1,54 +1,65 @@
-/// The numbers by which a server takes in its clients' work. They follow from one count of requests and from the
-/// *budget*, `--client-memory-bytes`. ``MemoryLevel`` has the rules; docs/reference/limits.md is for operators.
+/// The limits on the work that a server admits from its clients. They derive from one request count and from the memory
+/// *budget*, `--client-memory-bytes`. ``MemoryLevel`` applies them, and docs/reference/limits.md explains them to
+/// operators.
 public enum ClientLimits {
-    /// The requests that may wait in a member, in all its queues together, with the default budget.
+    /// The number of requests that may wait in all of a member's queues together, with the default budget.
     public static let requests: Int = 65_536
-    /// Events from clients and peers that may wait for the member's next iteration. A batch of requests is one event.
+    /// The number of events from clients and peers that may wait for the member's next iteration. A batch of requests
+    /// is one event.
     public static let mailboxEvents: Int = requests / 4
-    /// Renewals of leases in progress on one event loop, from which on their streams are not read.
+    /// The number of lease renewals in flight on one event loop at which the loop stops reading keep-alive streams.
     public static let renewalsPerLoop: Int = requests / 16
-    /// Open HTTP/2 streams of one event loop. Most are watches and locks, which wait outside the member.
+    /// The maximum number of open HTTP/2 streams on one event loop. Most streams are watches and locks, which wait
+    /// outside the member.
     public static let streamsPerLoop: Int = 400_000
-    /// Committed entries that may wait to be applied before changes wait with their proposal. etcd refuses them then.
+    /// The number of committed but unapplied entries above which new writes wait before they are proposed. etcd rejects
+    /// writes at this point.
     public static let unappliedEntries: Int = 5000
-    /// Bytes of small changes that may be under way beside the member's window of changes.
+    /// The bytes of small writes that may be in flight on top of the member's limit on in-flight writes.
     public static let smallChangesBytes: Int = 256 << 10
-    /// Snapshots, and defragmentations, that may wait. All that wait share one commit or one copy.
+    /// The number of snapshot requests, and of defragmentation requests, that may wait. All waiting requests share one
+    /// commit or one copy.
     public static let awaitedCopies: Int = requests / 64
-    /// Hashes of the keys that may wait. Each reads the whole store.
+    /// The number of requests for a hash of the keys that may wait. Each hash reads the whole store.
     public static let awaitedHashes: Int = awaitedCopies / 16
-    /// Hashes of the backend's file that one event loop computes at a time. Each takes a thread.
+    /// The number of hashes of the backend's file that one event loop computes at a time. Each hash takes a thread.
     public static let fileHashesPerLoop: Int = awaitedHashes / 16
 
     // MARK: Bytes and times
 
     public static let defaultBudget: Int = 512 << 20
-    /// What a call takes besides its request: its stream, its entries in several tables, and a short response.
+    /// The memory charged for a call on top of its request: its stream, its entries in several tables, and a short
+    /// response.
     public static let callBytes: Int = 8 << 10
-    /// One HTTP/2 frame: the longest *short* message, the first credit, and the least that counts as progress.
+    /// The size of one HTTP/2 frame. It is also the longest message that counts as *short*, a request's first credit,
+    /// and the fewest bytes that count as progress.
     public static let frameBytes: Int = 16 << 10
-    /// The response to a read that is sent without a reservation.
+    /// The size up to which a read's response is sent without a memory reservation.
     public static let smallResponseBytes: Int = callBytes / 2
-    /// The largest *window* of a reader: the bytes of its response that are read at a time.
+    /// The largest part size for a read: the most bytes of its response that are read from the store at a time.
     public static let largestWindow: Int = 1 << 20
-    /// The window of a change's response while the change is applied. A longer response continues in its call's own.
+    /// The part size for a write's response while the write is applied. The rest of a longer response is read later,
+    /// with the part size of its call.
     public static let appliedWindow: Int = 4 * smallestPart
-    /// The least window for the further parts of a response, and for a watch. Each part costs a request to the member.
+    /// The smallest part size for the later parts of a response, and for a watch. Each part costs one request to the
+    /// member.
     public static let smallestPart: Int = 2 * frameBytes
-    /// The window of a stream while its connection is above its share. Short calls still arrive whole.
+    /// The flow-control window of a stream while its connection is above its share of memory. Short calls still arrive
+    /// whole.
     public static let narrowWindow: Int = 1 << 10
-    /// An event loop tells the others of its bytes when they have changed by so many.
+    /// An event loop publishes its memory use to the other loops once that use has changed by this many bytes.
     public static let publishedBytes: Int = 64 << 10
-    /// Nanoseconds without progress after which a stream is *stalled*.
+    /// The stall timeout: a stream that makes no progress for this many nanoseconds is *stalled*.
     public static let patience: Int64 = 5_000_000_000
-    /// Nanoseconds for a byte at 0.8 Mbit/s. A slower connection *trickles*.
+    /// The nanoseconds that one byte takes at 0.8 Mbit/s. A slower connection may lose its incomplete requests when
+    /// memory runs out.
     static let slowestByte: Int64 = 10_000
 
-    /// Nanoseconds after which waiters ask again, since any event loop may free memory. It grows with their number,
-    /// so that a crowd takes a fixed part of the loop's time.
+    /// Returns the nanoseconds after which calls that wait for memory retry. They poll because any event loop may free
+    /// memory. The delay grows with the number of waiters, so that retries take a fixed fraction of the loop's time.
     public static func retryDelay(waiters: Int) -> Int64 { 2_000_000 + 10_000 * Int64(waiters) }
 
-    /// The budget for a setting.
+    /// Returns the budget in bytes for a value of `--client-memory-bytes`: at least 32 of the largest messages.
     public static func budget(_ setting: Int, largestMessage: Int) -> Int {
         let budget = Budget(bytes: min(max(setting, 32 * largestMessage), 1 << 50))
         assert(budget.shortage - budget.lastReserve >= 2 * largestMessage, "a begun request could not finish")
@@ -60,35 +71,39 @@ public enum ClientLimits {
         return budget.bytes
     }
 
-    /// The parts of a budget, in bytes.
+    /// The thresholds that derive from one memory budget, in bytes.
     public struct Budget: Sendable {
         public let bytes: Int
 
         public init(bytes: Int) { self.bytes = bytes }
 
-        /// The most of one pool of ``Holdings``.
+        /// The most bytes that one pool of ``Holdings`` may hold.
         public var pool: Int { bytes / 4 * 3 }
-        /// What the shares leave free of a pool, for the oldest request or response of each connection.
+        /// The bytes of a pool that the connections' shares leave free, for the oldest request or response of each
+        /// connection.
         var unshared: Int { bytes / 4 }
-        /// A pool with less free has run out.
+        /// A pool counts as exhausted when it has fewer free bytes than this.
         var shortage: Int { bytes / 16 * 3 }
-        /// What long messages leave free for short ones.
+        /// The bytes that long messages must leave free for short messages.
         var lastReserve: Int { bytes / 16 }
-        /// What a connection may always hold, so that renewals of leases and health checks succeed.
+        /// The bytes that a connection may always hold, so that lease renewals and health checks succeed.
         var guaranteed: Int { bytes / 32_768 }
-        /// A longer response is *oversized*.
+        /// The longest response that counts against the response pool. A longer response is *oversized*.
         var largestResponse: Int { bytes / 16 }
-        /// What one round of evictions frees. Less would only go to the next slow clients.
+        /// The bytes that one round of evictions frees. A smaller amount would just be taken by the next slow clients.
         public var evicted: Int { bytes / 2 }
-        /// What a client may send of a request without credit.
+        /// The initial flow-control window of a stream: the bytes of a request that a client may send without credit.
         public var streamWindow: Int { min(max(bytes / 2048, 64 << 10), 128 << 10) }
-        /// What a client may still send after its streams' windows were narrowed.
+        /// The flow-control window of a connection: the bytes that a client may still send after its streams' windows
+        /// were narrowed.
         public var connectionWindow: Int { min(max(bytes / 128, 1 << 20), 4 << 20) }
-        /// Of responses that the member is still reading; above it, the member continues only the longest one.
+        /// The limit on the bytes of responses that the member is still reading from the store. Above the limit, the
+        /// member continues only the longest response.
         public var unfinishedResponses: Int { bytes / 4 }
-        /// The window for the server's own reads, such as those of a lock or of the console, which take no parts.
+        /// The response size limit for the server's own reads, such as those of a lock or of the console, which cannot
+        /// receive a response in parts.
         public var keptRange: Int { min(bytes, defaultBudget) / 32 }
-        /// ``ClientLimits/requests`` for this budget: a count.
+        /// The value of ``ClientLimits/requests`` scaled to this budget. It is a number of requests, not of bytes.
         public var requests: Int { max(ClientLimits.requests, bytes / callBytes) }
     }
 }

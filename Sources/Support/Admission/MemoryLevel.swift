@@ -1,12 +1,14 @@
-/// Bytes in memory for clients, by pool. No pool may fill the budget, so trouble in one leaves room for the others.
+/// The bytes of memory held for clients, by pool. No single pool may fill the whole budget, so an exhausted pool leaves
+/// capacity for the others.
 public struct Holdings: Equatable, Sendable {
-    /// The buffers of requests that have credit, and the calls in progress.
+    /// The bytes of request buffers that have credit, plus the bytes charged for calls in flight.
     public var requests: Int
-    /// Unsent responses for which there was room.
+    /// The bytes of unsent responses that were granted memory.
     public var responses: Int
-    /// What has come without credit, and responses that could not wait for room.
+    /// The bytes received without credit, plus the bytes of responses that could not wait for memory.
     public var unasked: Int
-    /// Responses that may be larger than the whole budget, and therefore stand beside it.
+    /// The bytes of very long responses. One such response may exceed the whole budget, so they are counted outside the
+    /// budget.
     public var oversized: Int
 
     @inlinable public init(requests: Int = 0, responses: Int = 0, unasked: Int = 0, oversized: Int = 0) {
@@ -32,8 +34,8 @@ public struct Holdings: Equatable, Sendable {
     }
 }
 
-/// What all clients hold at one moment, and what one of them may therefore have. It is all that a ``ClientAccount``
-/// learns of the others.
+/// The memory that all clients hold at one moment, and the rules for how much one connection may therefore take. A
+/// ``ClientAccount`` gets this value with each decision, and knows nothing else about other connections.
 public struct MemoryLevel: Sendable {
     public let budget: ClientLimits.Budget
     public var held: Holdings
@@ -43,20 +45,23 @@ public struct MemoryLevel: Sendable {
         self.held = held
     }
 
-    /// - Parameter pool: the bytes in that pool, here and below.
+    /// Returns the bytes that a pool may still take, within both its own limit and the whole budget.
+    /// - Parameter pool: the bytes that the pool holds now.
     func free(_ pool: Int) -> Int {
         min(budget.pool - pool, budget.bytes - held.requests - held.responses - held.unasked)
     }
 
-    /// What one connection may hold of a pool. It is a part of what is free, so it needs no count of the clients
-    /// (dynamic thresholds: Choudhury and Hahne, 1998).
+    /// Returns the bytes that one connection may hold of a pool that now holds `pool` bytes. The share is a fraction of
+    /// the free memory, so it needs no count of the clients (dynamic thresholds: Choudhury and Hahne, 1998).
     func share(_ pool: Int) -> Int { max(free(pool) - budget.unshared, free(pool) / 64, budget.guaranteed) }
 
-    /// The least share of short requests, so that calls which wait for a leader seldom keep a status behind them.
+    /// The minimum share for short requests. With it, calls that wait for a leader seldom block a status request behind
+    /// them.
     var shortShare: Int { free(held.requests) / 16 }
 
-    /// The window of a reader. The windows of all readers together take an eighth of a share, so that the next one
-    /// finds room. A response of up to two windows is sent whole.
+    /// Returns the part size for a read: the bytes of its response that are read at a time. The parts of all readers
+    /// together take an eighth of a share, so that the next reader still gets memory. A response of up to twice this
+    /// size is sent whole.
     /// - Parameters:
     ///   - readers: the reads in progress, of all clients.
     ///   - own: the bytes of responses that the reader's connection holds.
@@ -65,26 +70,28 @@ public struct MemoryLevel: Sendable {
         return min(max(part, ClientLimits.smallResponseBytes / 2), ClientLimits.largestWindow)
     }
 
-    /// The share for unasked bytes. It is more generous, since beyond it calls do not wait, but are refused.
+    /// One connection's share of the pool for bytes received without credit. It is larger than the other shares,
+    /// because calls that exceed it are refused instead of delayed.
     public var unaskedShare: Int {
         max(free(held.unasked) - budget.lastReserve, free(held.unasked) / 4, budget.guaranteed)
     }
 
-    /// The credit that a request needs: a multiple of what has arrived. Each step costs a copy and a round trip.
+    /// Returns the credit (the buffer size) that a request needs next: a multiple of the bytes that have arrived. Each
+    /// increase costs a copy and a round trip.
     func credit(for request: ClientAccount.Request, after former: Int) -> Int {
         let growth: Int = free(held.requests) > budget.bytes / 2 ? 16 : 2
         let wanted: Int = min(request.length, max(ClientLimits.frameBytes, growth * request.arrived))
         return wanted >= min(request.length, 2 * former) ? wanted : former
     }
 
-    /// Whether a request's buffer may grow. The further a request has come, the less it must leave free, so the one
-    /// that has grown last can always grow again.
-    /// - Parameter rest: the part of the largest message that may still follow, from 0 to 1.
+    /// Returns whether a request's buffer may grow by `more` bytes. The closer a request is to completion, the less
+    /// memory it must leave free, so the request that grew last can always grow again.
+    /// - Parameter rest: the fraction of the largest message that may still follow, from 0 to 1.
     func hasCapacity(forRequest more: Int, rest: Double) -> Bool {
         free(held.requests) - more >= budget.lastReserve + Int(rest * Double(budget.shortage - budget.lastReserve))
     }
 
-    /// The part of `holdings` that lies in pools which have run out.
+    /// Returns the bytes of `holdings` that belong to exhausted pools.
     public func scarce(of holdings: Holdings) -> Int {
         func part(_ own: Int, _ pool: Int) -> Int { free(pool) < budget.shortage ? own : 0 }
         return part(holdings.requests, held.requests) + part(holdings.responses, held.responses)

@@ -1,4 +1,4 @@
-/// The server's limits in release 0.3.0. Today's are in docs/reference/limits.md.
+/// The server's admission limits as of release 0.3.0. docs/reference/limits.md lists the current limits.
 @available(*, deprecated, message: "The server does not use these numbers.")
 public enum AdmissionLimits {
     public static let requests: Int = 65_536

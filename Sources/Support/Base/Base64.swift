@@ -3,10 +3,10 @@
 public enum Base64 {
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
     private static let padding = UInt8(ascii: "=")
-    /// In ``values``: no character of either alphabet.
+    /// The entry of ``values`` for a byte that is in neither alphabet.
     private static let invalid: UInt8 = 0x80
 
-    /// The value of each byte as a character.
+    /// The 6-bit value of each Base64 character, indexed by the character's byte.
     private static let values: [UInt8] = {
         var values = [UInt8](repeating: invalid, count: 256)
         for (value, character) in alphabet.enumerated() { values[Int(character)] = UInt8(value) }
@@ -15,13 +15,13 @@ public enum Base64 {
         return values
     }()
 
-    /// The number of bytes that a text of this length encodes; nil if no text has this length.
+    /// Returns the number of bytes that `text` decodes to, or nil if its length is impossible for Base64.
     public static func decodedCount(of text: Span<UInt8>) -> Int? {
         guard let characters = characters(of: text) else { return nil }
         return characters / 4 * 3 + characters % 4 * 3 / 4
     }
 
-    /// The number of characters without the padding, which is optional.
+    /// Returns the number of characters in `text` without its optional padding, or nil if that length is impossible.
     private static func characters(of text: Span<UInt8>) -> Int? {
         var count = text.count
         if count % 4 == 0 {

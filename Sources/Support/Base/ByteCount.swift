@@ -1,6 +1,6 @@
-/// Sizes as etcd's tools and its log show them.
+/// Formats byte counts as etcd's tools and its log show them.
 package enum ByteCount {
-    /// In powers of 1000, with a decimal below 10: `25 kB`, `2.1 GB`.
+    /// Formats a size in powers of 1000, with one decimal place for values below 10: `25 kB`, `2.1 GB`.
     package static func text(_ bytes: Int64) -> String {
         if bytes < 10 { return "\(bytes) B" }
         var unit: Double = 1

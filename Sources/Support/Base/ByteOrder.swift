@@ -21,7 +21,7 @@ public func compareBytes(_ a: RawSpan, _ b: RawSpan) -> Int {
     return a.byteCount - b.byteCount
 }
 
-/// Whether `a` comes before `b` in the order of all keys, that of `compareBytes`.
+/// Returns whether `a` sorts before `b` in key order, which is the order of `compareBytes`.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 @inlinable @inline(__always)
 public func precedes(_ a: [UInt8], _ b: [UInt8]) -> Bool {
@@ -29,7 +29,7 @@ public func precedes(_ a: [UInt8], _ b: [UInt8]) -> Bool {
 }
 
 extension RawSpan {
-    /// The byte at `offset`, which must lie inside.
+    /// Returns the byte at `offset`, which must lie inside the span.
     @inlinable @inline(__always)
     public func byte(_ offset: Int) -> UInt8 {
         precondition(offset >= 0 && offset < byteCount, "byte \(offset) of \(byteCount)")
@@ -37,7 +37,7 @@ extension RawSpan {
         return unsafeLoad(fromByteOffset: offset, as: UInt8.self)
     }
 
-    /// Eight bytes, big endian, from `offset`; all of them must lie inside.
+    /// Reads a big-endian 64-bit number at `offset`. All eight bytes must lie inside the span.
     @inlinable @inline(__always)
     public func bigEndian64(at offset: Int) -> UInt64 {
         precondition(offset >= 0 && offset &+ 8 <= byteCount, "eight bytes at \(offset) of \(byteCount)")
@@ -77,7 +77,7 @@ extension Array where Element == UInt8 {
     /// Appends the lowest `count` bytes of a number, the least significant one first.
     @inlinable
     public mutating func append(littleEndian value: UInt64, count: Int = 8) {
-        // SAFETY: as above; the prefix is bounded by the number's size.
+        // SAFETY: an integer has no padding, its bytes are copied inside the closure, and `prefix` stays within them.
         Swift.withUnsafeBytes(of: value.littleEndian) {
             append(contentsOf: UnsafeRawBufferPointer(rebasing: $0.prefix(count)))
         }
@@ -85,8 +85,8 @@ extension Array where Element == UInt8 {
 }
 
 extension FixedWidthInteger where Self: UnsignedInteger {
-    /// The number that `bytes` hold, the most significant one first. Missing bytes count as leading zeros; if there are
-    /// too many, the last ones count.
+    /// Creates a number from big-endian bytes. Missing bytes count as leading zeros; if there are too many bytes, only
+    /// the last ones are used.
     @inlinable
     public init(bigEndianBytes bytes: some Sequence<UInt8>) {
         self = bytes.reduce(0) { $0 << 8 | Self(truncatingIfNeeded: $1) }

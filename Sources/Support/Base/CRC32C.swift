@@ -18,10 +18,10 @@ internal import CMartletCRC32C
         value = bytes.withUnsafeBytes { ~martlet_crc32c(~value, $0.baseAddress, $0.count) }
     }
 
-    /// Whether the processor computes the checksum; a load of a constant.
+    /// Whether the processor has CRC instructions. The check costs only the load of a constant.
     package static var hasInstructions: Bool { martlet_crc32c_is_available() != 0 }
 
-    /// The same as `update` on any processor.
+    /// Adds `bytes` to the checksum as `update` does, but without the processor's CRC instructions.
     package mutating func updateInSoftware(_ bytes: RawSpan) {
         var crc = ~value
         var offset = 0
@@ -58,7 +58,8 @@ internal import CMartletCRC32C
         return crc.value
     }
 
-    /// Eight tables of 256, one after another: `tables[256 * k + b]` is the effect of byte `b` followed by k zeros.
+    /// The eight slicing-by-8 tables of 256 entries each: `tables[256 * k + b]` is the effect of byte `b` followed by k
+    /// zeros.
     private static let tables: [UInt32] = {
         var tables = [UInt32](repeating: 0, count: 2048)
         for byte in 0..<256 {

@@ -1,9 +1,9 @@
 /// A day of the Gregorian calendar, in UTC.
 public struct CivilDate: Hashable, Sendable {
     public var year: Int64
-    /// 1…12.
+    /// The month, from 1 to 12.
     public var month: Int64
-    /// 1…31.
+    /// The day of the month, from 1 to 31.
     public var day: Int64
 
     public init(year: Int64, month: Int64, day: Int64) {

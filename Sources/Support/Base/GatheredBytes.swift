@@ -1,4 +1,5 @@
-/// A string of bytes in pieces, so that long parts can stay in the arrays that they came in.
+/// A byte buffer for gathered writes. It consists of pieces, so that long parts can stay in their original arrays
+/// without a copy. Append short parts to `tail`, and long parts with ``append(sharing:)``.
 ///
 /// Only the tail changes. The pieces before it are sealed, and any thread may keep and read them.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
@@ -8,10 +9,10 @@
         @usableFromInline let bytes: ArraySlice<UInt8>
     }
 
-    /// A shorter part is copied: that costs less than a piece.
+    /// The length from which a part is worth sharing. Copying a shorter part costs less than adding a piece.
     package static let shortestShared: Int = 2048
 
-    /// The bytes behind the sealed ones.
+    /// The mutable bytes that follow the sealed pieces.
     @usableFromInline package var tail: [UInt8]
     @usableFromInline var pieces: [Piece] = []
     @usableFromInline var sealedCount: Int = 0
@@ -21,7 +22,7 @@
     @inlinable package var count: Int { sealedCount + tail.count }
     @inlinable package var isEmpty: Bool { count == 0 }
 
-    /// All bytes in one array. Without sealed pieces it is no copy.
+    /// All bytes in one array. Nothing is copied if there are no sealed pieces.
     package var joined: [UInt8] {
         if pieces.isEmpty { return tail }
         var all: [UInt8] = []
@@ -38,7 +39,7 @@
         add(bytes[...])
     }
 
-    /// Appends bytes without a copy, and keeps all of their array alive.
+    /// Appends `bytes` without a copy. The buffer then keeps the slice's whole array alive.
     package mutating func append(sharing bytes: ArraySlice<UInt8>) {
         seal()
         add(bytes)
@@ -50,7 +51,7 @@
         sealedCount += bytes.count
     }
 
-    /// Passes these bytes to `body` in pieces, in their order. O(log pieces) to find the first.
+    /// Passes the bytes in `range` to `body` piece by piece, in order. Finding the first piece is O(log pieces).
     @inlinable @inline(__always)
     package func forEachPiece(of range: Range<Int>, _ body: (RawSpan) -> Void) {
         if range.lowerBound < sealedCount {
@@ -63,7 +64,7 @@
         body(tail.span.bytes.extracting(max(range.lowerBound - sealedCount, 0)..<range.upperBound - sealedCount))
     }
 
-    /// Appends the pieces that hold these bytes to `out`, without a copy.
+    /// Appends slices that hold the bytes in `range` to `out`, without a copy.
     /// - Returns: false, and appends nothing, if some of the bytes are in the tail.
     @inlinable package func share(_ range: Range<Int>, to out: inout [ArraySlice<UInt8>]) -> Bool {
         guard range.upperBound <= sealedCount else { return false }
@@ -74,13 +75,13 @@
         return true
     }
 
-    /// Appends a copy of these bytes to `out`.
+    /// Appends a copy of the bytes in `range` to `out`.
     package func copy(_ range: Range<Int>, to out: inout [UInt8]) {
         forEachPiece(of: range) { out.append(copying: $0) }
     }
 
-    /// Calls `body` with these bytes in one span.
-    /// - Parameter scratch: gets a copy of them if they lie in several pieces.
+    /// Calls `body` with the bytes in `range` as one contiguous span.
+    /// - Parameter scratch: receives a copy of the bytes if they lie in several pieces.
     @inlinable package func withSpan<Result, Failure>(
         of range: Range<Int>, joinedIn scratch: inout [UInt8], _ body: (Span<UInt8>) throws(Failure) -> Result
     ) throws(Failure) -> Result {
@@ -98,14 +99,14 @@
         return try body(scratch.span)
     }
 
-    /// Lets go of the sealed pieces, and keeps the tail's memory.
+    /// Empties the buffer. Releases the sealed pieces, and keeps the tail's capacity.
     package mutating func removeAll() {
         tail.removeAll(keepingCapacity: true)
         if !pieces.isEmpty { pieces.removeAll(keepingCapacity: true) }
         sealedCount = 0
     }
 
-    /// Passes the number of each piece that has some of these bytes, and their offsets in it.
+    /// Calls `body` with the index of each sealed piece that overlaps `range`, and the overlap's offsets in that piece.
     @inlinable @inline(__always)
     func forEachSealed(in range: Range<Int>, _ body: (Int, Range<Int>) -> Void) {
         var offset: Int = range.lowerBound
@@ -119,11 +120,11 @@
         }
     }
 
-    /// The last piece that begins at or before `offset`.
+    /// Returns the index of the last piece that begins at or before `offset`.
     @inlinable func position(of offset: Int) -> Int {
         var first = 0
         var count: Int = pieces.count
-        // The halves are chosen without a branch, which the processor could not predict.
+        // The binary search picks a half without a branch, because the processor could not predict that branch.
         while count > 1 {
             let half: Int = count / 2
             first += pieces[first + half].start <= offset ? half : 0

@@ -29,7 +29,8 @@ package enum GoDuration {
         return .nanoseconds(negative ? -total : total)
     }
 
-    /// `number` is digits with at most one point, `scale` a unit's nanoseconds.
+    /// Converts `number`, which is digits with at most one decimal point, to nanoseconds. `scale` is the number of
+    /// nanoseconds in its unit.
     private static func scaled(_ number: Substring, by scale: Int64) -> Int64? {
         let parts = number.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count <= 2, number.contains(where: \.isNumber) else { return nil }
@@ -46,7 +47,7 @@ package enum GoDuration {
         return result
     }
 
-    /// The notation of Go's `Duration.String()`: `1h0m0s`, `1.5s`, `100ms`, `0s`.
+    /// Formats a duration as Go's `Duration.String()` does: `1h0m0s`, `1.5s`, `100ms`, `0s`.
     package static func format(_ duration: Duration) -> String {
         let (seconds, attoseconds) = duration.components
         let total = seconds * 1_000_000_000 + attoseconds / 1_000_000_000

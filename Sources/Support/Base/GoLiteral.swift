@@ -1,4 +1,4 @@
-/// Booleans and integers as Go's flags take them.
+/// Parses booleans and integers in the syntax that Go's command-line flags accept.
 package enum GoLiteral {
     package static func bool(_ text: String) -> Bool? {
         switch text {
@@ -8,8 +8,8 @@ package enum GoLiteral {
         }
     }
 
-    /// Decimal, or hexadecimal, octal or binary by prefix, as Go's base 0. An underscore may precede any digit but the
-    /// first.
+    /// Parses an integer as Go does with base 0: decimal, or hexadecimal, octal or binary if it has a prefix. An
+    /// underscore may precede any digit but the first.
     package static func integer<I: FixedWidthInteger>(_ text: String, as type: I.Type) -> I? {
         var digits = Substring(text)
         let negative = digits.hasPrefix("-")

@@ -1,13 +1,13 @@
-/// Bytes and numbers of a fixed length as hexadecimal text in lower case. `String(_:radix:)` writes numbers without
-/// leading zeros.
+/// Converts bytes and numbers to and from lower-case hexadecimal text of fixed length. For numbers without leading
+/// zeros, use `String(_:radix:)`.
 public enum Hexadecimal {
-    /// The character of a value below 16.
+    /// Returns the ASCII hexadecimal digit for a value below 16.
     public static func digit(_ value: UInt8) -> UInt8 {
         precondition(value < 16, "\(value) has no hexadecimal digit")
         return value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "a") + value - 10
     }
 
-    /// The value of a character; nil if it is no digit. Upper case is refused.
+    /// Returns the value of a lower-case hexadecimal digit, or nil for any other character, including upper case.
     public static func value(of digit: UInt8) -> UInt8? {
         switch digit {
         case UInt8(ascii: "0")...UInt8(ascii: "9"): digit - UInt8(ascii: "0")
@@ -16,7 +16,7 @@ public enum Hexadecimal {
         }
     }
 
-    /// Two digits for each byte, without separators. O(bytes).
+    /// Returns two hexadecimal digits for each byte, without separators. O(bytes).
     public static func text(_ bytes: some Sequence<UInt8>) -> String {
         var text: [UInt8] = []
         for byte in bytes {
@@ -26,12 +26,12 @@ public enum Hexadecimal {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// All digits of a number, including leading zeros: 16 for 64 bits.
+    /// Returns a number in hexadecimal with leading zeros: 16 digits for a 64-bit number.
     public static func padded(_ value: some FixedWidthInteger & UnsignedInteger) -> String {
         text(value.bigEndianBytes)
     }
 
-    /// The bytes that `text` shows. O(digits).
+    /// Decodes hexadecimal text into bytes. O(digits).
     /// - Returns: nil if there is an odd number of digits, or another character, including digits in upper case.
     public static func bytes(_ text: some Sequence<UInt8>) -> [UInt8]? {
         var bytes: [UInt8] = []

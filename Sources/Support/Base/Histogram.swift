@@ -12,7 +12,7 @@ public struct Histogram: Sendable, Equatable {
         counts = [UInt64](repeating: 0, count: bounds.count + 1)
     }
 
-    /// Bounds `start`, `start * 2`, `start * 4`, … — `count` of them.
+    /// Creates a histogram with `count` bounds that double: `start`, `start * 2`, `start * 4`, and so on.
     public init(from start: Double, doubling count: Int) {
         self.init(bounds: (0..<count).map { start * Double(1 << $0) })
     }

@@ -37,7 +37,7 @@
     /// No member: no vote was given, or no leader is known.
     @inlinable public static var none: MemberID { MemberID(0) }
     @inlinable public static func < (a: MemberID, b: MemberID) -> Bool { a.rawValue < b.rawValue }
-    /// Lower-case hexadecimal without leading zeros, as etcd writes IDs in keys, headers and logs.
+    /// The ID in lower-case hexadecimal without leading zeros, as etcd writes IDs in keys, headers and logs.
     public var description: String { String(rawValue, radix: 16) }
 }
 
@@ -47,7 +47,7 @@
 
     @inlinable public init(_ rawValue: UInt64) { self.rawValue = rawValue }
     @inlinable public static func < (a: ClusterID, b: ClusterID) -> Bool { a.rawValue < b.rawValue }
-    /// Lower-case hexadecimal without leading zeros.
+    /// The ID in lower-case hexadecimal without leading zeros.
     public var description: String { String(rawValue, radix: 16) }
 }
 

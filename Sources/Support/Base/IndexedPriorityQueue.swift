@@ -59,7 +59,7 @@ public struct IndexedPriorityQueue<Priority: Comparable & Sendable>: Sendable {
         settle(position)
     }
 
-    /// Restores invariant 1 for the item at `position`.
+    /// Moves the item at `position` up or down until no item's priority is less than its parent's (invariant 1).
     @inlinable
     mutating func settle(_ position: Int) {
         var position = position

@@ -1,4 +1,4 @@
-/// The founding members as `--initial-cluster` lists them: `name=URL` pairs, where a name may repeat.
+/// Parses `--initial-cluster`, the members that bootstrap a cluster: `name=URL` pairs, where a name may repeat.
 package enum InitialCluster {
     package struct Pair: Sendable, Equatable, CustomStringConvertible {
         package var name: String
@@ -12,7 +12,8 @@ package enum InitialCluster {
         package var description: String { "\(name)=\(url)" }
     }
 
-    /// - Throws: what is wrong with the list.
+    /// Parses a comma-separated list of `name=URL` pairs.
+    /// - Throws: an error that says what is wrong with the list.
     package static func parse(_ text: String) throws(ValueError) -> [Pair] {
         var pairs: [Pair] = []
         for part in text.split(separator: ",") {

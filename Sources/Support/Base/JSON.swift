@@ -3,11 +3,11 @@
 public enum JSON: Sendable, Equatable {
     case null
     case bool(Bool)
-    /// The number as it is written.
+    /// A number, kept as its text in the document.
     case number(String)
     case string(String)
     case array([JSON])
-    /// Members in the order of the document.
+    /// An object, with its members in the order of the document.
     case object([Member])
 
     public struct Member: Sendable, Equatable {
@@ -35,14 +35,14 @@ extension JSON {
     public var bool: Bool? { if case .bool(let b) = self { b } else { nil } }
     public var array: [JSON]? { if case .array(let a) = self { a } else { nil } }
     public var members: [Member]? { if case .object(let m) = self { m } else { nil } }
-    /// An unsigned integer up to 2^64 − 1; nil for fractions, exponents and negative numbers.
+    /// The value as an unsigned integer up to 2^64 − 1; nil for fractions, exponents and negative numbers.
     public var unsigned: UInt64? { if case .number(let text) = self { UInt64(text) } else { nil } }
 }
 
 // MARK: - Writing
 
 extension JSON {
-    /// Without white space, as Go's encoder writes it (`<`, `>` and `&` escaped, as it does by default).
+    /// The value as JSON text without white space. Like Go's encoder by default, it escapes `<`, `>` and `&`.
     public var text: String {
         var out = ""
         write(to: &out)
@@ -95,9 +95,9 @@ extension JSON {
 
 // MARK: - Reading
 
-/// A document that is not JSON, or not the expected one.
+/// The error for a document that is not valid JSON, or does not have the expected structure.
 public struct JSONError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// The place, in bytes from the start.
+    /// The position of the error, in bytes from the start of the document.
     public var offset: Int
     public var reason: String
     public var description: String { "invalid JSON at byte \(offset): \(reason)" }
@@ -153,7 +153,7 @@ extension JSON {
         }
     }
 
-    /// Lone surrogates become U+FFFD, as in Go.
+    /// Decodes a JSON string. Lone surrogates become U+FFFD, as in Go.
     private static func string(_ text: JSONCursor.Text, in json: Span<UInt8>) -> String {
         String(decoding: JSONCursor.unescape(text, in: json).utf8, as: UTF8.self)
     }

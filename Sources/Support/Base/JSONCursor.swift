@@ -108,7 +108,7 @@ public struct JSONCursor: Sendable {
         }
     }
 
-    /// The range of a number's text.
+    /// Reads a number, and returns the range of its text in `json`.
     public mutating func number(in json: Span<UInt8>) throws(JSONError) -> Range<Int> {
         _ = peek(in: json)
         let start = offset
@@ -134,7 +134,7 @@ public struct JSONCursor: Sendable {
 
     private func next(in json: Span<UInt8>) -> UInt8? { offset < json.count ? json[offset] : nil }
 
-    /// - Returns: whether there was at least one.
+    /// Skips decimal digits, and returns whether there was at least one.
     private mutating func skipDigits(in json: Span<UInt8>) -> Bool {
         let start = offset
         while let byte = next(in: json), UInt8(ascii: "0")...UInt8(ascii: "9") ~= byte { offset += 1 }
@@ -196,7 +196,7 @@ public struct JSONCursor: Sendable {
         return (utf8, isWhole)
     }
 
-    /// The character of one `\uXXXX`, or of a surrogate pair. `index` is after the first `u`.
+    /// Reads one `\uXXXX` escape, or a surrogate pair, and returns its character. `index` points behind the first `u`.
     private static func scalar(at index: inout Int, before end: Int, in json: Span<UInt8>) -> Unicode.Scalar? {
         guard let unit = codeUnit(at: index, in: json) else { return nil }
         index += 4

@@ -9,7 +9,8 @@ public import Synchronization
 /// A sender adds a whole batch under one lock. The receiver swaps the buffers, so a steady state allocates nothing. The
 /// sender that finds the mailbox empty wakes the receiver, outside of the lock.
 ///
-/// Inlinable, because senders and receivers are in other modules and would otherwise run it unspecialised.
+/// The methods are inlinable, because senders and receivers are in other modules and would otherwise run unspecialised
+/// code.
 public final class Mailbox<Element: Sendable>: Sendable {
     @usableFromInline struct State: Sendable {
         @usableFromInline var elements: [Element] = []
@@ -49,7 +50,8 @@ public final class Mailbox<Element: Sendable>: Sendable {
         }
     }
 
-    /// Adds all elements, in order, regardless of the limit. Only a closed mailbox drops them: its receiver has ended.
+    /// Adds all elements, in order, regardless of the limit. Only a closed mailbox drops them, because its receiver has
+    /// stopped.
     /// - Returns: whether the mailbox was empty, so that the sender has to wake the receiver.
     @inlinable public func post(contentsOf batch: some Collection<Element>) -> Bool {
         state.withLock { state in

@@ -1,4 +1,5 @@
-/// A binary heap, for sorting more elements than one step of work may. O(log n) for a change.
+/// A binary min-heap. It lets a caller sort incrementally when there are too many elements to sort in one step of work.
+/// An insertion or a removal is O(log n).
 @usableFromInline package struct MinHeap<Element: Comparable & Sendable>: Sendable {
     @usableFromInline var items: [Element] = []
 

@@ -1,4 +1,4 @@
-/// Times as text, such as `2026-11-23T22:26:06.123456Z` (RFC 3339).
+/// Formats and parses RFC 3339 timestamps, such as `2026-11-23T22:26:06.123456Z`.
 public enum RFC3339 {
     /// Appends a time in UTC.
     /// - Parameters:
@@ -35,7 +35,7 @@ public enum RFC3339 {
         }
     }
 
-    /// A time in UTC, to the millisecond.
+    /// Formats a time in UTC, with millisecond precision.
     /// - Parameter milliseconds: since 1970-01-01.
     public static func text(milliseconds: Int64) -> String {
         var text: [UInt8] = []
@@ -43,8 +43,8 @@ public enum RFC3339 {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// Milliseconds since 1970-01-01; nil when the text is no such time. Fractions may have any number of digits, and
-    /// the zone may be an offset: Go writes its local one.
+    /// Parses a timestamp into milliseconds since 1970-01-01; returns nil if it is invalid. The fraction may have any
+    /// number of digits. The zone may be an offset, because Go writes local time.
     public static func milliseconds(of text: String) -> Int64? {
         var rest = text[...]
         func number(_ digits: Int, then separator: Character? = nil) -> Int64? {

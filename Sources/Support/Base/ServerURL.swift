@@ -1,26 +1,27 @@
 /// The URL of a listener or of a member, parsed and formatted by the rules of Go's `net/url`, which etcd uses for
 /// flags, requests and entries: `http://host:port`, `https://host:port`, `unix://path`, `unixs://path`.
 ///
-/// Member IDs are hashes of these texts, and etcd panics on a text that it cannot parse, at apply and at every start:
-/// both require exactly Go's result. Where Go's releases differ, the strictest rule applies.
-/// docs/internals/compatibility.md
+/// The result must be exactly Go's, because member IDs are hashes of these texts, and because etcd panics on a URL that
+/// it cannot parse, at apply and at every start. Where Go's releases differ, the strictest rule applies. See
+/// docs/internals/compatibility.md.
 public struct ServerURL: Sendable, Hashable, CustomStringConvertible {
-    /// In lower case.
+    /// The URL's scheme, in lower case.
     public let scheme: String
-    /// For IPv6 without brackets; for `unix` and `unixs` the socket's path.
+    /// The host name or address, without the brackets of IPv6. For `unix` and `unixs` it is the socket's path.
     public let host: String
-    /// 0 if there is none, and for sockets.
+    /// The port number; 0 if the URL has none, and for Unix sockets.
     public let port: Int
-    /// As Go formats it: the scheme in lower case, the rest as given, percent-encoded where necessary.
+    /// The URL as Go formats it: the scheme in lower case, the rest as given, percent-encoded where necessary.
     public let description: String
-    /// Whether every release of etcd accepts it: 3.4, and 3.5 before 3.5.13, accept sockets only as `unix://host:port`.
+    /// Whether every release of etcd accepts this URL. etcd 3.4, and 3.5 before 3.5.13, accept a Unix socket only as
+    /// `unix://host:port`.
     public let isReadByAllReleases: Bool
 
     public var isUnixSocket: Bool { scheme == "unix" || scheme == "unixs" }
     public var isSecure: Bool { scheme == "https" || scheme == "unixs" }
 
-    /// Ignores white space around the text.
-    /// - Throws: an error with etcd's text.
+    /// Parses a URL, ignoring white space around it.
+    /// - Throws: an error with the same message as etcd's.
     public init(_ text: String) throws(ServerURLError) {
         let trimmed = text.trimmingWhitespace
         let parts = try URLParts(trimmed)
@@ -58,7 +59,7 @@ public struct ServerURL: Sendable, Hashable, CustomStringConvertible {
         return urls.sorted { $0.description.utf8.lexicographicallyPrecedes($1.description.utf8) }
     }
 
-    /// Whether only processes on this machine can connect to it.
+    /// Whether the host is a loopback address, to which only processes on this machine can connect.
     public var isLoopback: Bool {
         host == "localhost" || host == "::1" || (host.hasPrefix("127.") && IPAddress.isValid(host))
     }
@@ -70,7 +71,7 @@ public struct ServerURL: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// Why a text is not the URL of a server.
+/// The error for a text that is not a valid server URL.
 public struct ServerURLError: Error, Equatable, CustomStringConvertible {
     public let description: String
     init(_ description: String) { self.description = description }

@@ -1,10 +1,10 @@
 /// Parses and formats a URL by the rules of Go's `net/url` (RFC 3986 with Go's exceptions), as in its newest release.
 struct URLParts {
-    /// In lower case; empty if the text has none.
+    /// The URL's scheme in lower case; empty if the URL has none.
     private(set) var scheme = ""
-    /// With the port, and with brackets for IPv6; percent-decoded.
+    /// The percent-decoded host, including the port and the brackets of an IPv6 address.
     private(set) var host: [UInt8] = []
-    /// Percent-decoded.
+    /// The percent-decoded path.
     private(set) var path: [UInt8] = []
     /// The whole URL as Go formats it.
     private(set) var text = ""
@@ -43,7 +43,8 @@ struct URLParts {
         }
     }
 
-    /// The host, without brackets, and the port; nil if one is missing. An empty port is 0.
+    /// Splits `host` into the name, without brackets, and the port. Returns nil if it does not have the form
+    /// `host:port`. An empty port is 0.
     func splitHostPort() -> (host: [UInt8], port: Int)? {
         guard let colon = host.lastIndex(of: UInt8(ascii: ":")) else { return nil }
         let digits = host[(colon + 1)...]
@@ -96,7 +97,7 @@ struct URLParts {
 
     private func decodedHost(_ host: ArraySlice<UInt8>) throws(ServerURLError) -> [UInt8] {
         guard let bracket = host.lastIndex(of: UInt8(ascii: "[")) else {
-            // With http only one colon is allowed, and in any case only digits after the last colon.
+            // An http or https host may contain only one colon. With any scheme, only digits may follow the last colon.
             let isStrict = scheme.hasPrefix("http")
             let colon = isStrict ? host.firstIndex(of: UInt8(ascii: ":")) : host.lastIndex(of: UInt8(ascii: ":"))
             if let colon { try checkPort(host[colon...]) }
@@ -174,8 +175,8 @@ struct URLParts {
         return bytes
     }
 
-    /// Whether a part may contain the byte percent-encoded. In a host only non-ASCII bytes and the percent sign, which
-    /// begins a zone; in a zone also spaces and the bytes that need no encoding.
+    /// Returns whether a part of a URL may contain `byte` percent-encoded. A host may encode only non-ASCII bytes and
+    /// the percent sign, which begins a zone. A zone may also encode spaces and the bytes that need no encoding.
     private static func mayBeEncoded(_ byte: UInt8, in part: Part) -> Bool {
         switch part {
         case .host: byte >= 0x80 || byte == UInt8(ascii: "%")
@@ -196,7 +197,8 @@ struct URLParts {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// A path or a fragment as given, if that is a valid encoding of it.
+    /// Formats a path or a fragment: returns the `given` text if it is validly encoded, and otherwise encodes
+    /// `decoded`.
     private static func written(_ given: ArraySlice<UInt8>, _ decoded: [UInt8], _ part: Part) -> String {
         let isValid = given.allSatisfy { isPlain($0, in: part) || "!$&'()*+,;=:@[]%".utf8.contains($0) }
         return isValid ? String(decoding: given, as: UTF8.self) : encoded(decoded, part)

@@ -6,8 +6,8 @@ internal import CMartletResolv
     internal import Musl
 #endif
 
-/// The order in which the addresses of a host are dialled: RFC 6724 section 6, with the rules that Go applies. glibc
-/// follows RFC 3484, which prefers a unique local IPv6 address to IPv4.
+/// Sorts the addresses of a host into the order in which they are dialled: RFC 6724 section 6, with the rules that Go
+/// applies. glibc's own order follows RFC 3484, which prefers a unique local IPv6 address to IPv4.
 package enum DestinationOrder {
     private struct Policy {
         let prefix: [UInt8]
@@ -23,7 +23,7 @@ package enum DestinationOrder {
         }
     }
 
-    /// The table of section 2.1, the longest prefix first. `::/0` follows, for all other IPv6 addresses.
+    /// The policy table of RFC 6724 section 2.1, longest prefix first. `otherPolicy` covers all other IPv6 addresses.
     private static let policies: [Policy] = [
         Policy("::1", 128, precedence: 50, label: 0), Policy("0.0.0.0", 0, precedence: 35, label: 4),
         Policy("::", 96, precedence: 1, label: 3), Policy("2001::", 32, precedence: 5, label: 5),
@@ -32,20 +32,20 @@ package enum DestinationOrder {
     ]
     private static let otherPolicy: Policy = Policy("::", 0, precedence: 40, label: 1)
 
-    /// By the routes of this machine.
+    /// Sorts addresses into dialling order, using this machine's routes to find their source addresses.
     static func sorted(_ addresses: [String]) -> [String] {
         addresses.count < 2 ? addresses : sorted(addresses, source: source(for:))
     }
 
-    /// Addresses of equal rank keep their order.
-    /// - Parameter source: the local address of a connection to a destination; nil if there is no route.
+    /// Sorts addresses into dialling order. Addresses of equal rank keep their order.
+    /// - Parameter source: returns the local address of a connection to a destination, or nil if there is no route.
     package static func sorted(_ addresses: [String], source: (String) -> String?) -> [String] {
         let ranks: [[Int]] = addresses.enumerated().map { rank(of: $1, from: source($1)) + [$0] }
         return zip(addresses, ranks).sorted { $0.1.lexicographicallyPrecedes($1.1) }.map(\.0)
     }
 
-    /// One number for each of the rules 1, 2, 5, 6, 8 and 9; the lower one is preferred. Rule 9 leaves out IPv4, where
-    /// it would defeat a name server's round robin.
+    /// Returns a destination's sort key: one number for each of RFC 6724's rules 1, 2, 5, 6, 8 and 9, where lower is
+    /// preferred. Rule 9 is not applied to IPv4, where it would defeat a name server's round robin.
     private static func rank(of destination: String, from source: String?) -> [Int] {
         guard let to = SystemLookups.bytes(of: destination), let from = source.flatMap(SystemLookups.bytes(of:)) else {
             return [1]
@@ -60,7 +60,7 @@ package enum DestinationOrder {
         policies.first { $0.prefix.count == address.count && commonBits($0.prefix, address) >= $0.bits } ?? otherPolicy
     }
 
-    /// Section 3.1.
+    /// Returns the scope of an address, as RFC 6724 section 3.1 defines it.
     private static func scope(of address: [UInt8]) -> Int {
         let linkLocal = 2
         let siteLocal = 5
@@ -80,13 +80,14 @@ package enum DestinationOrder {
         return 8 * first + (a[first] ^ b[first]).leadingZeroBitCount
     }
 
-    /// The kernel chooses the local address when a UDP socket is connected, which sends nothing.
+    /// Returns the local address that the kernel would use to reach `destination`. It connects a UDP socket to find
+    /// out, which sends no packet.
     static func source(for destination: String) -> String? {
         var hints: addrinfo = addrinfo()
         hints.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV
         hints.ai_socktype = martlet_datagram_socket
-        // SAFETY: on success it stays valid until `freeaddrinfo`. Its address has the size of the socket's own, which
-        // replaces it.
+        // SAFETY: on success `list` stays valid until `freeaddrinfo`. `getsockname` overwrites the entry's address with
+        // the socket's own, which has the same size.
         var list: UnsafeMutablePointer<addrinfo>?
         guard getaddrinfo(destination, "9", &hints, &list) == 0, var entry = list?.pointee else { return nil }
         defer { freeaddrinfo(list) }

@@ -14,7 +14,7 @@ public struct ServiceRecord: Sendable, Hashable {
     }
 }
 
-/// A name that could not be looked up.
+/// The error for a failed lookup of a name.
 public struct NameServiceError: Error, Sendable, Equatable, CustomStringConvertible {
     public var name: String
     public var reason: String
@@ -34,15 +34,15 @@ public struct NameServiceError: Error, Sendable, Equatable, CustomStringConverti
     public var description: String { "lookup \(name): \(reason)" }
 }
 
-/// The resolver of all programs and libraries. No answer is empty.
+/// The name resolver that all of Martlet's binaries and libraries use. A successful lookup never returns an empty list.
 package struct NameService: Sendable {
     package static let system: NameService = NameService(
         addresses: SharedLookups(SystemLookups.addresses), names: SharedLookups(SystemLookups.names))
     private static let services: SharedLookups<[ServiceRecord]> = SharedLookups(SystemLookups.serviceRecords)
 
-    /// The numeric addresses of a host, in the order in which they are to be tried.
+    /// Looks up the numeric addresses of a host, in the order in which they should be dialled.
     package let addresses: SharedLookups<[String]>
-    /// The host names of a numeric address.
+    /// Looks up the host names of a numeric address.
     package let names: SharedLookups<[String]>
 
     package init(addresses: SharedLookups<[String]>, names: SharedLookups<[String]>) {

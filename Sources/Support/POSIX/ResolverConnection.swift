@@ -10,7 +10,8 @@ internal import Synchronization
 /// Applies the timeout of /etc/resolv.conf to one thread's queries over TCP, for which glibc has none. When the socket
 /// is shut down, glibc goes on to the next server.
 final class ResolverConnection: Sendable {
-    // SAFETY: `state` is the thread's own, and is read only under the lock until that thread calls `detach`.
+    // SAFETY: `state` belongs to the lookup thread. Other threads read it only under the lock, until `detach` is
+    // called.
     private struct Watched: @unchecked Sendable {
         let state: res_state
         var socket: (inode: ino_t, since: ContinuousClock.Instant)?
@@ -18,12 +19,13 @@ final class ResolverConnection: Sendable {
 
     private let watched: Mutex<Watched?>
 
-    /// To be called on the thread that looks up.
+    /// Captures the calling thread's resolver state, so it must be called on the thread that does the lookup.
     init() { watched = Mutex(Watched(state: martlet_resolver_state())) }
 
     func detach() { watched.withLock { $0 = nil } }
 
-    /// - Returns: false once it is detached.
+    /// Shuts down the resolver's TCP socket if the same socket has been open for longer than the timeout.
+    /// - Returns: false once `detach` has been called.
     func endIfSilent() -> Bool {
         watched.withLock { watched in
             guard let state = watched?.state else { return false }

@@ -1,21 +1,24 @@
 internal import Dispatch
 internal import Synchronization
 
-/// Runs one kind of blocking lookup, each name's on a thread of its own. See docs/internals/network.md, "Names".
+/// Runs one kind of blocking lookup, with a separate thread for each name, and shares each result among the callers.
+/// Call `ask` with a callback, or `wait` to block. See docs/internals/network.md, "Names".
 ///
 /// Invariants:
-/// 1. No name waits for another while threads can be made. Those who ask for one name at a time share a lookup.
-/// 2. Everyone gets a reply by the deadline. The next one to ask then starts a new lookup.
-/// 3. An answer is cached for twice the time that it took, so that a slow one serves the next try of whoever gave up on
-///    it. Once would not do, since both ends of a connection need their answers at the same time.
-/// 4. A cached answer only stands in for a new lookup that is slow too, or fails. So one lost query does not hide a
-///    change of the record.
+/// 1. No name waits for another name, as long as threads can be created. Concurrent callers for one name share one
+///    lookup.
+/// 2. Every caller gets a reply by the deadline. After the deadline, the next caller starts a new lookup.
+/// 3. An answer is cached for twice the time that its lookup took, so that a slow answer serves the retry of a caller
+///    that has timed out. Half of that would be too short, because both ends of a connection need their answers at the
+///    same time.
+/// 4. A cached answer is used only if a new lookup is slow too, or fails. So one lost query does not hide a change of
+///    the DNS record.
 package final class SharedLookups<Answer: Sendable>: Sendable {
     package typealias Reply = @Sendable (Result<Answer, NameServiceError>) -> Void
 
     private struct Entry {
         var waiting: [Reply] = []
-        /// The number of the last lookup, to which `waiting` belongs.
+        /// The serial number of the latest lookup, which the callers in `waiting` wait for.
         var attempt: Int = 0
         /// When the last lookup began; nil once it has ended, or has passed its deadline.
         var began: ContinuousClock.Instant?
@@ -27,18 +30,19 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
 
     private enum Step { case wait, start(attempt: Int, fallback: Answer?), reply(Result<Answer, NameServiceError>) }
 
-    /// For one name, since a module of nsswitch.conf may never return.
+    /// The maximum number of lookup threads for one name. A module of nsswitch.conf may never return.
     private static var threadLimit: Int { 4 }
 
     private let deadline: Duration
     private let staleAfter: Duration
     private let lookUp: @Sendable (String) -> Result<Answer, NameServiceError>
     private let entries: Mutex<[String: Entry]> = Mutex([:])
-    /// Counts the lookups of all names, since a timer may outlast the entry that it was set for.
+    /// The source of serial numbers for lookups. All names share it, because a timer may outlive its entry.
     private let attempts: Atomic<Int> = Atomic(0)
     private let timers: DispatchQueue = DispatchQueue(label: "lookups")
 
-    /// - Parameter staleAfter: how long a lookup may take before a cached answer stands in. Far below a dial's timeout.
+    /// - Parameter staleAfter: how long a lookup may take before a cached answer is used instead. It should be far
+    ///   below the dial timeout.
     package init(
         deadline: Duration = .seconds(30), staleAfter: Duration = .milliseconds(200),
         _ lookUp: @escaping @Sendable (String) -> Result<Answer, NameServiceError>
@@ -48,6 +52,7 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
         self.lookUp = lookUp
     }
 
+    /// Looks up a name without blocking.
     /// - Parameter reply: called once, on any thread.
     package func ask(_ name: String, _ reply: @escaping Reply) {
         let step: Step = entries.withLock { entries in
@@ -88,7 +93,7 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
         }
     }
 
-    /// Blocks.
+    /// Looks up a name, and blocks the calling thread until there is a result.
     package func wait(for name: String) throws(NameServiceError) -> Answer {
         let result: Mutex<Result<Answer, NameServiceError>> = Mutex(.failure(.timeout(name)))
         let done: DispatchSemaphore = DispatchSemaphore(value: 0)
@@ -110,7 +115,7 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
                 finish(name, attempt, result, after: .now - began)
             }
         } catch  where .now < began + deadline {
-            // At the limit of threads, one becomes free when another lookup ends.
+            // The process is at its thread limit. Retry, because a thread becomes free when another lookup ends.
             timers.asyncAfter(deadline: .now() + .milliseconds(100)) { [self] in start(name, attempt, began: began) }
         } catch {
             finish(name, attempt, .failure(NameServiceError(name: name, reason: "\(error)")), after: .zero)

@@ -6,7 +6,7 @@ package import Platform
     internal import Musl
 #endif
 
-/// The error of the last call, from `errno`. To be called before any other function of libc.
+/// Returns the error of the last system call, from `errno`. Call this before any other function of libc.
 package func lastError(_ operation: String, _ path: String) -> DiskError {
     systemError(errno, operation, path)
 }

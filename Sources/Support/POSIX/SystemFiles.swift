@@ -9,16 +9,19 @@ internal import Synchronization
 
 /// Reads small files, such as certificates and the resolver's settings.
 package enum SystemFiles {
-    /// A pipe, or another file that is not regular. Its path may be used again for another one.
+    /// Identifies a pipe or another non-regular file. It includes the inode, because the path may be reused for another
+    /// pipe.
     private struct Pipe: Hashable {
         var path: String
         var inode: UInt64
     }
 
-    /// What each pipe has held. A second read would find it empty, or wait for ever for a writer.
+    /// The contents already read from each pipe. A second read would find the pipe empty, or wait for ever for a
+    /// writer.
     private static let pipes: Mutex<[Pipe: [UInt8]]> = Mutex([:])
 
-    /// The file's first bytes, up to `limit`. One that is no regular file is read only once in a process.
+    /// Returns the first `limit` bytes of a file. A non-regular file, such as a pipe, is read only once per process and
+    /// then cached.
     package static func read(_ path: String, limit: Int) throws(DiskError) -> [UInt8] {
         let status: stat = try status(of: path)
         if isRegular(status) { return try readToEnd(path, limit: limit) }
@@ -53,12 +56,12 @@ package enum SystemFiles {
         return bytes
     }
 
-    /// Follows symbolic links.
+    /// Returns the stamp that identifies the current version of a file. Follows symbolic links.
     package static func stamp(_ path: String) throws(DiskError) -> FileStamp {
         let status: stat = try status(of: path)
         // A write changes the times of a pipe, but not what has been read from it.
         guard isRegular(status) else { return FileStamp(inode: UInt64(status.st_ino), size: 0, modified: 0) }
-        // A file may have any time, and only equality counts.
+        // The arithmetic may wrap: a file can have any timestamp, and stamps are only compared for equality.
         func nanoseconds(_ time: timespec) -> Int64 { Int64(time.tv_sec) &* 1_000_000_000 &+ Int64(time.tv_nsec) }
         var stamp = FileStamp(
             inode: UInt64(status.st_ino), size: Int64(status.st_size), modified: nanoseconds(status.st_mtim))
@@ -85,7 +88,7 @@ package enum SystemFiles {
     }
 }
 
-/// The C library's `read`, whose name the type's own function hides.
+/// Calls the C library's `read`, which `SystemFiles.read` shadows inside that type.
 private func readBytes(_ descriptor: Int32, _ buffer: inout [UInt8], _ count: Int) -> Int {
     read(descriptor, &buffer, count)
 }

@@ -6,7 +6,8 @@ internal import CMartletResolv
     internal import Musl
 #endif
 
-/// The C library's lookups, extended to the names that Go finds. All block: use ``NameService``.
+/// The C library's name lookups, extended so that they find every name that Go's resolver finds. All of them block, so
+/// call them through ``NameService``.
 package enum SystemLookups {
     typealias Found<Element> = Result<[Element], NameServiceError>
 
@@ -19,10 +20,11 @@ package enum SystemLookups {
     /// The size of an SRV record's priority, weight and port, which precede its target.
     private static let serviceDataHead: Int = 6
 
-    /// In the order in which Go dials them.
+    /// Returns the numeric addresses of a host, in the order in which Go dials them.
     static func addresses(of host: String) -> Found<String> {
         if bytes(of: host) != nil { return texts(of: host, flags: NI_NUMERICHOST).map(\.all) }
-        // glibc finds a name in the file only if both have a final dot, or neither has.
+        // Search /etc/hosts here, because glibc matches a name only if both the query and the entry have a final dot,
+        // or neither has.
         let sources: [String] = hostSources(inSwitch: contents(of: "/etc/nsswitch.conf"))
         let listed: [String] = sources.contains("files") ? addresses(of: host, inHosts: contents(of: "/etc/hosts")) : []
         let found: Found<String> =
@@ -31,8 +33,9 @@ package enum SystemLookups {
         return found.map(DestinationOrder.sorted)
     }
 
-    /// glibc asks for both families at once, and keeps to a name server that has answered for one of them. Go asks the
-    /// next server for the other.
+    /// Resolves a host through glibc, and retries each address family separately if that finds nothing. glibc asks for
+    /// both families at once, and stays with a name server that has answered for one of them, whereas Go asks the next
+    /// server for the other family.
     private static func resolve(_ host: String) -> Found<String> {
         var isAnswered: Bool = false
         var found: Found<String> = search(host) { name in
@@ -49,8 +52,9 @@ package enum SystemLookups {
         return found
     }
 
-    /// glibc also passes over a search domain for which the first name server has failed in one family. That would lead
-    /// to another host, so a name from a later domain is searched again by its IPv4 address alone.
+    /// Returns the host's addresses in an earlier search domain that glibc has skipped, or nil. glibc skips a domain
+    /// for which the first name server has failed in one address family, which would lead to a different host. So a
+    /// name found in a later domain is searched again, for IPv4 only.
     private static func inEarlierDomain(_ name: String, than found: Texts) -> Texts? {
         let isSearched: Bool = !name.contains(".") || found.canonicalName.hasPrefix(name + ".")
         guard isSearched, hasSeveralServers, found.canonicalName != name, case let domains = searchDomains(),
@@ -58,17 +62,18 @@ package enum SystemLookups {
             let again = try? texts(of: name, family: AF_INET, flags: NI_NUMERICHOST).get()
         else { return nil }
         func place(_ texts: Texts) -> Int? { domains.firstIndex { texts.canonicalName == "\(name).\($0)" } }
-        // A host with only IPv6 in an earlier domain stays.
+        // Keep the first result if it is an IPv6-only host in an earlier domain.
         return again.canonicalName != found.canonicalName && place(again) ?? 0 <= place(found) ?? 0 ? again : nil
     }
 
-    /// Most names have only IPv4 addresses, so these cost a second query only if none of them has a route.
+    /// Returns the addresses of the family (IPv4 or IPv6) that `found` lacks. Most names have only IPv4 addresses, so
+    /// the query for IPv6 is made only if none of those has a route.
     private static func missingFamily(of found: Texts) -> [String] {
         let ipv6: Int = found.all.count { $0.contains(":") }
         guard hasSeveralServers,
             ipv6 == found.all.count || (ipv6 == 0 && found.all.allSatisfy { DestinationOrder.source(for: $0) == nil })
         else { return [] }
-        // By the name that was found: another search could end at a host of another domain.
+        // Query the canonical name as an absolute name: another search could end at a host of another domain.
         let name: String = found.canonicalName + (found.canonicalName.hasSuffix(".") ? "" : ".")
         return (try? texts(of: name, family: ipv6 == 0 ? AF_INET6 : AF_INET, flags: NI_NUMERICHOST).get().all) ?? []
     }
@@ -79,7 +84,8 @@ package enum SystemLookups {
         search(name) { query($0, records(in:), type: ns_t_srv) }
     }
 
-    /// `getnameinfo` has only the first name, but is the one call that asks the modules of nsswitch.conf.
+    /// Returns the host names of an address. `getnameinfo` is the last resort: it returns only the first name, but it
+    /// is the only call that asks the modules of nsswitch.conf.
     static func names(of address: String) -> Found<String> {
         let listed: [String] = names(of: address, inHosts: contents(of: "/etc/hosts"))
         guard listed.isEmpty else { return .success(listed) }
@@ -87,7 +93,8 @@ package enum SystemLookups {
             .flatMapError { _ in texts(of: address, flags: NI_NAMEREQD).map(\.all) }
     }
 
-    /// glibc ends its search at a domain that is refused or gets no answer, and its error does not say so.
+    /// Looks up `name`, and on failure tries each later search domain explicitly. glibc ends its own search at a domain
+    /// that is refused or gets no answer, and its error does not say so.
     private static func search<Element>(_ name: String, _ lookUp: (String) -> Found<Element>) -> Found<Element> {
         lookUp(name).flatMapError { error in
             var failure: NameServiceError = error
@@ -102,7 +109,8 @@ package enum SystemLookups {
         }
     }
 
-    /// glibc's state has them also from `LOCALDOMAIN` or the host's name, but only the first six.
+    /// Returns the search domains. glibc's resolver state also covers `LOCALDOMAIN` and the host's name, but holds only
+    /// the first six domains, so a longer list comes from /etc/resolv.conf.
     private static func searchDomains() -> [String] {
         let first: [String] = (0...).lazy.map(martlet_search_domain).prefix { $0 != nil }
             .compactMap { $0.map { String(cString: $0) } }
@@ -112,7 +120,8 @@ package enum SystemLookups {
 
     private static func contents(of path: String) -> [UInt8] { (try? SystemFiles.read(path, limit: .max)) ?? [] }
 
-    /// - Parameter flags: how `getnameinfo` writes each of the host's addresses.
+    /// Calls `getaddrinfo`, and returns each address as text, together with the host's canonical name.
+    /// - Parameter flags: the flags with which `getnameinfo` formats each address.
     private static func texts(
         of host: String, family: CInt = AF_UNSPEC, flags: CInt
     ) -> Result<Texts, NameServiceError> {
@@ -120,7 +129,7 @@ package enum SystemLookups {
         hints.ai_family = family
         hints.ai_flags = AI_CANONNAME
         hints.ai_socktype = martlet_stream_socket
-        // SAFETY: on success it is a linked list that stays valid until `freeaddrinfo`.
+        // SAFETY: on success `list` is a linked list that stays valid until `freeaddrinfo`.
         var list: UnsafeMutablePointer<addrinfo>?
         let status: CInt = getaddrinfo(host, nil, &hints, &list)
         guard status == 0, let head = list else {
@@ -163,12 +172,13 @@ package enum SystemLookups {
         }
     }
 
-    /// The same for PTR records. A name with an escape is left out: a dot within a label must not match a wildcard.
+    /// Returns the names in the PTR records of a DNS message, or nil if the message is invalid. A name with an escape
+    /// is left out, because a dot within a label must not match a wildcard.
     package static func names(in message: ArraySlice<UInt8>) -> [String]? {
         answers(in: message, type: ns_t_ptr, headBytes: 0)?.map(\.name).filter { !$0.contains("\\") }
     }
 
-    /// For records whose data end with a name.
+    /// Parses the answer records of one type whose data are `headBytes` fixed bytes followed by a domain name.
     private static func answers(
         in message: ArraySlice<UInt8>, type: ns_type, headBytes: Int
     ) -> [(head: [UInt8], name: String)]? {
@@ -194,14 +204,14 @@ package enum SystemLookups {
         }
     }
 
-    /// All names on all lines of an address, in the format of hosts(5).
+    /// Returns all names that a hosts(5) file lists for an address, from all of its lines.
     package static func names(of address: String, inHosts file: [UInt8]) -> [String] {
         guard let wanted = bytes(of: address) else { return [] }
         return lines(of: file).filter { $0.first.flatMap(bytes(of:)) == wanted }.flatMap { $0.dropFirst() }
     }
 
-    /// The addresses on all lines of a name, in the format of hosts(5). As in Go, the case of letters does not count,
-    /// nor does a final dot of a name that has several labels.
+    /// Returns all addresses that a hosts(5) file lists for a name. As in Go, the comparison ignores case, and ignores
+    /// the final dot of a name that has several labels.
     package static func addresses(of host: String, inHosts file: [UInt8]) -> [String] {
         let dot: UInt8 = UInt8(ascii: ".")
         func key(_ name: ArraySlice<UInt8>) -> some Sequence<UInt8> {
@@ -209,7 +219,7 @@ package enum SystemLookups {
             return bare.lazy.map { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) ? $0 | 0x20 : $0 }
         }
         let wanted: [UInt8] = Array(key(ArraySlice(host.utf8)))
-        // Lists that block advertisers have 100,000 lines, of which few need to be taken apart.
+        // An ad-blocking hosts file can have 100,000 lines, so parse only the lines that contain the name.
         let candidates = file.split(separator: UInt8(ascii: "\n")).lazy.filter { line in
             line.indices.contains { line[$0...].starts(with: wanted) { $0 | 0x20 == $1 | 0x20 } }
         }
@@ -219,7 +229,8 @@ package enum SystemLookups {
         .map { String(decoding: $0[0], as: UTF8.self) }.filter { bytes(of: $0) != nil }
     }
 
-    /// `files` and `dns` in the order of the line `hosts` of nsswitch.conf(5); both if there is no such line.
+    /// Returns `files` and `dns` in the order of the `hosts` line of nsswitch.conf(5), or both if there is no such
+    /// line.
     package static func hostSources(inSwitch file: [UInt8]) -> [String] {
         let spaced: [UInt8] = file.map { ":[]".utf8.contains($0) ? UInt8(ascii: " ") : $0 }
         let sources: [String] = ["files", "dns"]
@@ -238,14 +249,16 @@ package enum SystemLookups {
         }
     }
 
-    /// The owner of an address's PTR records (RFC 1035 section 3.5, RFC 3596 section 2.5).
+    /// Returns the DNS name under which an address's PTR records are stored (RFC 1035 section 3.5, RFC 3596 section
+    /// 2.5).
     package static func reverseName(of address: String) -> String? {
         guard let bytes = bytes(of: address)?.reversed() else { return nil }
         if bytes.count == 4 { return bytes.map { "\($0)." }.joined() + "in-addr.arpa." }
         return bytes.map { "\(String($0 & 15, radix: 16)).\(String($0 >> 4, radix: 16))." }.joined() + "ip6.arpa."
     }
 
-    /// 4 bytes for IPv4, also where it is mapped into IPv6, and otherwise 16; nil for what is no address.
+    /// Parses a numeric address into 4 bytes for IPv4, including IPv4-mapped IPv6, and otherwise 16 bytes. Returns nil
+    /// if the text is not an address.
     package static func bytes(of address: String) -> [UInt8]? {
         var bytes: [UInt8] = [UInt8](repeating: 0, count: 16)
         if inet_pton(AF_INET, address, &bytes) == 1 { return Array(bytes[..<4]) }

@@ -19,7 +19,8 @@ public final class ThreadHandle: RunningThread, @unchecked Sendable {
         if !joined.load(ordering: .relaxed) { pthread_detach(thread) }
     }
 
-    /// Waits until the thread's body has returned. Calls after the first return at once. Traps on the thread itself.
+    /// Waits until the thread's body has returned. Calls after the first return at once. Traps if a thread joins
+    /// itself.
     public func join() {
         precondition(pthread_equal(thread, pthread_self()) == 0, "a thread cannot wait for itself")
         if joined.exchange(true, ordering: .relaxed) { return }
@@ -68,9 +69,10 @@ public func spawnThread(named name: String, body: sending @escaping () -> Void) 
     return ThreadHandle(thread)
 }
 
-/// Uses `/proc`, because the Swift import of pthread.h omits `pthread_setname_np`. Errors are ignored.
+/// Sets the calling thread's name, and ignores errors. It writes to `/proc`, because the Swift import of pthread.h
+/// omits `pthread_setname_np`.
 private func nameCurrentThread(_ name: String) {
-    // The file refuses a write at an offset.
+    // This file needs a plain `write`, because it refuses a write at an offset.
     let file: Int32 = open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
     guard file >= 0 else { return }
     _ = write(file, name, min(name.utf8.count, 15))

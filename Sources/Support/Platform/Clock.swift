@@ -14,7 +14,7 @@
 }
 
 extension Duration {
-    /// Whole nanoseconds; durations beyond 292 years trap.
+    /// The duration in whole nanoseconds. Traps for durations beyond 292 years.
     @inlinable public var inNanoseconds: Int64 {
         let (seconds, attoseconds) = components
         return seconds * 1_000_000_000 + attoseconds / 1_000_000_000
@@ -22,7 +22,7 @@ extension Duration {
     @inlinable public var inSeconds: Double { Double(inNanoseconds) / 1e9 }
 }
 
-/// The source of time for drivers; pure modules get the time as a value.
+/// The source of time for the code that drives the state machines. Pure modules get the time as a value instead.
 public protocol Clock: Sendable {
     func now() -> Instant
     /// Wall-clock time: milliseconds since 1970-01-01 UTC.

@@ -17,7 +17,8 @@ public protocol Disk: Sendable {
     /// Unless the directory `isLocal`, the destination and the files below a renamed directory must be neither open nor
     /// mapped. A call that fails may have taken effect, or have removed the destination.
     func rename(_ source: String, to destination: String) throws(DiskError)
-    /// Removes a file, or an empty directory. Unless the directory `isLocal`, an open file stays in it until closed.
+    /// Removes a file, or an empty directory. Unless the directory `isLocal`, a removed file stays listed until it is
+    /// closed.
     func remove(_ path: String) throws(DiskError)
     /// Makes the creations, renames and removals in a directory durable.
     func syncDirectory(_ path: String) throws(DiskError)
@@ -38,13 +39,15 @@ package func parent(of path: String) -> String {
 
 /// How a file is opened.
 public enum OpenMode: Sendable, Equatable {
-    /// Reading only; the file must exist.
+    /// Opens the file for reading only. The file must exist.
     case read
-    /// Reading and writing; the file must exist.
+    /// Opens the file for reading and writing. The file must exist.
     case readWrite
-    /// Reading and writing; created with permissions 0600 if it does not exist, unchanged if it does.
+    /// Opens the file for reading and writing. A missing file is created with permissions 0600; an existing file is
+    /// unchanged.
     case create
-    /// Reading and writing; created with permissions 0600 if it does not exist, truncated to 0 bytes if it does.
+    /// Opens the file for reading and writing. A missing file is created with permissions 0600; an existing file is
+    /// truncated to 0 bytes.
     case truncate
 }
 
@@ -54,13 +57,15 @@ public enum OpenMode: Sendable, Equatable {
 public protocol DiskFile: AnyObject, Sendable {
     var path: String { get }
     func size() throws(DiskError) -> Int64
-    /// Up to `count` bytes from `offset`; fewer only at the end of the file.
+    /// Reads `count` bytes from `offset`. Returns fewer only at the end of the file.
     func read(at offset: Int64, count: Int) throws(DiskError) -> [UInt8]
-    /// As above, appended to the caller's memory, which must have room for `count` bytes.
+    /// Reads up to `count` bytes from `offset`, and appends them to `output`, which must have capacity for `count`
+    /// bytes.
     func read(at offset: Int64, count: Int, into output: inout OutputRawSpan) throws(DiskError)
     /// Writes all of `bytes` at `offset`, growing the file if needed.
     func write(_ bytes: RawSpan, at offset: Int64) throws(DiskError)
-    /// A cheaper way to write a log into this file; nil if there is none.
+    /// Returns a writer that appends to this file more cheaply than `write`, or nil if there is none. It is meant for
+    /// the WAL.
     func makeAppender() -> (any DiskAppender)?
     /// Makes the content, and the size if it changed, durable (`fdatasync`).
     func syncData() throws(DiskError)
@@ -73,7 +78,8 @@ public protocol DiskFile: AnyObject, Sendable {
     func allocate(upTo length: Int64) throws(DiskError)
     /// Truncates the file, or extends it with zeros, to `length`.
     func truncate(to length: Int64) throws(DiskError)
-    /// Whether the file is known to have no name left, and to be open only here. Nobody else can then see a change.
+    /// Whether the file is known to be unlinked and open only through this object, so that no other reader can see a
+    /// change to it.
     var isOrphan: Bool { get }
     /// Takes a lock of the given kind, without waiting: a shared one if the file is open for reading only, else an
     /// exclusive one. Fails with `.locked` if another open file has a lock that conflicts, or if the file is no longer
@@ -95,14 +101,16 @@ extension DiskFile {
     public var isOrphan: Bool { false }
 }
 
-/// Writes at the end of the data of a file that has zeros from there on. One thread uses it at a time.
+/// A fast path for appending to a preallocated file, which must hold only zeros behind its data. Get one from
+/// `DiskFile.makeAppender()`. One thread uses it at a time.
 public protocol DiskAppender: AnyObject {
-    /// The unit of its writes, in bytes.
+    /// The unit in which the appender writes, in bytes.
     var sector: Int { get }
-    /// Leaves the same content as `DiskFile.write`, and needs the file's sync as that does. It may write the bytes of
-    /// the first sector again, and zeros behind the last byte. Unlike that call, it waits for the device.
-    /// - Parameter limit: the file has its blocks up to here, and nothing is written beyond.
-    /// - Returns: false, and nothing is written, if the bytes are better written the usual way.
+    /// Writes `bytes` at `offset`. The result is the same as that of `DiskFile.write`, and is likewise durable only
+    /// after a sync of the file. The call may rewrite the earlier bytes of the first sector, and write zeros behind the
+    /// last byte. Unlike `DiskFile.write`, it waits for the device.
+    /// - Parameter limit: the end of the file's allocated blocks. Nothing is written beyond it.
+    /// - Returns: false, with nothing written, if the caller should use `DiskFile.write` instead.
     /// - Throws: the errors of `DiskFile.write`; a part of the bytes may have been written.
     func append(_ bytes: RawSpan, at offset: Int64, limit: Int64) throws(DiskError) -> Bool
 }
@@ -129,9 +137,9 @@ public protocol DiskMapping: AnyObject, Sendable {
     var base: UnsafeRawPointer { get }
     /// Bytes of address space reserved from `base`.
     var capacity: Int { get }
-    /// Whether these bytes of the file can be read without waiting for the disk. Does not wait itself.
+    /// Returns whether a range of the file can be read without waiting for the disk. The check itself does not block.
     func isResident(_ range: Range<Int>) -> Bool
-    /// Begins to read these bytes of the file from the disk, and none around them.
+    /// Starts to read a range of the file from the disk in the background, without read-ahead around it.
     func prefetch(_ range: Range<Int>)
 }
 
@@ -163,7 +171,7 @@ public struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
     }
 
     public var reason: Reason
-    /// The call, such as `fdatasync`.
+    /// The name of the call that failed, such as `fdatasync`.
     public var operation: String
     public var path: String
 
@@ -173,7 +181,7 @@ public struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
         self.path = path
     }
 
-    /// In the form of Go's `PathError`, which other tools match: `open /x/y: permission denied`.
+    /// The error in the form of Go's `PathError`, which other tools match: `open /x/y: permission denied`.
     public var description: String { "\(operation) \(path): \(reason.text)" }
 }
 

@@ -1,7 +1,8 @@
 public import Base
 public import Synchronization
 
-/// Runs iterations over a state with the elements of a mailbox, each iteration on the thread of one of the callers.
+/// Serialises access to a state. Callers post elements to a mailbox, and each *iteration* processes the waiting
+/// elements against the state, usually on the thread of one of the callers.
 ///
 /// A caller that posts while the state is free runs the iteration at once, on its own thread, so no other thread has to
 /// be woken. A caller that posts while another thread holds the state leaves the element to that thread. This is flat
@@ -13,9 +14,10 @@ public import Synchronization
 ///    one before it.
 /// 2. A thread that releases the lock checks the mailbox afterwards. A caller that found the lock taken had put its
 ///    element into the mailbox before, so that check sees it.
-/// 3. The thread sleeps no longer than until the deadline that the last iteration returned.
+/// 3. The dedicated thread sleeps no longer than until the deadline that the last iteration returned.
 ///
-/// Inlinable, because state and elements belong to other modules and it would otherwise run unspecialised.
+/// The methods are inlinable, because the state and the elements belong to other modules, and the code would otherwise
+/// run unspecialised.
 public final class FlatCombiner<State, Element: Sendable>: Sendable {
     /// Handles all elements that have arrived since the last iteration.
     /// - Returns: when to run the next iteration even if nothing arrives; nil for never.
@@ -73,19 +75,20 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         if core.mailbox.post(contentsOf: batch) { core.schedule(at: place, as: load) }
     }
 
-    /// Runs an iteration for elements posted with `.deferred`, unless another thread holds the state. Leaves elements
-    /// for which the thread has been woken to the thread.
+    /// Runs an iteration for elements posted with `.deferred`, unless another thread holds the state. Elements for
+    /// which the dedicated thread has been woken are left to that thread.
     @inlinable public func runDeferred() {
         if core.hasDeferred.load(ordering: .relaxed), core.hasDeferred.exchange(false, ordering: .acquiring) {
             core.iterate(as: .busy)
         }
     }
 
-    /// Waits for the state, then runs iterations until the mailbox is empty.
+    /// Waits for the state's lock, then runs iterations until the mailbox is empty.
     @inlinable public func catchUp() { core.catchUp() }
 
-    /// Ends the thread, then on the calling thread: runs iterations until the mailbox is empty, calls `quiesce`, which
-    /// stops all other callers, runs iterations for what they posted meanwhile, and calls `finish`. To be called once.
+    /// Stops the combiner; call this only once. It ends the dedicated thread, and then, on the calling thread, drains
+    /// the mailbox, calls `quiesce`, which must stop all other callers, drains what they have posted meanwhile, and
+    /// calls `finish`.
     @inlinable public func stop(quiesce: (inout State) -> Void, finish: (inout State) -> Void) {
         core.stopping.store(true, ordering: .releasing)
         core.parker.unpark()
@@ -96,29 +99,29 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
 
 /// Where the iteration for an element runs.
 @frozen public enum IterationPlace: Sendable {
-    /// On the caller's thread, unless another thread holds the state.
+    /// The iteration runs on the caller's thread, unless another thread holds the state.
     case here
-    /// On the combiner's own thread, unless another thread holds the state.
+    /// The iteration runs on the combiner's dedicated thread, unless another thread holds the state.
     case thread
-    /// On the next thread that runs an iteration: the caller makes sure that `runDeferred` is called.
+    /// The element waits for the next iteration on any thread. The caller must make sure that `runDeferred` is called.
     case deferred
 }
 
 /// Whether the thread that runs an iteration can do the work that the iteration defers.
 @frozen public enum CallerLoad: Sendable {
-    /// It has other work.
+    /// The calling thread has other work, so it does not do the deferred work.
     case busy
-    /// It has no other work: after the iteration it does the deferred work.
+    /// The calling thread has no other work, so it does the deferred work after the iteration.
     case idle
 }
 
-/// What the combiner, its thread and the callers share.
+/// The data that a `FlatCombiner`, its dedicated thread and its callers share.
 @usableFromInline final class FlatCombinerCore<State, Element: Sendable>: Sendable {
     @usableFromInline let mailbox: Mailbox<Element>
     @usableFromInline let parker: any Parking
     @usableFromInline let stopping = Atomic<Bool>(false)
     /// Whether an element was posted with `.deferred` and `runDeferred` has not been called since. Release and acquire
-    /// order the post before the attempt at the lock of whoever clears the flag, as invariant 2 needs.
+    /// ordering ensure that the thread which clears the flag tries the lock after the post, as invariant 2 requires.
     @usableFromInline let hasDeferred = Atomic<Bool>(false)
     @usableFromInline let clock: any Clock
     @usableFromInline let guarded: Mutex<FlatCombinerState<State, Element>>
@@ -181,14 +184,14 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
     }
 }
 
-/// The state and what its iterations need; all of it under the lock.
+/// The part of a `FlatCombiner` that its lock guards: the state, and the bookkeeping of its iterations.
 @usableFromInline struct FlatCombinerState<State, Element: Sendable> {
     @usableFromInline var state: State
     @usableFromInline let iteration: FlatCombiner<State, Element>.Iteration
     @usableFromInline var batch: [Element] = []
     /// When the next iteration is due even if nothing arrives. The first one is due at once.
     @usableFromInline var deadline: Instant? = Instant(nanoseconds: 0)
-    /// The deadline until which the thread sleeps.
+    /// The deadline until which the dedicated thread sleeps.
     @usableFromInline var threadDeadline: Instant?
     @usableFromInline var hasEnded = false
 

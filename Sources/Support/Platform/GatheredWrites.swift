@@ -1,19 +1,19 @@
 package import Base
 
-/// A file that takes the pieces of a write as they are.
+/// A file that can write `GatheredBytes` directly, without first joining the pieces into one buffer.
 package protocol GatheringFile: DiskFile {
-    /// As ``DiskFile/write(_:at:)``.
+    /// Writes all pieces at `offset`, with the same contract as ``DiskFile/write(_:at:)``.
     func write(pieces: GatheredBytes, at offset: Int64) throws(DiskError)
 }
 
-/// An appender that takes the pieces of a write as they are.
+/// An appender that can write `GatheredBytes` directly, without first joining the pieces into one buffer.
 package protocol GatheringAppender: DiskAppender {
-    /// As ``DiskAppender/append(_:at:limit:)``.
+    /// Appends all pieces at `offset`, with the same contract as ``DiskAppender/append(_:at:limit:)``.
     func append(pieces: GatheredBytes, at offset: Int64, limit: Int64) throws(DiskError) -> Bool
 }
 
 extension DiskFile {
-    /// One write, for which the pieces are joined unless the file is a ``GatheringFile``.
+    /// Writes `bytes` in one call. The pieces are first copied into one buffer, unless the file is a ``GatheringFile``.
     package func write(_ bytes: GatheredBytes, at offset: Int64) throws(DiskError) {
         if bytes.count > bytes.tail.count, let file = self as? any GatheringFile {
             return try file.write(pieces: bytes, at: offset)
@@ -24,7 +24,8 @@ extension DiskFile {
 }
 
 extension DiskAppender {
-    /// One write, for which the pieces are joined unless the appender is a ``GatheringAppender``.
+    /// Appends `bytes` in one call. The pieces are first copied into one buffer, unless the appender is a
+    /// ``GatheringAppender``.
     package func append(_ bytes: GatheredBytes, at offset: Int64, limit: Int64) throws(DiskError) -> Bool {
         if bytes.count > bytes.tail.count, let appender = self as? any GatheringAppender {
             return try appender.append(pieces: bytes, at: offset, limit: limit)

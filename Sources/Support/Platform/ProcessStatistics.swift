@@ -3,17 +3,17 @@
 public struct ProcessStatistics: Sendable {
     public var residentBytes: UInt64 = 0
     public var virtualBytes: UInt64 = 0
-    /// User and system time of all threads.
+    /// The user and system CPU time of all threads.
     public var cpuSeconds: Double = 0
     public var openDescriptors: Int = 0
     /// The soft limit on open descriptors; `UInt64.max` for none.
     public var descriptorLimit: UInt64 = 0
     /// The soft limit on address space; `UInt64.max` for none.
     public var virtualLimit: UInt64 = 0
-    /// Received and sent on all interfaces of the process's network namespace except the loopback.
+    /// The bytes received and sent on all interfaces of the process's network namespace, except the loopback.
     public var networkReceivedBytes: UInt64 = 0
     public var networkSentBytes: UInt64 = 0
-    /// Seconds since 1970-01-01 UTC.
+    /// The time at which the process started, in seconds since 1970-01-01 UTC.
     public var startTime: Double = 0
 
     public init() {}
@@ -22,7 +22,7 @@ public struct ProcessStatistics: Sendable {
 /// The CPU time of one thread of the process.
 public struct ThreadUsage: Sendable, Equatable {
     public var name: String
-    /// User and system time.
+    /// The thread's user and system CPU time.
     public var seconds: Double
 
     public init(name: String, seconds: Double) {

@@ -1,13 +1,15 @@
-/// A file that another one of its directory can replace while both are open, on any file system.
+/// Replaces a file with another file of the same directory while both are open, on any file system. Call
+/// `replace(by:)`, and after a crash call `putBack()`.
 ///
-/// On a local disk that is one rename. NFS and SMB first take an open target's name away, and a failure after that
-/// loses the file. So there the file is set aside under a name that a restart finds, and no rename has a target.
+/// On a local disk the replacement is one rename. NFS and SMB first unlink an open target, and a failure after that
+/// loses the file. So on those the old file is first *set aside*, under a name that a restart finds, and no rename
+/// overwrites a file.
 ///
-/// Invariant: if `path` is missing, the file that was set aside with the highest number belongs there.
+/// Invariant: if `path` is missing, the set-aside file with the highest number belongs at `path`.
 package struct ReplaceableFile {
     package struct Failure: Error, CustomStringConvertible {
         package let cause: DiskError
-        /// Whether the former file is known to be in its place. Otherwise neither file may be written or removed.
+        /// Whether the old file is known to be still at its path. If not, neither file may be written or removed.
         package let keepsFormer: Bool
 
         package var description: String { cause.description }
@@ -26,14 +28,16 @@ package struct ReplaceableFile {
         asidePrefix = "\(path.split(separator: "/").last ?? "").martlet-aside."
     }
 
-    /// Gives `successor` this file's name, durably. After a crash `putBack` leaves one of the two there.
+    /// Durably renames `successor` to this file's path. After a crash, `putBack` leaves either the old or the new file
+    /// there.
     package func replace(by successor: String) throws(Failure) {
         let isLocal: Bool = disk.isLocal(directory)
         do throws(DiskError) { if !isLocal { try setAside() } } catch {
             throw Failure(cause: error, keepsFormer: (try? putBack()) != nil)
         }
         do throws(DiskError) { try disk.rename(successor, to: path) } catch {
-            // Other errors can mean that only the answer was lost, and then the kernel's cache of names is wrong, too.
+            // Other errors can mean that the rename happened and only the file server's reply was lost. The kernel's
+            // name cache is then wrong, too.
             let isRefusal: Bool = isLocal ? error.reason != .io : [.noSpace, .permissionDenied].contains(error.reason)
             throw Failure(
                 cause: error,
@@ -45,13 +49,15 @@ package struct ReplaceableFile {
         removeReplaced()
     }
 
-    /// Where the file is after a replacement that has not finished; nil if it is in its place, or there is none.
+    /// Returns the path to which an unfinished replacement has moved the file; nil if the file is at its own path, or
+    /// does not exist.
     package func asidePath() throws(DiskError) -> String? {
         guard try !disk.exists(path), try disk.exists(directory) else { return nil }
         return try asideNumbers().max().map(asidePath(number:))
     }
 
-    /// What a tool says of a replacement that has not finished; nil if there is none.
+    /// The message that a command-line tool prints about an unfinished replacement; nil if there is no such
+    /// replacement.
     package var interruption: String? {
         (try? asidePath()).map { "\(path) was being replaced, and is now \($0): if no process uses it, rename it back" }
     }
@@ -63,14 +69,16 @@ package struct ReplaceableFile {
         try disk.syncDirectory(directory)
     }
 
-    /// Removes the files that were set aside, once the one in place is durable. The next call repeats what fails.
+    /// Removes the set-aside files. Call this once the file at `path` is durable. Errors are ignored, and the next call
+    /// retries.
     package func removeReplaced() {
         guard let numbers = try? asideNumbers(), !numbers.isEmpty else { return }
         for number in numbers { try? disk.remove(asidePath(number: number)) }
         try? disk.syncDirectory(directory)
     }
 
-    /// Takes a new number: on SMB a removed file keeps its name while it has readers.
+    /// Renames the file to a set-aside name with a new number. The number must be new, because on SMB a removed file
+    /// keeps its name while it has readers.
     private func setAside() throws(DiskError) {
         guard try disk.exists(path) else { return }
         try disk.rename(path, to: asidePath(number: (asideNumbers().max() ?? 0) + 1))

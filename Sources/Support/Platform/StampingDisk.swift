@@ -4,7 +4,8 @@ public struct FileStamp: Hashable, Sendable {
     public var size: Int64
     /// The time of the last change of the content, in nanoseconds since 1970-01-01 UTC.
     public var modified: Int64
-    /// The same for the content, the owner or the permissions. No program can set it. Zero if it is not known.
+    /// The time of the last change of the content, owner or permissions (ctime), in nanoseconds since 1970-01-01 UTC;
+    /// zero if unknown. No program can set this time.
     public var changed: Int64 = 0
 
     public init(inode: UInt64, size: Int64, modified: Int64) {
@@ -19,12 +20,12 @@ public protocol StampingDisk: Disk {
     /// The stamp of the file at `path`; follows symbolic links.
     func stamp(_ path: String) throws(DiskError) -> FileStamp
 
-    /// The first bytes of a file that a user has named, up to `limit`. On a real disk it may be a pipe.
+    /// Returns the first `limit` bytes of a file that a user has named. On a real disk that file may be a pipe.
     func contents(of path: String, limit: Int) throws(DiskError) -> [UInt8]
 }
 
 extension StampingDisk {
-    /// Reads a regular file.
+    /// The default implementation, which reads only regular files.
     public func contents(of path: String, limit: Int) throws(DiskError) -> [UInt8] {
         let file: any DiskFile = try open(path, .read)
         defer { try? file.close() }

@@ -13,7 +13,8 @@ public protocol Parking: Sendable {
 
 /// A running kernel thread.
 public protocol RunningThread: Sendable {
-    /// Waits until the thread's body has returned. Calls after the first return at once. Traps on the thread itself.
+    /// Waits until the thread's body has returned. Calls after the first return at once. Traps if a thread joins
+    /// itself.
     func join()
 }
 

@@ -1,11 +1,12 @@
-/// A file whose bytes may be read from the device itself. The page cache would hide that the device has lost them.
+/// A file that can be read directly from the device. Reading through the page cache would hide data that the device has
+/// lost.
 package protocol UncachedFile: DiskFile {
-    /// Nil if the file system has no such reads.
+    /// Returns a reader that bypasses the page cache, or nil if the file system does not support that.
     func makeUncachedReader() -> (any UncachedReader)?
 }
 
-/// Reads past the page cache, and leaves that as it is. One thread uses it at a time.
+/// Reads a file without using or changing the page cache. One thread uses a reader at a time.
 package protocol UncachedReader: AnyObject {
-    /// As ``DiskFile/read(at:count:)``.
+    /// Reads from the device, with the same contract as ``DiskFile/read(at:count:)``.
     func read(at offset: Int64, count: Int) throws(DiskError) -> [UInt8]
 }

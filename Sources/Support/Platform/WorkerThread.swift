@@ -37,8 +37,8 @@ public final class WorkerThread<Element: Sendable>: Sendable {
         var batch: [Element] = []
         var deadline: Instant? = body(&batch)
         while true {
-            // Read before the drain: the mailbox is closed before the flag is set, so once the flag is set an empty
-            // mailbox stays empty.
+            // Read the flag before the drain. `stop` closes the mailbox before it sets the flag, so once the flag is
+            // set an empty mailbox stays empty.
             let stops = stopping.isSet
             mailbox.drain(into: &batch)
             if !batch.isEmpty {
@@ -56,7 +56,7 @@ public final class WorkerThread<Element: Sendable>: Sendable {
         }
     }
 
-    /// Passes an element to the thread. Dropped only after `stop`.
+    /// Passes an element to the thread. The element is dropped only if `stop` has been called.
     public func post(_ element: consuming sending Element) {
         if mailbox.post(contentsOf: CollectionOfOne(element)) { parker.unpark() }
     }
@@ -71,7 +71,7 @@ public final class WorkerThread<Element: Sendable>: Sendable {
     }
 }
 
-/// Set once, visible to all threads.
+/// A flag that is set once, and that all threads can read.
 private final class StopFlag: Sendable {
     private let flag = Atomic<Bool>(false)
     var isSet: Bool { flag.load(ordering: .acquiring) }

@@ -1,7 +1,7 @@
 internal import CMartletCrypt
 public import Platform
 
-/// bcrypt from libxcrypt, which Debian and Fedora install for their own logins.
+/// Hashes passwords with the bcrypt of libxcrypt, which Debian and Fedora install for their own logins.
 public struct LinuxPasswords: Passwords {
     public init() {}
 
@@ -24,11 +24,12 @@ public struct LinuxPasswords: Passwords {
         guard text.starts(with: "$2".utf8), !text.contains(0), !password.contains(0),
             let made = crypt(password, text.map { CChar(bitPattern: $0) } + [0]), made.count == text.count
         else { return false }
-        // The time must not depend on the place of the first difference.
+        // Compare in constant time, so that the duration does not reveal the position of the first difference.
         return zip(made, text).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
     }
 
-    /// - Parameter setting: cost and salt, or a whole bcrypt text, and a zero byte.
+    /// Hashes a password with `crypt_rn`.
+    /// - Parameter setting: the cost and salt, or a whole bcrypt hash, followed by a zero byte.
     private func crypt(_ password: [UInt8], _ setting: [CChar]) -> [UInt8]? {
         // libxcrypt refuses longer phrases; bcrypt ignores the rest.
         let phrase = password.prefix(72).map { CChar(bitPattern: $0) } + [0]

@@ -40,7 +40,7 @@ public final class DatagramSender: Sendable {
     /// Sends a datagram without waiting.
     /// - Returns: false if the receiver has gone or is busy, or the datagram is larger than the socket's buffer.
     @discardableResult public func send(_ bytes: [UInt8]) -> Bool {
-        // SAFETY: as above.
+        // SAFETY: the kernel reads `length` bytes, which is at most the size of the address.
         withUnsafeBytes(of: address) { address in
             let address = address.assumingMemoryBound(to: sockaddr.self).baseAddress
             let flags = Int32(MSG_DONTWAIT | MSG_NOSIGNAL)

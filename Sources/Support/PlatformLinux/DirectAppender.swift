@@ -2,16 +2,16 @@ internal import Base
 internal import Glibc
 internal import Platform
 
-/// Appends with `O_DIRECT`, in whole sectors of the device, to blocks that it has filled with zeros before.
+/// Appends to a file with `O_DIRECT`, in whole sectors of the device, into blocks that it has filled with zeros before.
 ///
-/// The page cache would write whole pages. And a block that is only reserved changes the file's extents when it is
-/// first written, so that the sync also commits the file system's journal. docs/internals/storage.md, "Writes of the
-/// log".
+/// Writing through the page cache would write whole pages. The zeros are needed because the first write to a block that
+/// is only reserved changes the file's extents, so that the sync would also commit the file system's journal. See
+/// docs/internals/storage.md, "Writes of the log".
 final class DirectAppender: GatheringAppender {
-    /// A longer write gains too little for the memory of its buffer.
+    /// The longest write that uses `O_DIRECT`. A longer write gains too little to justify a larger buffer.
     private static let longestWrite: Int = 1 << 20
-    /// While recent writes have a mean below this size, one that reaches unwritten blocks fills them up to the next
-    /// multiple of `fillStep`. For longer ones the zeros would cost more than the journal.
+    /// The mean write size below which the appender zero-fills ahead: a write that reaches unwritten blocks fills them
+    /// up to the next multiple of `fillStep`. For longer writes the zeros would cost more than the journal commit.
     private static let longestFillingMean: Int = 6 << 10
     private static let fillStep: Int64 = 256 << 10
     private static let pageSize: Int = 4096
@@ -20,11 +20,12 @@ final class DirectAppender: GatheringAppender {
     let sector: Int
     // SAFETY: allocated in init, freed in deinit, and used by one thread at a time.
     private let buffer: UnsafeMutableRawBufferPointer
-    /// Where the last write ended; the buffer begins with what its last sector holds before that.
+    /// The file offset at which the last write ended. `buffer` begins with the bytes of that write's last, partial
+    /// sector.
     private var end: Int64?
-    /// The blocks before this have been written.
+    /// The file offset up to which all blocks have been written, with data or with zeros.
     private var filled: Int64 = 0
-    /// Bytes of a write, averaged over about the last 32.
+    /// The mean size of a write in bytes, over about the last 32 writes.
     private var mean: Int = 0
     private var isRefused: Bool = false
 
@@ -44,7 +45,8 @@ final class DirectAppender: GatheringAppender {
         try append(pieces.count, at: offset, limit: limit) { put in pieces.forEachPiece(of: 0..<pieces.count, put) }
     }
 
-    /// - Parameter fill: passes the `count` bytes to its argument, in their order.
+    /// Implements both `append` methods.
+    /// - Parameter fill: passes the `count` bytes to `put`, piece by piece and in order.
     private func append(
         _ count: Int, at offset: Int64, limit: Int64, _ fill: (_ put: (RawSpan) -> Void) -> Void
     ) throws(DiskError) -> Bool {
@@ -73,7 +75,7 @@ final class DirectAppender: GatheringAppender {
             sectors[used...].initializeMemory(as: UInt8.self, repeating: 0)
             try file.write(sectors.bytes, at: start)
         } catch {
-            // The kernel wants another alignment.
+            // EINVAL means that the kernel requires a different alignment, so fall back to ordinary writes for good.
             guard case .system(EINVAL, _) = error.reason else { throw error }
             isRefused = true
             return false

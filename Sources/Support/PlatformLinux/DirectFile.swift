@@ -10,7 +10,8 @@ final class DirectFile: UncachedReader {
     let file: LinuxFile
     let sector: Int
 
-    /// Nil unless the file is on ext4 or XFS. Other file systems ignore the flag, copy on write, or are remote.
+    /// Opens the file again with `O_DIRECT`. Fails unless the file is on ext4 or XFS: other file systems ignore the
+    /// flag, copy on write, or are remote.
     /// - Parameter access: `O_RDONLY` or `O_RDWR`.
     init?(of descriptor: Int32, path: String, access: Int32) {
         var status = stat()
@@ -38,8 +39,9 @@ final class DirectFile: UncachedReader {
         return Array(memory.prefix(filled).dropFirst(head).prefix(count))
     }
 
-    /// The physical sector: the device would read it to write a part of it. The kernel has a directory for each device
-    /// that ext4 or XFS has mounted, and the queue of a partition is that of its disk.
+    /// Returns the device's physical sector size, or nil unless ext4 or XFS has mounted the device. To write a part of
+    /// a physical sector, the device would first have to read it. sysfs has a directory for each device that ext4 or
+    /// XFS has mounted, and a partition shares the `queue` directory of its disk.
     private static func sectorSize(of device: dev_t) -> Int? {
         let major: dev_t = (device >> 8) & 0xfff | (device >> 32) & 0xffff_f000
         let minor: dev_t = device & 0xff | (device >> 12) & 0xffff_ff00

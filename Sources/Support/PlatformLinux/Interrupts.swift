@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// Repeats `call` until no signal interrupts it.
+/// Retries `call` for as long as a signal interrupts it (EINTR).
 @inline(__always) func retryingInterrupts<R: SignedInteger>(_ call: () -> R) -> R {
     while true {
         let result = call()

@@ -11,7 +11,7 @@ public struct LinuxClock: Clock {
 
     private func read(_ clock: clockid_t) -> UInt64 {
         var time = timespec()
-        // Fails only for an unknown clock or a bad address.
+        // `clock_gettime` fails only for an unknown clock or a bad address.
         let result = clock_gettime(clock, &time)
         precondition(result == 0, "clock_gettime(\(clock))")
         return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)

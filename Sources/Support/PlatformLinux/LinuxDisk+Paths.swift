@@ -3,7 +3,7 @@ internal import Glibc
 package import Platform
 
 extension LinuxDisk {
-    /// Without `.`, `..` and links, as far as the path exists.
+    /// Returns the absolute path, with `.`, `..` and symbolic links resolved as far as the path exists.
     package func absolutePath(_ path: String) -> String {
         if let resolved = realpath(path, nil) {
             defer { free(resolved) }
@@ -19,15 +19,16 @@ extension LinuxDisk {
     package func copyAccess(from source: String, to target: String) throws(DiskError) {
         var status: stat = stat()
         guard stat(source, &status) == 0 else { throw lastError("stat", source) }
-        // A share with a fixed owner and mode may refuse even a call that changes nothing.
+        // A network share with a fixed owner and mode may refuse even a call that changes nothing.
         var given: stat = stat()
         if stat(target, &given) == 0,
             (given.st_uid, given.st_gid, given.st_mode) == (status.st_uid, status.st_gid, status.st_mode)
         {
             return
         }
-        // Only root may give a file away, and only root's files would lock the owner out.
-        // A hardened unit's filter ends the process at `chown`, so it is not risked for the group alone.
+        // A failed `chown` is harmless if this process is the owner: only root may give a file away, and only root's
+        // files would lock the owner out. A hardened systemd unit's system call filter kills the process at `chown`, so
+        // under a filter the call is skipped when only the group would change.
         let isOwn: Bool = status.st_uid == geteuid()
         guard isOwn && martlet_has_call_filter() || chown(target, status.st_uid, status.st_gid) == 0 || isOwn else {
             throw lastError("chown", target)

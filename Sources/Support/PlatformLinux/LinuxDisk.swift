@@ -2,7 +2,8 @@ internal import CMartletFileSystem
 internal import Glibc
 public import Platform
 
-/// The kernel's file systems. Repeats calls that a signal interrupts, and completes short reads and writes.
+/// The `Disk` that uses the kernel's file systems. It retries calls that a signal interrupts, and completes short reads
+/// and writes.
 public struct LinuxDisk: Disk {
     /// The magic numbers of statfs(2) for ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlayfs, and that of OpenZFS.
     private static let localTypes: [UInt32] = [

@@ -14,7 +14,7 @@ final class LinuxFile: GatheringFile, UncachedFile {
     /// The number of running calls, plus `closedMark` once the file is closed.
     private let uses = Atomic<Int>(0)
     private static let closedMark = 1 << 40
-    /// `IOV_MAX`.
+    /// The most buffers that one `pwritev` call accepts (`IOV_MAX`).
     private static let mostVectors: Int = 1024
 
     init(descriptor: Int32, path: String) {
@@ -159,7 +159,8 @@ final class LinuxFile: GatheringFile, UncachedFile {
         if let failure { throw failure }
     }
 
-    /// Advances the vectors as it writes them.
+    /// Writes all buffers in `vectors` at `offset`. After a short write it modifies `vectors` to skip the bytes already
+    /// written.
     private func write(_ vectors: UnsafeMutableBufferPointer<iovec>, at offset: Int64) throws(DiskError) {
         try use("write") { descriptor throws(DiskError) in
             var next = 0
@@ -217,7 +218,8 @@ final class LinuxFile: GatheringFile, UncachedFile {
         }
     }
 
-    /// True also where the file system cannot tell, as NFS and FUSE.
+    /// Returns whether the byte at `offset` is in the page cache. Also returns true if the file system cannot tell, as
+    /// with NFS and FUSE.
     func isCached(at offset: Int) -> Bool {
         let answer: Bool? = try? use("read") { descriptor throws(DiskError) in
             martlet_read_if_cached(descriptor, offset) >= 0 || errno != EAGAIN
@@ -225,7 +227,8 @@ final class LinuxFile: GatheringFile, UncachedFile {
         return answer ?? true
     }
 
-    /// Keeps reads from writing the inode, which may wait for the journal. Only the file's owner may ask for that.
+    /// Sets `O_NOATIME`, so that reads do not update the inode, which may wait for the journal. Only the file's owner
+    /// may set this flag.
     func keepAccessTime() {
         _ = try? use("fcntl") { descriptor throws(DiskError) in
             fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | __O_NOATIME)
@@ -244,7 +247,8 @@ final class LinuxFile: GatheringFile, UncachedFile {
             }
             if retryingInterrupts({ fallocate(descriptor, 0, start, off_t(length) - start) }) == 0 { return }
             guard errno == EOPNOTSUPP || errno == ENOSYS else { throw lastError("fallocate", path) }
-            // The file only grows, as etcd's does. `posix_fallocate` would write to each block, which takes minutes.
+            // Without `fallocate`, just extend the file, as etcd does. `posix_fallocate` would write to each block,
+            // which takes minutes.
             if status.st_size < length { try truncate(to: length) }
         }
     }
@@ -257,12 +261,14 @@ final class LinuxFile: GatheringFile, UncachedFile {
         }
     }
 
-    /// The kernel grants a write lease only to a file's sole open description (fcntl(2), "Leases").
+    /// Whether the file is unlinked and open only here. The check takes a write lease, which the kernel grants only to
+    /// a file's sole open description (fcntl(2), "Leases").
     var isOrphan: Bool {
         let answer: Bool? = try? use("fcntl") { descriptor throws(DiskError) in
             var status: stat = stat()
             guard fstat(descriptor, &status) == 0, status.st_nlink == 0 else { return false }
-            // An open that breaks the lease would send SIGIO, which ends a process. SIGURG is ignored.
+            // An `open` that breaks the lease would send SIGIO, which kills the process. Ask for SIGURG instead, which
+            // is ignored.
             guard fcntl(descriptor, setSignal, SIGURG) == 0, fcntl(descriptor, setLease, F_WRLCK) == 0 else {
                 return false
             }
@@ -285,7 +291,8 @@ final class LinuxFile: GatheringFile, UncachedFile {
                 return flock(descriptor, (isShared ? LOCK_SH : LOCK_EX) | LOCK_NB)
             }
             let name: String = kind == .flock ? "flock" : "fcntl"
-            // SMB reports a conflict as EACCES. At other calls its EAGAIN means that the server does not answer.
+            // SMB reports a lock conflict as EACCES. EAGAIN means a conflict only here: at other calls, SMB uses it for
+            // a server that does not answer.
             guard result == 0 || errno == EACCES || errno == EAGAIN else { throw lastError(name, path) }
             if result != 0 || hasLostPath(descriptor) { throw DiskError(.locked, operation: name, path: path) }
         }
@@ -322,7 +329,7 @@ private func isReadOnly(_ descriptor: Int32) -> Bool { fcntl(descriptor, F_GETFL
 
 /// `F_OFD_SETLK`, which the Swift import of fcntl.h omits.
 private let openFileDescriptionSetLock: Int32 = 37
-/// `F_SETSIG` and `F_SETLEASE`, which that import omits, too.
+/// `F_SETSIG` and `F_SETLEASE`, which the Swift import of fcntl.h omits.
 private let setSignal: Int32 = 10
 private let setLease: Int32 = 1024
 

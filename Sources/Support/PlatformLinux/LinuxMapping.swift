@@ -4,20 +4,24 @@ internal import Platform
 
 /// A shared mapping of a file; unmapped by deinitialisation.
 ///
-/// The mapping as a whole gets no advice. Scans need the kernel's read-ahead, and since Linux 6.3 reads through a
-/// mapping with `MADV_RANDOM` no longer keep their pages in the cache.
+/// The mapping as a whole gets no `madvise` hint. Scans need the kernel's read-ahead, and since Linux 6.3 reads through
+/// a mapping with `MADV_RANDOM` no longer keep their pages in the cache.
 final class LinuxMapping: DiskMapping, @unchecked Sendable {
-    // SAFETY: all are constants; the memory is read-only and stays mapped for the life of this object.
+    // SAFETY: `base` and `capacity` are constants; the memory is read-only and stays mapped for the life of this
+    // object.
     let base: UnsafeRawPointer
     let capacity: Int
     private weak let file: LinuxFile?
 
     private static let pageSize: Int = sysconf(Int32(_SC_PAGESIZE))
-    /// The kernel cuts a longer request to the device's read-ahead, of which this is the default.
+    /// The longest range for one `MADV_WILLNEED` call. The kernel truncates a request to the device's read-ahead size,
+    /// which is 128 KiB by default.
     private static let longestPrefetch: Int = 128 << 10
-    /// A filter may end the process at `mincore`, as systemd's `@system-service` does, and cannot be read.
+    /// Whether the process runs under a system call filter. Such a filter cannot be inspected, and may kill the process
+    /// at `mincore`, as systemd's `@system-service` does.
     private static let avoidsMincore: Bool = martlet_has_call_filter()
-    /// Without `mincore` each page costs a call, so a long range has only some asked for.
+    /// The approximate number of pages that `isResident` samples in a long range. Without `mincore`, each page costs a
+    /// system call.
     private static let sampledPages: Int = 8
 
     // SAFETY: `base` is a mapping of `capacity` bytes, which this object takes over.

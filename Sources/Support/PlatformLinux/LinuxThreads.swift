@@ -1,7 +1,7 @@
 @_exported public import MartletPOSIX
 public import Platform
 
-/// Kernel threads, parked on condition variables.
+/// The `Threads` implementation for Linux: kernel threads that park on condition variables.
 public struct LinuxThreads: Threads {
     public init() {}
 

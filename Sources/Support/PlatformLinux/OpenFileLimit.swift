@@ -2,7 +2,7 @@ internal import Glibc
 
 /// The limit of open files of this process (RLIMIT_NOFILE).
 public enum OpenFileLimit {
-    /// The soft limit, `Int.max` for none.
+    /// The soft limit on open files; `Int.max` if there is no limit.
     package static var current: Int {
         var limit: rlimit = rlimit()
         let result: Int32 = getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
@@ -19,7 +19,7 @@ public enum OpenFileLimit {
         if limit.rlim_cur < limit.rlim_max {
             var raised = limit
             raised.rlim_cur = raised.rlim_max
-            // Some sandboxes refuse it; the old limit then stays.
+            // Some sandboxes refuse `setrlimit`; the old limit then stays.
             if setrlimit(resource, &raised) == 0 { limit = raised }
         }
         return Int(clamping: limit.rlim_cur)

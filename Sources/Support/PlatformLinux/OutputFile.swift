@@ -1,7 +1,8 @@
 internal import Glibc
 package import Platform
 
-/// A stream or a file that is appended to, without a buffer. Foundation's `FileHandle` would bring 45 MB of locales.
+/// An unbuffered writer for standard output, standard error, or a file that is appended to. Foundation's `FileHandle`
+/// would link in 45 MB of locale data.
 package final class OutputFile: Sendable {
     package static let output: OutputFile = OutputFile(STDOUT_FILENO, isOwned: false)
     package static let errors: OutputFile = OutputFile(STDERR_FILENO, isOwned: false)
@@ -14,7 +15,7 @@ package final class OutputFile: Sendable {
         self.isOwned = isOwned
     }
 
-    /// Creates a missing file, readable by all.
+    /// Opens a file for appending. A missing file is created, readable by all users.
     package convenience init(appendingTo path: String) throws(DiskError) {
         let descriptor: Int32 = retryingInterrupts { open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0o644) }
         guard descriptor >= 0 else { throw lastError("open", path) }
@@ -25,10 +26,10 @@ package final class OutputFile: Sendable {
 
     package var isTerminal: Bool { isatty(descriptor) == 1 }
 
-    /// 0 for what is no file.
+    /// The file's size in bytes; 0 for a pipe, a terminal or another stream.
     package var size: Int { max(0, lseek(descriptor, 0, SEEK_END)) }
 
-    /// - Returns: whether all was written.
+    /// Writes `bytes`, and returns whether all of them were written.
     @discardableResult package func write(_ bytes: [UInt8]) -> Bool {
         var done: Int = 0
         while done < bytes.count {

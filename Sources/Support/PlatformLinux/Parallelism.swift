@@ -3,7 +3,8 @@ internal import Glibc
 
 /// The number of threads in each of the server's pools. See docs/operating/sizing.md, "More cores".
 package enum Parallelism {
-    /// Iterations run one at a time, so further threads would mostly cost memory.
+    /// The default limit on the threads of a pool. The member's iterations run one at a time, so more threads would
+    /// mostly cost memory.
     private static let usualLimit: Int = 8
     private static let fewestArenas: Int = 4
 
@@ -11,14 +12,16 @@ package enum Parallelism {
         processors: ProcessResources().processors ?? sysconf(Int32(_SC_NPROCESSORS_ONLN)),
         setting: getenv("GOMAXPROCS").map { String(cString: $0) })
 
-    /// - Parameter setting: the value of `GOMAXPROCS`. As in Go, one that is no positive number is ignored.
+    /// Returns the number of threads for a pool, which is at most the number of processors.
+    /// - Parameter setting: the value of `GOMAXPROCS`. As in Go, a value that is not a positive number is ignored.
     package static func threads(processors: Int, setting: String?) -> Int {
         let wanted: Int? = setting.flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil }
         return max(1, min(processors, wanted ?? usualLimit))
     }
 
-    /// Bounds the number of malloc's arenas, unless the environment sets it. glibc allows eight for each processor of
-    /// the host, and each keeps what a burst has left at its end. To be called before the pools start.
+    /// Limits the number of malloc's arenas, unless the environment sets it. glibc allows eight arenas for each
+    /// processor of the host, and each arena keeps the free memory that a burst has left at its end. Call this before
+    /// the thread pools start.
     package static func limitArenas() {
         let isTuned: Bool = getenv("GLIBC_TUNABLES").flatMap { strstr($0, "glibc.malloc.arena_max") } != nil
         if isTuned || getenv("MALLOC_ARENA_MAX") != nil { return }

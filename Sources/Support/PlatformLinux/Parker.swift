@@ -65,7 +65,8 @@ public final class Parker: Parking, @unchecked Sendable {
     /// Wakes the parked thread, or makes its next `park` return at once.
     public func unpark() {
         guard state.exchange(Parker.notified, ordering: .acquiringAndReleasing) == Parker.parked else { return }
-        // Once the mutex was free, the parked thread is inside the wait and not just before it.
+        // Taking the mutex ensures that the parked thread is inside its wait, and not just before it, when the signal
+        // is sent.
         pthread_mutex_lock(mutex)
         pthread_mutex_unlock(mutex)
         pthread_cond_signal(condition)

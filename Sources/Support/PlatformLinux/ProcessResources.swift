@@ -1,14 +1,14 @@
 public import Platform
 
-/// What the process may use of the machine, by its affinity and its control groups.
+/// The processors and memory that this process may use, according to its CPU affinity and its control groups.
 public struct ProcessResources: Sendable, Equatable {
-    /// Nil where there is no limit, or it cannot be read.
+    /// The number of processors that the process may use; nil if there is no limit, or the limit cannot be read.
     public private(set) var processors: Int?
     public private(set) var memoryBytes: Int?
     /// The machine's memory, or `memoryBytes` if that is less.
     public private(set) var usableBytes: Int?
 
-    /// - Parameter disk: has `/proc` and `/sys/fs/cgroup`.
+    /// Reads the limits from `/proc` and `/sys/fs/cgroup` on `disk`.
     public init(on disk: any Disk = LinuxDisk()) {
         func text(_ path: String) -> String {
             String(decoding: (try? disk.open(path, .read).read(at: 0, count: 1 << 16)) ?? [], as: UTF8.self)
@@ -20,7 +20,7 @@ public struct ProcessResources: Sendable, Equatable {
             processors.append(line.dropFirst(13).compactMap(\.hexDigitValue).reduce(0) { $0 + $1.nonzeroBitCount })
         }
         for group in Self.groups(text("/proc/self/cgroup")) {
-            // The files of version 2 first, then those of version 1.
+            // The CPU quota and period are in `cpu.max` with cgroup v2, and in two separate files with cgroup v1.
             let quota: [Int?] =
                 numbers("\(group)/cpu.max") + numbers("\(group)/cpu.cfs_quota_us")
                 + numbers("\(group)/cpu.cfs_period_us")
@@ -31,12 +31,12 @@ public struct ProcessResources: Sendable, Equatable {
         }
         self.processors = processors.filter { $0 > 0 }.min()
         memoryBytes = memory.min()
-        // The file begins with `MemTotal: N kB`.
+        // /proc/meminfo begins with `MemTotal: N kB`.
         if case let kilobytes?? = numbers("/proc/meminfo").dropFirst().first { memory.append(kilobytes << 10) }
         usableBytes = memory.min()
     }
 
-    /// The directories of the process's groups, and of all above them, whose limits hold as well.
+    /// Returns the directories of the process's control groups and of all their ancestors, whose limits also apply.
     private static func groups(_ membership: String) -> [String] {
         membership.split(separator: "\n").flatMap { line -> [String] in
             let fields: [Substring] = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)

@@ -1,9 +1,9 @@
 internal import Glibc
 public import Platform
 
-/// Reads the numbers from `/proc`.
+/// Reads the process's statistics from `/proc`.
 extension ProcessStatistics {
-    /// The current values; takes a few system calls.
+    /// Returns the process's current statistics, at the cost of a few system calls.
     public static func current() -> ProcessStatistics {
         var result = ProcessStatistics()
         result.readStat(text("/proc/self/stat"), bootTime: bootTime(text("/proc/stat")))
@@ -15,7 +15,7 @@ extension ProcessStatistics {
         return result
     }
 
-    /// The bytes that the process has had read from disks, or written to them.
+    /// Returns the total bytes that have been read from disks and written to disks for this process.
     static func diskBytes() -> Int {
         text("/proc/self/io").split(separator: "\n").map { $0.split(separator: " ") }
             .filter { ["read_bytes:", "write_bytes:"].contains($0.first ?? "") }.reduce(0) {
@@ -23,7 +23,7 @@ extension ProcessStatistics {
             }
     }
 
-    /// The running threads, ordered by ID.
+    /// Returns the CPU time of each running thread, ordered by thread ID.
     public static func threads() -> [ThreadUsage] {
         let ids = ((try? LinuxDisk().list("/proc/self/task")) ?? []).compactMap { Int($0) }.sorted()
         return ids.compactMap { id in

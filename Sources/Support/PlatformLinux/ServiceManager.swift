@@ -5,14 +5,14 @@ internal import Platform
 public enum ServiceManager {
     /// The messages of sd_notify(3).
     public enum Notice: String, Sendable {
-        /// The start may take 90 s from now on, which is systemd's default for all of it.
+        /// Extends the start-up timeout to 90 s from now. systemd's default allows 90 s for the whole start-up.
         case starting = "EXTEND_TIMEOUT_USEC=90000000"
         case ready = "READY=1"
         case stopping = "STOPPING=1"
     }
 
-    /// Asks for more time while the start makes progress, as in reading or receiving a large database. A member that
-    /// only waits for a quorum gets none. Runs until it is cancelled.
+    /// Keeps extending systemd's start-up timeout while start-up makes progress, as when it reads or receives a large
+    /// database. A member that only waits for a quorum gets no extension. Runs until it is cancelled.
     public static func extendStart() async {
         var former: (seconds: Double, bytes: Int) = (-.infinity, 0)
         repeat {

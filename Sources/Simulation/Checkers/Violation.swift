@@ -1,6 +1,6 @@
-/// What a run has shown to be wrong.
+/// A broken guarantee that a checker or a simulated run has found.
 package struct Violation: Error, CustomStringConvertible {
-    /// What must hold, in a few words; the same for all violations of its kind.
+    /// The guarantee that was broken, in a few words. All violations of one kind have the same text.
     package var rule: String
     package var detail: String
 

@@ -1,7 +1,7 @@
-/// Checks what reads of lists show to which clients only append: each version continues all earlier ones, and what was
-/// acknowledged before a linearizable read is in it, once.
+/// Checks reads of append-only lists. Of any two versions of a list, one must be a prefix of the other. A linearizable
+/// read must contain, exactly once, every element that was acknowledged before the read began.
 package struct AppendChecker: Sendable {
-    /// What a linearizable read must show, determined when it begins.
+    /// The elements that a linearizable read must return, captured when the read begins.
     package struct Expectation: Sendable {
         fileprivate var list: Int
         fileprivate var elements: Set<Int>
@@ -17,7 +17,8 @@ package struct AppendChecker: Sendable {
 
     package func expectation(of list: Int) -> Expectation { Expectation(list: list, elements: appended[list] ?? []) }
 
-    /// - Parameter expectation: that of a linearizable read; nil for one that may show an older state.
+    /// Checks the result of one read of a list.
+    /// - Parameter expectation: the value captured when a linearizable read began; nil for a read that may be stale.
     package mutating func read(_ elements: [Int], of list: Int, _ expectation: Expectation?) throws(Violation) {
         let known = longest[list] ?? []
         guard elements.starts(with: known) || known.starts(with: elements) else {

@@ -1,5 +1,5 @@
-/// Checks that a lock has one holder at a time, by what its clients may believe: a client that has taken the lock holds
-/// it until its lease ends, unless it renews the lease or releases the lock before.
+/// Checks that a lock has one holder at a time, from the clients' point of view. A client that has taken the lock may
+/// assume that it holds the lock until its lease ends or it releases the lock. A renewal extends that time.
 package struct LockChecker: Sendable {
     private struct Holder {
         var client: Int
@@ -10,10 +10,10 @@ package struct LockChecker: Sendable {
 
     package init() {}
 
-    /// A client has learned that it holds the lock.
+    /// Records that a client has learned that it holds the lock. Throws if another client still holds it.
     /// - Parameters:
-    ///   - until: when its lease ends at the earliest.
-    ///   - now: on the same clock.
+    ///   - until: the earliest time at which the client's lease can end.
+    ///   - now: the current time, on the same clock as `until`.
     package mutating func took(_ lock: Int, by client: Int, until: Int64, at now: Int64) throws(Violation) {
         // An answer that arrives after the lease may have ended gives the client no claim to the lock.
         guard until > now else { return }
@@ -26,7 +26,7 @@ package struct LockChecker: Sendable {
         holders[lock] = Holder(client: client, until: until)
     }
 
-    /// A client has learned that its lease is renewed.
+    /// Records that a client has learned of a successful renewal of its lease.
     /// - Returns: false if another client has had the lock since.
     package mutating func renewed(_ lock: Int, by client: Int, until: Int64) -> Bool {
         guard let holder = holders[lock], holder.client == client else { return false }
@@ -39,14 +39,14 @@ package struct LockChecker: Sendable {
         holders[lock].map { $0.client == client && $0.until > now } ?? false
     }
 
-    /// A client has learned that its lease has ended.
+    /// Records that a client has learned that its lease has expired. Throws if the lease should still have been valid.
     package func expired(_ lock: Int, of client: Int, at now: Int64) throws(Violation) {
         guard holds(lock, client, at: now) else { return }
         throw Violation(
             "a lease that is renewed in time does not expire", "client \(client) has lost lock \(lock) at \(now)")
     }
 
-    /// A client gives the lock back.
+    /// Records that a client releases the lock.
     package mutating func released(_ lock: Int, by client: Int) {
         if holders[lock]?.client == client { holders[lock] = nil }
     }

@@ -1,9 +1,9 @@
-/// Checks that changes of a user are accepted and refused by the permission that an administrator has granted or
-/// revoked before.
+/// Checks that a user's writes are accepted after an administrator has granted the permission, and refused after the
+/// administrator has revoked it.
 package struct PermissionChecker: Sendable {
-    /// What is known about the permission when a client's change begins.
+    /// The known state of the permission when a user's write begins.
     package struct Expectation: Sendable {
-        /// Nil while a change of the permission is under way, or has an unknown result.
+        /// Whether the permission is granted; nil while a grant or a revocation is in flight, or has an unknown result.
         fileprivate var isGranted: Bool?
         fileprivate var changes: Int
     }
@@ -16,16 +16,17 @@ package struct PermissionChecker: Sendable {
     package var expectation: Expectation { Expectation(isGranted: isGranted, changes: changes) }
     package var isKnownAsGranted: Bool { isGranted ?? false }
 
-    /// A change of the permission begins.
+    /// Records that a grant or a revocation has been sent, so that the permission is unknown until its response.
     package mutating func willChange() {
         isGranted = nil
         changes += 1
     }
 
-    /// The response to a change of the permission has come.
+    /// Records the response to a grant or a revocation.
     package mutating func changed(isGranted: Bool) { self.isGranted = isGranted }
 
-    /// The response to a user's change has come.
+    /// Checks the outcome of a user's write against the permission, unless the permission changed while the write was
+    /// in flight.
     package func check(_ expectation: Expectation, isAccepted: Bool) throws(Violation) {
         guard expectation.changes == changes, let isGranted = expectation.isGranted, isGranted != isAccepted else {
             return

@@ -1,5 +1,5 @@
-/// Checks what reads of all accounts show while clients transfer money between them: the sum never changes, whatever
-/// the revision and the member.
+/// Checks reads of all bank accounts while clients transfer money between them: the sum of the balances must be the
+/// same at every revision and on every member.
 package struct TransferChecker: Sendable {
     private let accounts: Int
     private let sum: Int
@@ -9,9 +9,10 @@ package struct TransferChecker: Sendable {
         self.sum = sum
     }
 
+    /// Checks one read of all accounts.
     /// - Parameters:
-    ///   - balances: of all accounts at one revision; nil for one that is not a number.
-    ///   - mayPrecede: whether the state may be from before the accounts were opened; they are opened together.
+    ///   - balances: the balances of all accounts at one revision, with nil for a value that is not a number.
+    ///   - mayPrecede: whether the read may be from before the accounts were opened. All accounts are opened together.
     package func check(_ balances: [Int?], mayPrecede: Bool = false) throws(Violation) {
         if balances.isEmpty, mayPrecede { return }
         let found = balances.reduce(0) { $0 + ($1 ?? 0) }

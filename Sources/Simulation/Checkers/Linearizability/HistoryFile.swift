@@ -1,6 +1,6 @@
 internal import Foundation
 
-/// Histories as text: a JSON object in each line for each operation.
+/// Reads and writes a history of operations as text, with one JSON object on each line for each operation.
 ///
 /// | field | |
 /// |---|---|
@@ -28,13 +28,14 @@ package enum HistoryFile {
     }
 
     package struct Malformed: Error, CustomStringConvertible {
-        /// From 1.
+        /// The number of the malformed line, counted from 1.
         package var line: Int
         package var reason: String
         package var description: String { "line \(line): \(reason)" }
     }
 
-    /// - Throws: ``Malformed``.
+    /// Parses the text of a history file.
+    /// - Throws: ``Malformed`` for the first invalid line.
     package static func read(_ text: String) throws -> [KeyOperation] {
         let decoder = JSONDecoder()
         var operations: [KeyOperation] = []

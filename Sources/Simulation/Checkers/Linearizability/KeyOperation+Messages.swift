@@ -2,14 +2,14 @@ internal import Foundation
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// The operation as etcd's messages.
+/// Converts an operation to an etcd request, and the response to a `Completion`.
 extension KeyOperation {
     private var name: Data { Data(keyName.utf8) }
 
-    /// The key in the store.
+    /// The name of the operation's key in the store.
     package var keyName: String { "fault/\(key)" }
 
-    /// The request, encoded.
+    /// Returns the operation's request as a serialised protobuf message.
     package func message() throws -> [UInt8] {
         switch action {
         case .get: try Etcdserverpb_RangeRequest.with { $0.key = name }.serializedBytes()

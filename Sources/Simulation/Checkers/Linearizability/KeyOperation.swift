@@ -25,7 +25,7 @@ package struct KeyOperation: Sendable, Hashable {
     package enum Answer: Sendable, Hashable {
         case read(SeenValue?)
         case put
-        /// With the deleted value; nil if the key did not exist.
+        /// The response to a delete, with the deleted value; nil if the key did not exist.
         case deleted(SeenValue?)
         case swapped
         case refused(SeenValue?)
@@ -36,7 +36,8 @@ package struct KeyOperation: Sendable, Hashable {
         /// The time of the response, on the clock of `KeyOperation.call`.
         package var time: Int64
         package var answer: Answer
-        /// The revision in the response header: that of the change, or the newest one if nothing was changed.
+        /// The revision in the response header: the revision of the write, or the store's newest revision if nothing
+        /// was changed.
         package var revision: Int64?
 
         package init(time: Int64, answer: Answer, revision: Int64? = nil) {
@@ -51,7 +52,8 @@ package struct KeyOperation: Sendable, Hashable {
     package var action: Action
     /// The time of the call; the whole history uses one clock.
     package var call: Int64
-    /// nil if the result is unknown: the operation may take effect at any time after the call, or never.
+    /// The response; nil if the result is unknown, in which case the operation may take effect at any time after the
+    /// call, or never.
     package var completion: Completion?
 
     package init(client: Int, key: Int, action: Action, call: Int64, completion: Completion? = nil) {
@@ -62,7 +64,7 @@ package struct KeyOperation: Sendable, Hashable {
         self.completion = completion
     }
 
-    /// Whether it is known to have changed the key.
+    /// Whether the operation is known to have changed the key.
     package var changedKey: Bool {
         switch completion?.answer {
         case .put, .swapped, .deleted(.some): true
@@ -70,7 +72,7 @@ package struct KeyOperation: Sendable, Hashable {
         }
     }
 
-    /// The value that it writes if it changes the key; nil for reads and deletes.
+    /// The value that the operation writes if it changes the key; nil for reads and deletes.
     package var writtenValue: UInt64? {
         switch action {
         case .put(let value), .compareAndSwap(_, let value): value
@@ -86,7 +88,7 @@ package struct KeyOperation: Sendable, Hashable {
         }
     }
 
-    /// The same operation without revisions.
+    /// A copy of the operation without its revisions.
     package var withoutRevisions: KeyOperation {
         var copy = self
         copy.completion?.revision = nil

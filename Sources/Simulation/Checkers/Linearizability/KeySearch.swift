@@ -3,7 +3,7 @@
 /// Calls and returns are in a doubly linked list, ordered by time. Each operation called before the first return may be
 /// the next one. A chosen operation is removed from the list, and restored when the search backtracks.
 struct KeySearch {
-    /// The set of operations done and the state they led to.
+    /// A node of the search: the set of operations that are already ordered, and the key's state after them.
     ///
     /// The operations with a response are numbered by call, so the completed ones are nearly a prefix, and only the
     /// words after the full ones are stored.
@@ -23,19 +23,19 @@ struct KeySearch {
 
     private let key: Int
     private let limits: LinearizabilityChecker.Limits
-    /// The operations with a response by time of call, then the others.
+    /// The operations with a response, sorted by time of call, followed by the operations without a response.
     private let operations: [KeyOperation]
     private let answered: Int
-    /// For operations without a response: the revision at which a read saw their value.
+    /// The revision at which a read saw each operation's value. It is set only for operations without a response.
     private let seenAt: [Int64?]
 
-    /// Event 0 is the list's head; -1 ends it.
+    /// The calls and returns as a doubly linked list. Event 0 is the list's head, and the index -1 ends the list.
     private var events: [Event] = [Event(operation: -1, isCall: false, previous: -1, next: -1)]
     private var callOf: [Int]
     private var returnOf: [Int]
 
     private var done: [UInt64]
-    /// Words of `done` before this one are full.
+    /// The number of leading words of the bit set `done` in which all bits are set.
     private var full = 0
     private var unanswered: [UInt64]
     private var taken: [(operation: Int, before: KeyState)] = []
@@ -58,8 +58,8 @@ struct KeySearch {
             // A swap with an unknown result may also have seen the value.
             if case .compareAndSwap(let expected?, _) = operation.action { seen.insert(expected) }
         }
-        // A write with an unknown result whose value was never read can be left out: it makes no difference. A delete
-        // cannot.
+        // A write with an unknown result whose value was never read makes no difference, so it is left out. A delete
+        // with an unknown result must stay.
         let open = all.filter { operation in
             guard operation.completion == nil, operation.action != .get else { return false }
             return operation.writtenValue.map(seen.contains) ?? true
@@ -183,7 +183,7 @@ struct KeySearch {
         if next >= 0 { events[next].previous = previous }
     }
 
-    /// Undoes `unlink`; the last unlinked first.
+    /// Puts an event back into the list. Events must be put back in the reverse order of their `unlink` calls.
     private mutating func link(_ event: Int) {
         let previous = events[event].previous
         let next = events[event].next

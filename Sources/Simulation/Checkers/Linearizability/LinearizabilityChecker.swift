@@ -7,9 +7,9 @@
 package enum LinearizabilityChecker {
     /// The limits of a search. They are counts instead of times, so that the result is the same on every machine.
     package struct Limits: Sendable {
-        /// Maximum number of configurations for one key.
+        /// The maximum number of configurations (search states) to try for one key.
         package var configurations = 4_000_000
-        /// Maximum size of their sets in words of eight bytes.
+        /// The maximum memory for the configurations of one key, in words of eight bytes.
         package var words = 64_000_000
 
         package init() {}
@@ -18,7 +18,7 @@ package enum LinearizabilityChecker {
     package enum Verdict: Sendable {
         case linearizable
         case violation(Violation)
-        /// Undecided, because the limits were reached. Does not count as linearizable.
+        /// The search reached its limits without a result. This does not count as linearizable.
         case gaveUp(key: Int, operations: Int)
 
         package var isLinearizable: Bool { if case .linearizable = self { true } else { false } }
@@ -28,9 +28,9 @@ package enum LinearizabilityChecker {
     /// A key without a linear order, and the longest partial order found.
     package struct Violation: Sendable, CustomStringConvertible {
         package var key: Int
-        /// The end of the longest partial order.
+        /// The last operations of the longest partial order that the search found.
         package var explained: [KeyOperation]
-        /// The concurrent or completed operations at that point, none of which can be next.
+        /// The operations that were candidates to follow `explained`, none of which can be next.
         package var unexplained: [KeyOperation]
 
         package var description: String {
@@ -40,8 +40,8 @@ package enum LinearizabilityChecker {
         }
     }
 
-    /// Values must be unique in the history. O(n log n) for the histories that servers with revisions give, exponential
-    /// in the number of concurrent operations at worst; `limits` bounds that.
+    /// Checks a history, in which every written value must be unique. The search is O(n log n) for histories with
+    /// revisions, and at worst exponential in the number of concurrent operations; `limits` bounds it.
     package static func check(_ history: [KeyOperation], limits: Limits = Limits()) -> Verdict {
         let keys = Dictionary(grouping: history, by: \.key).sorted { $0.key < $1.key }
         var undecided: Verdict?
@@ -61,7 +61,7 @@ package enum LinearizabilityChecker {
 /// The state of one key, as far as an order of operations determines it.
 struct KeyState: Hashable {
     var value: UInt64?
-    /// The store's revision is known to be at least this.
+    /// A lower bound of the store's revision.
     var revision: Int64 = 0
 
     /// The state after `operation`, or nil if its response is impossible in this state.

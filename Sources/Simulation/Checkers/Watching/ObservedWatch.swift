@@ -1,7 +1,7 @@
 /// The change of one key by a write. Values are unique in a history, so an event identifies its write.
 package struct ObservedChange: Hashable, Sendable, CustomStringConvertible {
     package var key: String
-    /// Nil for a deletion.
+    /// The value that was put; nil for a deletion.
     package var value: String?
 
     package init(_ key: String, _ value: String?) {
@@ -28,15 +28,15 @@ package struct ObservedEvent: Hashable, Sendable, CustomStringConvertible {
     package var description: String { "\(change)@\(revision)" }
 }
 
-/// A response about one watch.
+/// A watch response as a client has received it, for one watch.
 package struct ObservedResponse: Sendable {
-    /// The header's.
+    /// The revision in the response's header.
     package var revision: Int64
     package var isCreated = false
     package var isCanceled = false
     /// The compaction revision, if the watch was cancelled because its history was compacted; 0 otherwise.
     package var compactRevision: Int64 = 0
-    /// More of the same response follows.
+    /// Whether this is a fragment, so that more events of the same response follow.
     package var isFragment = false
     package var events: [ObservedEvent] = []
 

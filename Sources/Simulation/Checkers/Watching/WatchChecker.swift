@@ -2,8 +2,8 @@
 /// order, in complete revisions, from its start revision on, and no progress notification before the events that it
 /// covers.
 ///
-/// It only uses the API: the clients' writes with their responses, and the events of their watches. Writes without a
-/// response may have happened, but at most once and completely, and all watches must agree on it.
+/// The checker uses only what the API shows: the clients' writes with their responses, and the events of their watches.
+/// A write without a response may have happened, but only once and completely, and all watches must agree on it.
 ///
 /// ```swift
 /// var checker = WatchChecker()
@@ -19,9 +19,9 @@ package struct WatchChecker: Sendable {
     }
 
     private var writes: [Int64: [ObservedChange]] = [:]
-    /// Writes without a response.
+    /// The writes that got no response, and so may or may not have happened.
     private var unacknowledged: [[ObservedChange]] = []
-    /// The revision that two writes returned.
+    /// The first revision that two different writes have both returned, which is a violation.
     private var collision: Int64?
     private var compacted: Int64 = 0
 
@@ -43,7 +43,7 @@ package struct WatchChecker: Sendable {
     /// Records a requested compaction: events up to that revision may lack the previous values.
     package mutating func compact(_ revision: Int64) { compacted = max(compacted, revision) }
 
-    /// The first violation found, or nil. O(writes + watches × the writes in their time).
+    /// Returns the first violation found, or nil. O(writes + watches × the writes during a watch).
     /// - Parameter last: the revision up to which open watches must have received all events.
     package func violation(of traces: [WatchTrace], through last: Int64) -> Violation? {
         if let collision { return Violation(watch: "writes", fault: "two have revision \(collision)") }
@@ -59,8 +59,8 @@ package struct WatchChecker: Sendable {
 
     // MARK: Writes
 
-    /// All events in order, with the previous values of their keys, and the changes of writes without a response that
-    /// no watch has reported: there may have been no watch at the time.
+    /// Returns all events in order, with the previous values of their keys. Also returns the changes of unacknowledged
+    /// writes that no watch has reported: they may have happened while there was no watch.
     private func history(
         seenBy traces: [WatchTrace]
     ) throws(Violation) -> (events: [ObservedEvent], unseen: Set<ObservedChange>) {
@@ -79,8 +79,9 @@ package struct WatchChecker: Sendable {
         return (history, unseen)
     }
 
-    /// Events at revisions that no response contains belong to writes without a response.
-    /// - Returns: the changes of the other writes without a response.
+    /// Matches each event whose revision is in no write's response to an unacknowledged write, and adds that write to
+    /// `all`.
+    /// - Returns: the changes of the unacknowledged writes that remain unmatched.
     private func addUnacknowledged(
         seenBy traces: [WatchTrace], to all: inout [Int64: [ObservedChange]]
     ) throws(Violation) -> Set<ObservedChange> {
@@ -91,7 +92,8 @@ package struct WatchChecker: Sendable {
             }
         }
         var left = unacknowledged
-        // A value tells its write, and a deletion fits many: those come last, and take the write with the fewest puts.
+        // A put's unique value identifies its write, but a deletion can match many writes. So match deletions last,
+        // each to the write with the fewest puts.
         func puts(_ changes: some Sequence<ObservedChange>) -> Int { changes.count { $0.value != nil } }
         let ordered = seen.sorted { (-puts($0.value.changes), $0.key) < (-puts($1.value.changes), $1.key) }
         for (revision, (changes, watch)) in ordered {

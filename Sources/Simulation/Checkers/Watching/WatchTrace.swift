@@ -3,11 +3,12 @@
 ///
 /// It detects violations that do not depend on the writes; ``WatchChecker`` compares the events with the writes.
 package struct WatchTrace: Sendable {
+    /// The state of the watch on its current stream.
     enum Phase: Sendable {
-        /// Requested; `created` has not been received.
+        /// The watch has been requested, but its `created` response has not arrived.
         case opened
         case active
-        /// Cancelled by either side.
+        /// The client or the server has cancelled the watch.
         case over
     }
 
@@ -19,9 +20,9 @@ package struct WatchTrace: Sendable {
     private(set) var events: [ObservedEvent] = []
     /// The progress notifications: the revision of each, and the number of events received before it.
     private(set) var notices: [(events: Int, revision: Int64)] = []
-    /// Events of an incomplete response.
+    /// The events of a fragmented response whose last fragment has not arrived.
     private var fragments: [ObservedEvent] = []
-    /// The first violation.
+    /// The description of the first violation on this watch; nil if there is none.
     package private(set) var fault: String?
 
     /// The revision at which a client continues after losing the stream, computed like in etcd's client; nil if any
@@ -54,7 +55,7 @@ package struct WatchTrace: Sendable {
         fault = take(response)
     }
 
-    /// - Returns: the violation; nil if there is none.
+    /// Processes one response, and returns the description of a violation, or nil if the response is valid.
     private mutating func take(_ response: ObservedResponse) -> String? {
         switch phase {
         case .opened:

@@ -1,12 +1,12 @@
 internal import MartletBolt
 package import Platform
 
-/// Changes a backend file without its member, like a bug or a faulty disk: the file stays well formed but has wrong
-/// data.
+/// Corrupts the backend file of a stopped member, as a bug or a faulty disk might: the file stays well formed but has
+/// wrong data.
 package enum AlteredStore {
     private static let rows = Array("key".utf8)
 
-    /// Replaces the value of the newest row that has one by another value of the same length.
+    /// Changes the value of the newest record that is not a tombstone. The value keeps its length.
     package static func changeNewestValue(in path: String, on disk: any Disk) throws {
         let database = try open(path, on: disk)
         let transaction = try database.beginWrite()
@@ -16,7 +16,7 @@ package enum AlteredStore {
         // A tombstone has a longer key, and no value.
         while isFound, cursor.key.count != 17 { isFound = try cursor.previous() }
         guard isFound else { throw NothingToAlter() }
-        // The value is the last field of a row without a lease.
+        // The value is the last field of a record without a lease, so this flips a bit of the value.
         let key = cursor.key
         var row = cursor.value
         row[row.count - 1] ^= 1
@@ -25,7 +25,7 @@ package enum AlteredStore {
         try database.close()
     }
 
-    /// Replaces the value of the first row of a bucket for which `change` returns one.
+    /// Replaces the value of the first record in `bucket` for which the closure `value` returns a new one.
     package static func changeRow(
         of bucket: String, in path: String, on disk: any Disk, to value: (_ old: [UInt8]) -> [UInt8]?
     ) throws {

@@ -9,7 +9,7 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
     case crashInSnapshot, crashInRestore, crashInLogCut, crashInMembershipChange, crashInReclaim, crashInStart
     case unevenDisk, unevenNetwork
 
-    /// The operation in which it ends a process.
+    /// The disk operation during which this fault ends a process; nil for other kinds of fault.
     var interruptedOperation: DiskOperation? {
         switch self {
         case .crashInSnapshot: .snapshot
@@ -22,7 +22,7 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
         }
     }
 
-    /// What happens, in a sentence or two.
+    /// A description of the fault for users, in a sentence or two.
     package var about: String {
         switch self {
         case .kill: "A process is killed, and started again later. What it has written stays in the page cache."
@@ -60,13 +60,13 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
     }
 }
 
-/// A fault of a run. Everything that is random about it follows from ``choice``, so a run without some of its faults
-/// has the others unchanged.
+/// One fault in a run's plan. All its random choices derive from ``choice``, so leaving some faults out of a run does
+/// not change the others.
 package struct PlannedFault: Sendable {
-    /// Its place in the plan of the seed, from 0.
+    /// The fault's index in the seed's plan, from 0.
     package var number: Int
     package var kind: FaultKind
-    /// Since the clients have begun.
+    /// The time at which the fault begins, measured from the start of the clients.
     package var start: Duration
     package var length: Duration
     package var choice: UInt64
@@ -86,10 +86,10 @@ package enum FaultPlan {
             var random = SeededGenerator(seed: seed &* 31 &+ UInt64(place))
             var time = 0.0
             while true {
-                // Between nothing and twice the mean.
+                // The gap between two faults is uniform between zero and twice the mean.
                 time += Double.random(in: 0...(2 * mean), using: &random)
                 if time >= seconds { break }
-                // Short ones are as frequent as long ones.
+                // Cubing skews the lengths towards the lower bound, so that short faults are as frequent as long ones.
                 let share = Double.random(in: 0...1, using: &random)
                 let length = lengths.lowerBound + (lengths.upperBound - lengths.lowerBound) * share * share * share
                 faults.append(

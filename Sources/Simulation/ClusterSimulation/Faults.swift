@@ -5,7 +5,8 @@ internal import Platform
 internal import PlatformSim
 internal import Simulation
 
-/// Lets the faults of a plan happen in a world, and ends them.
+/// Injects the faults of a plan into a ``World``, and ends each one after its length. Call `schedule` with the plan,
+/// and `heal` at the end of the run.
 package final class Faults {
     private struct Active {
         var fault: PlannedFault
@@ -15,9 +16,9 @@ package final class Faults {
     }
 
     private let world: World
-    /// In the order in which they began.
+    /// The faults that are active now, in the order in which they began.
     private var active: [Active] = []
-    /// After ``heal()`` no fault begins.
+    /// Whether ``heal()`` has been called, after which no fault begins.
     private var isOver = false
     package private(set) var counts: [String: Int] = [:]
 
@@ -27,7 +28,7 @@ package final class Faults {
         world.onInterruption = { [unowned self] i, fault in activate(fault, target: i, other: i) }
     }
 
-    /// Schedules the faults, from now on.
+    /// Schedules the plan's faults, with their start times measured from now.
     package func schedule(_ plan: [PlannedFault]) {
         for fault in plan {
             world.scheduler.schedule(after: fault.start) { [unowned self] in
@@ -42,7 +43,7 @@ package final class Faults {
         world.cancelInterruptions()
         while let next = active.first { try end(next.fault) }
         for i in world.members {
-            // A sync has failed, and the process is about to end.
+            // An injected disk error may be about to end this process, so kill it now and restart it.
             if world.machines[i].expectsDiskError { world.kill(i) }
             try world.start(i)
         }
@@ -54,7 +55,7 @@ package final class Faults {
     private func begin(_ fault: PlannedFault) throws {
         var random = SeededGenerator(seed: fault.choice)
         let members = world.members
-        // A leader has more to lose.
+        // Half of the faults target the leader, where they can do the most harm.
         let leader = random.chance(1, in: 2) ? world.leader : nil
         let target = leader ?? members[random.next(below: members.count)]
         let others = members.filter { $0 != target }
@@ -89,7 +90,7 @@ package final class Faults {
         applyToNetworkAndDisks()
     }
 
-    /// Records that a fault lasts from now on, and schedules its end.
+    /// Records that a fault is active from now on, and schedules its end.
     private func activate(_ fault: PlannedFault, target: Int, other: Int) {
         active.append(Active(fault: fault, target: target, other: other))
         counts[fault.kind.rawValue, default: 0] += 1
@@ -129,7 +130,8 @@ package final class Faults {
         applyToNetworkAndDisks()
     }
 
-    /// A new leader loses power soon, if a fault demands it and still lasts then.
+    /// Makes a newly elected leader lose power within 60 ms, if a `shortReign` fault is active now and still active
+    /// then.
     private func endShortReign(of i: Int) {
         guard let fault = active.first(where: { $0.fault.kind == .shortReign })?.fault else { return }
         var random = SeededGenerator(seed: fault.choice)
@@ -161,7 +163,7 @@ package final class Faults {
 
     // MARK: What lasts
 
-    /// Gives links and disks the properties that follow from all faults that last.
+    /// Recomputes the properties of all links and disks from the active faults.
     private func applyToNetworkAndDisks() {
         let count = world.memberCount
         let separated = world.separatedMembers
@@ -227,7 +229,7 @@ package final class Faults {
     private func cut(_ sender: Int, _ receiver: Int) { world.network[from: sender, to: receiver].isCut = true }
 }
 
-// Faults of disks.
+// The injection of disk faults.
 extension World {
     /// Lets a machine lose power during its `n`-th sync from now.
     func losePower(_ i: Int, atSync n: Int, _ policy: CrashPolicy) {
@@ -237,17 +239,18 @@ extension World {
         cluster.stopDisk(i, afterSyncs: n)
     }
 
-    /// A machine that was to lose power during a sync has not synced since, and loses it now.
+    /// Cuts the power of a machine that was set to lose power during a sync, but has not reached that sync.
     func losePowerNow(_ i: Int) {
         if cluster.members[i] != nil, let policy = machines[i].crashPolicy { crash(i, policy) }
     }
 
-    /// Starts a member whose log or backend file has a wrong bit. If it refuses, its disk is replaced by a copy from
-    /// before.
+    /// Flips a bit in a member's WAL or backend file, and starts the member. If it refuses to start, its disk is
+    /// restored from a copy made before the flip.
     func startWithFlippedBit(_ i: Int, _ choice: UInt64) throws {
         guard cluster.members[i] == nil, !machines[i].isRetired else { return }
         _ = cluster.healDisk(i)
-        // The first start of a new member has been interrupted, or the replacement of a database between its renames.
+        // The files can be missing if a crash interrupted a new member's first start, or came between the renames that
+        // replace a database.
         guard try cluster.disks[i].exists("data/member/wal"), try cluster.disks[i].exists("data/member/snap/db") else {
             return try start(i)
         }
@@ -267,14 +270,14 @@ extension World {
         }
     }
 
-    /// The next sync of a file fails, which ends the process.
+    /// Makes the next sync of a member's file fail, which ends the member's process.
     func failSync(_ i: Int, of path: String) {
         guard cluster.members[i] != nil else { return }
         machines[i].expectsDiskError = true
         cluster.failNextSync(of: path, at: i)
     }
 
-    /// There is no space for some files of a member.
+    /// Makes writes to a running member's files fail with ENOSPC, if their paths contain `path`.
     func fillDisk(_ i: Int, at path: String) {
         if cluster.members[i] != nil { cluster.fillDisk(at: path, of: i) }
     }

@@ -7,11 +7,11 @@ internal import Synchronization
 /// clock may be set.
 package final class MemberClock: Clock {
     private struct State {
-        /// Nanoseconds that the clock gains in a millisecond; negative if it loses.
+        /// The nanoseconds that the clock gains in each millisecond; negative if it runs slow.
         var gain: Int64 = 0
-        /// The same moment on both clocks, since which `gain` has been the same.
+        /// The moment at which `gain` last changed, on the simulation's clock and on this clock.
         var origin: (world: UInt64, own: UInt64)
-        /// Milliseconds by which the wall clock is wrong.
+        /// The milliseconds by which the wall clock is wrong.
         var wallError: Int64 = 0
 
         func time(at world: Instant) -> Instant {
@@ -32,11 +32,12 @@ package final class MemberClock: Clock {
 
     package func unixMilliseconds() -> Int64 { world.unixMilliseconds() + state.withLock { $0.wallError } }
 
-    /// Sets the wall clock wrong.
-    /// - Parameter milliseconds: its difference to the simulation's; 0 sets it right.
+    /// Offsets the wall clock from the simulation's time.
+    /// - Parameter milliseconds: the offset; 0 makes the clock correct again.
     package func setWallError(milliseconds: Int64) { state.withLock { $0.wallError = milliseconds } }
 
-    /// - Parameter perMille: by how much the clock runs faster than the simulation's; negative for slower.
+    /// Makes the monotonic clock run faster than the simulation's by `perMille` thousandths, or slower if that is
+    /// negative.
     package func setDrift(perMille: Int) {
         state.withLock { state in
             state.origin = (world.time.nanoseconds, state.time(at: world.time).nanoseconds)
@@ -44,12 +45,13 @@ package final class MemberClock: Clock {
         }
     }
 
-    /// When this clock will show a time; the present if it does already.
+    /// Returns the simulation's time at which this clock will show `time`, or the present if it has already reached it.
     package func worldTime(of time: Instant) -> Instant {
         let (present, own, gain) = state.withLock { (world.time, $0.time(at: world.time), $0.gain) }
         guard time > own else { return present }
         let left = Int64(time.nanoseconds - own.nanoseconds)
-        // With a drift both divisions round down, and the clock must show the time by then.
+        // With drift, the conversions in both directions round down. Add 2 ns, so that the clock has reached `time`
+        // after the wait.
         let wait = gain == 0 ? left : left * 1_000_000 / (1_000_000 + gain) + 2
         return Instant(nanoseconds: present.nanoseconds + UInt64(wait))
     }

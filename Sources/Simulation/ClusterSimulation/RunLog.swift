@@ -1,9 +1,10 @@
 package import Platform
 package import Simulation
 
-/// What happens in a run: its hash, the lines of the trace, and what the timeline shows.
+/// Records what happens in a simulated run: the run's hash, the lines of the trace, and the events for the timeline
+/// picture.
 package final class RunLog {
-    /// Something that the timeline shows.
+    /// An event that the timeline picture shows. Members are identified by their index.
     package enum Event: Sendable {
         case started(Int)
         case ended(Int)
@@ -11,17 +12,17 @@ package final class RunLog {
         case follows(Int, term: UInt64)
         /// The commit index that a member knows.
         case committed(Int, index: UInt64)
-        /// - Parameter members: those concerned.
+        /// A fault has begun, and affects `members`.
         case fault(String, members: [Int], number: Int)
         case faultEnded(number: Int)
     }
 
-    /// Lines that the report of a violation contains.
+    /// The number of recent trace lines that the report of a violation includes.
     private static let reportedLines = 40
 
     package private(set) var hash = RunHash()
     package private(set) var events: [(time: Instant, event: Event)] = []
-    /// The newest lines.
+    /// The most recent lines from `note`, for the report of a violation.
     private var recent: [String] = []
     private let clock: ManualClock
     /// Receives each line of the trace; nil if there is no trace.
@@ -36,17 +37,17 @@ package final class RunLog {
 
     package var tail: [String] { recent.suffix(Self.reportedLines) }
 
-    /// Adds something that is frequent: its text is only computed for a trace.
+    /// Adds a frequent event to the run's hash. Its `text` is computed only if there is a trace.
     package func record(_ values: UInt64..., text: @autoclosure () -> String) {
         hash.combine(clock.time.nanoseconds)
         for value in values { hash.combine(value) }
         if let trace { trace(stamped(text())) }
     }
 
-    /// Adds the content of a response.
+    /// Adds the content of a response to the run's hash.
     package func combine(_ bytes: [UInt8]) { hash.combine(bytes) }
 
-    /// Adds something that the report of a violation shows, too.
+    /// Adds a notable event to the run's hash, to the trace, and to the lines that the report of a violation shows.
     package func note(_ text: String) {
         hash.combine(clock.time.nanoseconds)
         hash.combine(text.utf8)

@@ -4,7 +4,7 @@ internal import MartletMemberCore
 internal import Platform
 internal import Yams
 
-/// A kind of clients. The names are those of the scenario files; ``about`` explains them.
+/// A kind of simulated client. The case names are the keys in scenario files, and ``about`` explains each.
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
@@ -47,10 +47,11 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
     }
 }
 
-/// What happens in a run, apart from what its seed decides: a part of a scenario file.
+/// One entry of a scenario file: the cluster size, clients and faults of a simulated run. The seed decides everything
+/// else.
 package struct Scenario: Codable, Sendable {
     package var name: String
-    /// What it shows, in a sentence.
+    /// A description of what the scenario tests, in a sentence.
     package var about: String
     package var members = 3
     /// How long clients and faults are active, in virtual seconds.
@@ -65,11 +66,11 @@ package struct Scenario: Codable, Sendable {
 
     /// How the members are configured.
     package enum Settings: String, Codable, Sendable {
-        /// The seed chooses short timers and small limits, so that much happens in a short time.
+        /// The seed chooses short timers and small limits, so that many events happen in a short time.
         case varied
-        /// The same with the most frequent snapshots and the smallest segments of the log.
+        /// The settings are those of `varied`, but with the most frequent snapshots and the smallest WAL segments.
         case dense
-        /// The timers and limits of a server without flags.
+        /// The timers and limits are those of a server that is started without flags.
         case defaults
     }
 
@@ -119,7 +120,7 @@ package struct Scenario: Codable, Sendable {
             .faultLength, "two lengths of at most 3600 s, the shorter one first")
     }
 
-    /// A misspelt key must not result in a run that passes because it has no faults.
+    /// Rejects unknown keys. Otherwise a misspelt key could give a run that passes only because it has no faults.
     private static func checkKeys<Key: RawRepresentable<String> & CaseIterable>(
         of decoder: any Decoder, against _: Key.Type
     ) throws {
@@ -144,7 +145,7 @@ package struct Scenario: Codable, Sendable {
         return scenarios
     }
 
-    /// The scenarios that come with the program.
+    /// The built-in scenarios, from `Scenarios.yaml`.
     package static let standard: [Scenario] = {
         do { return try read(String(decoding: PackageResources.Scenarios_yaml, as: UTF8.self)) } catch {
             preconditionFailure("the standard scenarios cannot be read: \(error)")
@@ -174,13 +175,14 @@ package struct Scenario: Codable, Sendable {
         if workloads[.holders] != nil, settings != .defaults {
             let short: Duration = .milliseconds(seed % 3 == 0 ? 500 : 250)
             configuration.electionTimeout = configuration.name == "m1" ? Holders.longElectionTimeout : short
-            // A lease with a checkpoint is not renewed at once.
+            // Only some runs use lease checkpoints, because a lease that has one is not renewed at once.
             configuration.checkpointsLeases = seed % 4 == 0
         }
         if workloads[.priorities] != nil {
             var random = SeededGenerator(seed: configuration.peerURLs[0].utf8.reduce(seed) { $0 &* 131 &+ UInt64($1) })
             configuration.leaderPriority = [.min, -1, 0, 0, 1, .max][random.next(below: 6)]
-            // With the full wait few transfers would meet a fault.
+            // Shorten the wait before a leadership transfer. With the default wait, few transfers would coincide with a
+            // fault.
             if settings != .defaults { configuration.priorityWaitTimeouts = [1, 1, 2, 4][Int(seed % 4)] }
         }
         if workloads[.flood] != nil { Flood.configure(&configuration) }
@@ -240,7 +242,7 @@ package struct Scenario: Codable, Sendable {
             case .locks: return Locks(group(), clients: clients)
             case .renewals: return LateRenewals(group(), world, clients: clients)
             case .holders: return Holders(group(), clients: clients)
-            // `sicknesses` demands quick responses.
+            // No member may be at a remote site if the `sicknesses` workload runs, because it requires fast responses.
             case .priorities: return Priorities(group(), world, mayBeFar: workloads[.sicknesses] == nil)
             case .permissions: return Permissions(group(), clients: clients)
             case .strangers: return Strangers(group(.milliseconds(40)), world, clients: clients)

@@ -2,14 +2,16 @@ package import MartletMemberCore
 package import MartletWatch
 package import RaftCore
 
-/// A bug that can be put into the members, to show that the scenarios find it. Builds without `DEBUG` have none.
+/// A known bug that can be injected into the members, to show that the scenarios find it. Only `DEBUG` builds can
+/// inject bugs.
 package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
     case raft(SeededFault)
     case member(MemberFault)
     case watch(WatchFault)
 
-    /// Without those that only simulations of raft and of watches alone find: members never change several voters at
-    /// once, and hardly ever get into the state that the others need.
+    /// The bugs that the cluster simulation must find. The list omits bugs that only the separate simulations of raft
+    /// and of watches find: whole members never change several voters at once, and hardly ever reach the state that the
+    /// other omitted bugs need.
     package static let all: [SeededBug] = {
         let raft = SeededFault.allCases.filter {
             ![.ignoreOutgoingVoters, .manyPendingConfChanges, .changeManyVotersAtOnce].contains($0)
@@ -28,7 +30,7 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
 
     package var description: String { name }
 
-    /// The scenarios that search for it.
+    /// The names of the scenarios that are run to find this bug.
     package var scenarios: [String] {
         switch self {
         case .raft(.readWithoutQuorum), .raft(.readBeforeTermCommit): ["partitions", "networks"]

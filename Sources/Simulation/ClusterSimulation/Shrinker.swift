@@ -1,6 +1,6 @@
-/// Searches for a shorter run that fails in the same way.
+/// Minimises a failing run: searches for a shorter run with fewer faults that fails in the same way.
 package enum Shrinker {
-    /// A part of the run of a scenario and a seed.
+    /// A reduced version of a run: its length, and the subset of its faults that happen.
     package struct Extent: Sendable, Equatable {
         /// How long clients and faults are active, in virtual seconds.
         package var seconds: Double
@@ -8,10 +8,11 @@ package enum Shrinker {
         package var faults: [Int]
     }
 
-    /// Runs that a search may take.
+    /// The most runs that one search may perform.
     private static let limit = 150
 
-    /// Shortens the run and leaves out faults, halves of them first, as long as it fails.
+    /// Shortens the run, and then leaves out groups of faults, from halves down to single ones, as long as it still
+    /// fails.
     /// - Parameters:
     ///   - plan: the faults of the run that has failed.
     ///   - fails: performs a run, and returns whether it fails in the same way.

@@ -4,17 +4,17 @@ internal import MartletMemberCore
 internal import Platform
 package import PlatformSim
 
-// What happens to the members' disks from outside: faults, and databases that the network stores there.
+// Operations on the members' disks from outside: injected faults, and databases that arrive over the network.
 extension SimulatedCluster {
-    /// The next sync of a file of a member fails, and the disk forgets what it was to write.
-    /// - Parameter path: a part of the file's path.
+    /// Makes the next sync of one of member `i`'s files fail, and lose the data that it should have written.
+    /// - Parameter path: a substring of the file's path.
     package func failNextSync(of path: String, at i: Int) {
         disks[i].inject(Fault(.sync, path: path, .loseWrites(.io)))
     }
 
-    /// Flips a bit in the used part of a member's backend file or of its log, while the member does not run.
-    /// - Parameter choose: chooses a number below another one.
-    /// - Returns: the place of the bit, and the disk as it was before.
+    /// Flips a bit in the used part of a member's backend file or WAL. The member must not be running.
+    /// - Parameter choose: returns a random number below its argument.
+    /// - Returns: a description of the bit's position, and a copy of the disk from before the flip.
     package func flipBit(_ i: Int, _ choose: (Int) -> Int) throws -> (bit: String, copy: SimDisk) {
         let copy = disks[i].crash(.keepUnsynced)
         var path = "data/member/snap/db"
@@ -30,23 +30,23 @@ extension SimulatedCluster {
         return ("\(bit) of byte \(offset) of \(path)", copy)
     }
 
-    /// A member that does not run gets another disk.
+    /// Gives member `i` another disk. The member must not be running.
     package func replaceDisk(_ i: Int, by disk: SimDisk) {
         precondition(members[i] == nil, "member \(i) uses its disk")
         disks[i] = disk
     }
 
-    /// The `n`-th sync of a member from now and all later disk calls fail, as when its machine loses power.
+    /// Makes a member's `n`-th sync from now, and all later disk calls, fail, as when its machine loses power.
     package func stopDisk(_ i: Int, afterSyncs n: Int) { disks[i].stop(atSync: disks[i].syncCount + n) }
 
-    /// There is no space for what a member writes to some of its files, until ``healDisk(_:)``.
-    /// - Parameter path: a part of the files' paths.
+    /// Makes writes to some of a member's files fail with ENOSPC, until ``healDisk(_:)``.
+    /// - Parameter path: a substring of the files' paths.
     package func fillDisk(at path: String, of i: Int) {
         disks[i].inject(Fault(.write, path: path, times: .max, .fail(.noSpace)))
     }
 
     /// Removes the faults of a member's disk.
-    /// - Returns: false when one has failed already.
+    /// - Returns: whether an injected fault was still pending; false if all of them have already fired.
     package func healDisk(_ i: Int) -> Bool {
         defer {
             disks[i].clearFaults()
@@ -55,17 +55,17 @@ extension SimulatedCluster {
         return disks[i].waitingFaults > 0
     }
 
-    /// The newest value that a member has in its file, while it does not run, becomes another one.
+    /// Corrupts the newest value in a member's backend file. The member must not be running.
     package func alter(_ i: Int) throws {
         try AlteredStore.changeNewestValue(in: "data/member/snap/db", on: disks[i])
     }
 
-    /// A row of a bucket that a member has in its file, while it does not run, gets another value.
+    /// Changes the value of one record in a bucket of a member's backend file. The member must not be running.
     package func alterRow(of bucket: String, at i: Int, to value: (_ old: [UInt8]) -> [UInt8]?) throws {
         try AlteredStore.changeRow(of: bucket, in: "data/member/snap/db", on: disks[i], to: value)
     }
 
-    /// Puts the database of one member where another expects one that it has asked for.
+    /// Copies the database of `giver` to the path at which `receiver` expects a database that it has fetched.
     package func storeDatabase(of giver: Int, at receiver: Int) throws {
         let file = try disks[receiver].open(Self.fetchedDatabase, .truncate)
         let database = try self[giver].database()
@@ -74,7 +74,7 @@ extension SimulatedCluster {
         try file.close()
     }
 
-    /// Tells a member that a database which it has asked for is there.
+    /// Notifies a member that the database which it has requested from a peer is now on its disk.
     package func tellFetchedDatabase(_ i: Int) {
         members[i]?.receive(.corruption(.databaseFetched(.success(Self.fetchedDatabase))))
     }
@@ -83,7 +83,7 @@ extension SimulatedCluster {
 
     static let fetchedDatabase = "data/member/snap/tmp-fetched"
 
-    /// Stores the database of a leader's snapshot in the steps that the transport takes.
+    /// Stores the database of a leader's snapshot on `disk`, with the same disk calls as the real peer transport.
     func store(_ database: [UInt8], _ index: LogIndex, on disk: SimDisk) throws {
         let file = try disk.open("data/member/snap/tmp1", .truncate)
         try file.write(database.span.bytes, at: 0)

@@ -11,82 +11,87 @@ package import PlatformSim
 package import RaftCore
 package import Simulation
 
-/// Something on its way from one member to another.
+/// A message, snapshot or request in flight from one member to another.
 package struct Transmission {
     package enum Content {
         case message(Message)
         /// The database of a leader's snapshot.
         case snapshot(LogIndex, bytes: Int)
-        /// A request that is not raft's, or the response to one.
+        /// A peer request that is not a raft message, or the response to such a request.
         case request
     }
 
-    /// The members' places in the cluster.
+    /// The indexes of the sender and of the receiver in the cluster.
     package var from: Int
     package var to: Int
     package var content: Content
-    /// Hands it to the receiver.
+    /// Delivers the content to the receiver.
     package var arrive: () throws -> Void
-    /// Reports its loss to the sender, as a broken connection does.
+    /// Reports to the sender that the content was lost, as a broken connection does.
     package var fail: () -> Void
 }
 
-/// Whole members in virtual time, each on a disk of its own. A test advances them in steps, or ``World`` by events.
+/// A cluster of complete members in virtual time, each on its own simulated disk. A test advances the cluster with
+/// `step()` or `run(upTo:until:)`; ``World`` drives it with events instead. Members are identified by their index.
 package final class SimulatedCluster {
     package let clock = ManualClock()
     package private(set) var members: [SimulatedMember?] = []
     package var disks: [SimDisk] = []
     private var configurations: [MemberConfiguration] = []
     private var ids: [MemberID] = []
-    /// Members that no message reaches or leaves.
+    /// The members that can neither send nor receive messages.
     package var cutOff: Set<Int> = []
-    /// Members that no message reaches; what they send arrives.
+    /// The members that receive no messages, although the messages that they send arrive.
     package var deaf: Set<Int> = []
-    /// Pairs of members between which no message goes, in neither direction.
+    /// The pairs of members that cannot exchange messages in either direction.
     package var cutLinks: Set<[Int]> = []
-    /// Members whose disk does not finish what the log's thread writes.
+    /// The members whose WAL writes do not complete.
     package var stalled: Set<Int> = []
-    /// Members that get no processor time.
+    /// The members that get no CPU time, and so run no iterations.
     package var paused: Set<Int> = []
-    /// Members whose backend's thread is busy with something else.
+    /// The members whose backend thread is busy, so that their backend work waits.
     package var busyBackends: Set<Int> = []
-    /// Members that do not read what others stream to them.
+    /// The buffered appends and snapshots of each member that has stopped reading them, by the member's index.
     package private(set) var unread: [Int: UnreadStream] = [:]
-    /// Whether members that have fetched a database are not told of it.
+    /// Whether a member is left waiting after its fetched database has been stored, until `tellFetchedDatabase` is
+    /// called.
     package var holdsFetchedDatabases = false
     package private(set) var snapshotsSent = 0
-    /// Appends that were sent, those without entries included.
+    /// The number of append messages sent, including those without entries.
     package private(set) var appendsSent = 0
-    /// Raft's messages of all types.
+    /// The number of raft messages sent, by type.
     package private(set) var messagesSent: [MessageType: Int] = [:]
-    /// What each member said last of its windows of the log, and what each other was told of it, as probes do.
+    /// The latest apply checksums that each member has published, and the checksums that each pair `[asking, asked]`
+    /// has already exchanged. In a real cluster, peer probes carry them.
     private var latestChecksums: [Int: PeerChecksums] = [:]
     private var deliveredChecksums: [[Int]: PeerChecksums] = [:]
     private var nextProbe = Instant(nanoseconds: 0)
-    /// Requests that members have forwarded to their leader, by the callID there.
+    /// The requests that members have forwarded to their leader, by their call ID at the leader.
     private var forwardedCalls: [UInt64: ForwardedCall] = [:]
     private var lastRequestNumber = SimulatedCluster.firstForwardedCall
-    /// The callIDs of requests that members forward to each other begin here.
+    /// The first call ID for requests that members forward to each other. Clients' calls have lower IDs.
     package static let firstForwardedCall: UInt64 = 1 << 40
-    /// Whether snapshots are lost on their way, and how many were.
+    /// Whether snapshots are lost in transit. `snapshotsLost` counts the lost ones.
     package var losesSnapshots = false
     package private(set) var snapshotsLost = 0
-    /// Members that answer requests for hashes as etcd does.
+    /// The members that answer hash requests as etcd does, without Martlet's additional state.
     package var foreign: Set<Int> = []
-    /// Promotions that members have forwarded to their leader. Without a ``transport`` the test answers them.
+    /// The learner promotions that members have forwarded to their leader. Without a ``transport``, the test answers
+    /// them.
     package private(set) var promotionsForwarded: [ForwardedPromotion] = []
-    /// Accusations so far, and who waits for an answer to them.
+    /// The number of divergence reports sent so far. `accusers` has the sender and the receiver of each unanswered
+    /// report.
     package private(set) var divergenceReports: UInt64 = 0
     private var accusers: [UInt64: (accuser: Int, accused: Int)] = [:]
     package private(set) var databasesFetched = 0
-    /// Changes databases on their way.
+    /// A hook that can corrupt the database of a snapshot in transit.
     package var damage: (inout [UInt8]) -> Void = { _ in }
-    /// Draws the election timeouts of members that start from now on.
+    /// The seed for the election timeouts of members that start from now on.
     package var seed: UInt64
-    /// Decides when what the members send each other arrives; nil for at once.
+    /// A hook that decides when each transmission between members arrives. If it is nil, they arrive at once.
     package var transport: ((Transmission) throws -> Void)?
-    /// Whether the network loses what two members send each other, in one direction or in both. It decides on the
-    /// requests that are answered without the ``transport``.
+    /// Returns whether the network between two members is cut in at least one direction. This applies to the requests
+    /// that are answered directly, without the ``transport``.
     var areSeparated: (Int, Int) -> Bool = { _, _ in false }
     /// The clocks of the members' machines.
     package private(set) var memberClocks: [MemberClock] = []
@@ -109,7 +114,8 @@ package final class SimulatedCluster {
         }
     }
 
-    /// Every second machine has the rules of NFS and SMB, so that all scenarios meet both kinds of disk.
+    /// Adds a member's disk. Every second disk follows the rules of NFS and SMB, so that all scenarios cover both kinds
+    /// of disk.
     private func addDisk() { disks.append(SimDisk(isLocal: (UInt64(disks.count) &+ seed) % 2 == 1)) }
 
     private func make(_ i: Int) throws(MemberError) -> SimulatedMember {
@@ -125,13 +131,13 @@ package final class SimulatedCluster {
 
     package func id(_ i: Int) -> MemberID { ids[i] }
 
-    /// Adds a member that joins; the cluster knows it already.
+    /// Adds and starts a new member, which must already be in the cluster's membership.
     package func join(_ id: MemberID, url: String, cluster: JoinedCluster) throws {
         try restart(addMachine(for: id, url: url, cluster: cluster))
     }
 
     /// Adds the machine of a member that joins, without starting it.
-    /// - Returns: its place.
+    /// - Returns: the new member's index.
     func addMachine(for id: MemberID, url: String, cluster: JoinedCluster) -> Int {
         var configuration = SimulatedMember.configuration()
         configuration.name = "joiner"
@@ -148,13 +154,13 @@ package final class SimulatedCluster {
         return members.count - 1
     }
 
-    /// The machine of a member loses power.
+    /// Simulates a power loss of a member's machine. `policy` decides which unsynced writes survive.
     package func crash(_ i: Int, _ policy: CrashPolicy) {
         kill(i)
         disks[i] = disks[i].crash(policy)
     }
 
-    /// The process of a member ends at once. Its machine goes on, with all that was written in the page cache.
+    /// Ends a member's process abruptly. Its machine keeps running, so all its writes stay in the page cache.
     package func kill(_ i: Int) {
         members[i] = nil
         disks[i].releaseLocks()
@@ -176,24 +182,25 @@ package final class SimulatedCluster {
         deliveredChecksums = deliveredChecksums.filter { $0.key[0] != i }
     }
 
-    /// Stops a member in an orderly way.
+    /// Shuts a member down cleanly.
     package func stop(_ i: Int) throws {
         try members[i]?.stop()
         kill(i)
     }
 
     package func restart(_ i: Int) throws(MemberError) {
-        // A start that was refused may have left locks.
+        // A failed start may have left file locks behind.
         disks[i].releaseLocks()
         members[i] = try make(i)
     }
 
     func configuration(of i: Int) -> MemberConfiguration { configurations[i] }
 
-    /// Changes what a member is started with from now on.
+    /// Changes the configuration that a member gets at its next start.
     package func configure(_ i: Int, _ change: (inout MemberConfiguration) -> Void) { change(&configurations[i]) }
 
-    /// One step of 10 ms: everybody does everything once, then the messages arrive.
+    /// Advances the cluster by 10 ms: each member runs one iteration and does its disk work, and then the messages are
+    /// sent.
     package func step() throws {
         for (i, member) in members.enumerated() where !paused.contains(i) { member?.iterate() }
         for (i, member) in members.enumerated() where !stalled.contains(i) { member?.writeLog() }
@@ -207,7 +214,7 @@ package final class SimulatedCluster {
         clock.advance(.milliseconds(10))
     }
 
-    /// Sends what a member has for the others.
+    /// Sends a member's pending output to its peers.
     package func sendOutput(of i: Int) throws {
         guard let member = members[i], !member.outgoing.isEmpty else { return }
         let work = member.outgoing
@@ -230,7 +237,8 @@ package final class SimulatedCluster {
 
     package static let probeInterval: Duration = .seconds(4)
 
-    /// Every member learns the apply checksums of all others that have changed.
+    /// Gives each running member the apply checksums of its reachable peers, if they have changed since the last
+    /// exchange.
     package func exchangeChecksums() {
         for asking in ids.indices where members[asking] != nil {
             for asked in ids.indices where asked != asking && responder(ids[asked], for: asking) != nil {
@@ -323,12 +331,14 @@ package final class SimulatedCluster {
 
     // MARK: Slow streams
 
-    /// What waits in the buffers between a member and those that send to it.
+    /// The messages that wait in the network buffers of a member that has stopped reading.
     package struct UnreadStream {
-        /// Appends for which there is room; more are dropped, and their senders told.
+        /// The number of appends that the buffers can hold. Further appends are dropped, and the member is reported
+        /// unreachable to their senders.
         package var room: Int
         package fileprivate(set) var appends: [Message] = []
-        /// Snapshots come on connections of their own; their databases are stored, and the member does not know yet.
+        /// The snapshot messages that the member has not read. Snapshots use their own connections, so their databases
+        /// are already on the member's disk.
         package fileprivate(set) var snapshots: [Message] = []
 
         fileprivate mutating func take(_ message: Message) -> Bool {
@@ -338,17 +348,17 @@ package final class SimulatedCluster {
         }
     }
 
-    /// From now on a member does not read appends and snapshots; everything else reaches it.
+    /// Makes a member stop reading appends and snapshots. All other messages still reach it.
     package func stopReading(_ i: Int, room: Int) { unread[i] = UnreadStream(room: room) }
 
-    /// A member reads the appends that wait for it, and goes on not to read what comes then.
+    /// Lets a member read the appends that are buffered for it. Later appends are buffered again.
     package func readAppends(_ i: Int) {
         let appends = unread[i]?.appends ?? []
         unread[i]?.appends = []
         if !appends.isEmpty { members[i]?.receive(.messages(appends)) }
     }
 
-    /// A member reads the first snapshot that waits for it.
+    /// Lets a member read the first snapshot that is buffered for it.
     package func readSnapshot(_ i: Int) {
         guard let snapshot = unread[i]?.snapshots.first else { return }
         unread[i]?.snapshots.removeFirst()
@@ -356,7 +366,7 @@ package final class SimulatedCluster {
         tellSender(of: snapshot, failed: false)
     }
 
-    /// A member reads everything again. What waits comes first.
+    /// Lets a member read all messages again, beginning with the buffered ones.
     package func resumeReading(_ i: Int) {
         readAppends(i)
         while unread[i]?.snapshots.isEmpty == false { readSnapshot(i) }
@@ -376,7 +386,8 @@ package final class SimulatedCluster {
     private struct ForwardedCall {
         var sender: Int
         var leader: Int
-        /// What the sender gets for the leader's response; nil if the leader was not reached.
+        /// Converts the leader's response into the report for the sender. The argument is nil if the leader was not
+        /// reached.
         var report: (Result<[UInt8], EtcdError>?) -> PeerReport
     }
 
@@ -457,7 +468,7 @@ package final class SimulatedCluster {
         }
     }
 
-    /// What all others answer, ordered by ID.
+    /// Returns the answers of all other members to a request for their hash at `revision`, ordered by member ID.
     private func hashes(at revision: Int64, except sender: Int) -> [PeerHash] {
         var answers: [PeerHash] = []
         for i in ids.indices where i != sender {
@@ -470,7 +481,7 @@ package final class SimulatedCluster {
         return answers.sorted { $0.member < $1.member }
     }
 
-    /// The place of a member from which another one gets responses.
+    /// Returns the index of member `id`, if `sender` can reach it and get its response.
     private func responder(_ id: MemberID, for sender: Int) -> Int? {
         reachable(id, from: sender).flatMap { areSeparated(sender, $0) ? nil : $0 }
     }
@@ -483,8 +494,8 @@ package final class SimulatedCluster {
         return i
     }
 
-    /// Lets time pass until `condition` holds.
-    /// - Returns: whether it came to hold within `limit`.
+    /// Steps the cluster until `condition` holds.
+    /// - Returns: whether the condition became true within `limit`.
     package func run(upTo limit: Duration = .seconds(30), until condition: (SimulatedCluster) -> Bool) throws -> Bool {
         let end = clock.now() + limit
         while !condition(self) {
@@ -497,7 +508,7 @@ package final class SimulatedCluster {
         return true
     }
 
-    /// The member that leads the others that run, if they agree.
+    /// The index of the first running member that is not cut off and considers itself the leader.
     package var leader: Int? {
         let running = members.indices.filter { members[$0] != nil && !cutOff.contains($0) }
         return running.first { self[$0].core.isLeader }

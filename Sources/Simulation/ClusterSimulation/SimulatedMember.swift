@@ -13,8 +13,9 @@ internal import PlatformSim
 internal import RaftCore
 package import Simulation
 
-/// A whole member on a simulated disk in virtual time, its three threads played by one: the same core, log writer and
-/// backend commits as in the real loop, in an order that the test chooses.
+/// A complete member on a simulated disk, in virtual time. It has the same core, WAL writer and backend commits as a
+/// real member, but no threads: the caller runs the work of the three threads with `iterate()`, `writeLog(count:)` and
+/// `writeBackend()`, in any order.
 package final class SimulatedMember {
     package let disk: any Disk
     /// The time of the simulation.
@@ -26,44 +27,46 @@ package final class SimulatedMember {
     private let writer: WALWriter
     private var events: [MemberEvent] = []
     private var logWork: [WALWork] = []
-    /// What waits for the backend's thread, in order.
+    /// The work that is queued for the backend thread, in order.
     private var backendWork: [BackendWriter.Work] = []
     private var backend: BackendWriter
-    /// The backend's thread plays the one that fetches rows, too.
+    /// The pending prefetch of backend records. A real member has a separate thread for it; here `writeBackend` does
+    /// it.
     private var fetch: RowFetch?
     /// Output for the peers that has not been sent.
     package var outgoing: [PeerWork] = []
     package private(set) var hasLeft = false
     package private(set) var isRemoved = false
     package private(set) var isReady = false
-    /// Segments of the log that were begun.
+    /// The number of times that the WAL has been cut to begin a new segment.
     package private(set) var cuts = 0
     /// When the next iteration is due if no event arrives.
     package private(set) var wakeAt: Instant?
     package private(set) var failure: MemberError?
     package private(set) var responses: [UInt64: Result<[UInt8], EtcdError>] = [:]
-    /// What answers to bounded reads hold to, by callID.
+    /// The age of the state from which each bounded-staleness read was answered, by call ID.
     package private(set) var ages: [UInt64: StateAge] = [:]
-    /// What follows the newest message of each streamed range, by callID.
+    /// The cursor for the next part of each streamed range response, by call ID.
     package private(set) var cursors: [UInt64: RangeCursor] = [:]
     /// The highest ``ResponseBatch/recalledRevision`` so far.
     package private(set) var recalledRevision: Int64 = 0
-    /// Ranges whose rows the sink's threads have not read yet.
+    /// The planned ranges whose records have not been read yet. In a real server, separate threads read them.
     package private(set) var plans: [(callID: UInt64, plan: RangePlan)] = []
-    /// Whether they wait for a call of ``readPlans(limit:)``.
+    /// Whether planned ranges wait for a call of ``readPlans(limit:)``, instead of being read after each iteration.
     package var holdsPlans: Bool = false
-    /// Stages that came without the response that they belong to.
+    /// The request stages that arrived in a batch without the response that they belong to.
     package private(set) var strayStages: [RequestStages] = []
     /// Messages for the watches of the clients.
     package private(set) var watchMessages: [FeedMessage] = []
     package private(set) var statistics: MemberStatistics?
     package private(set) var lines: [LogLine] = []
-    /// The log lines of the start.
+    /// The lines that the member logged while it started.
     package let openingLines: [LogLine]
-    /// Appends that the log's thread has done, and those of them that were synced.
+    /// The number of appends that the WAL thread has completed. `syncs` counts the appends that were synced.
     package private(set) var appends = 0
     package private(set) var syncs = 0
-    /// What the log's thread reports as the time of a sync. The caller lets that time pass.
+    /// The duration that the WAL thread reports for a sync. The caller is responsible for advancing the clock by that
+    /// time.
     package var syncTime: Duration = .zero
 
     package static func configuration() -> MemberConfiguration {
@@ -106,13 +109,14 @@ package final class SimulatedMember {
 
     package func askForStatistics() { events.append(.statistics { _ in }) }
 
-    /// The member's metrics, in a turn of their own.
+    /// Runs an extra iteration to collect the member's metrics, and returns them.
     package func metrics() -> MemberStatistics? {
         events.append(.statistics { _ in })
         return core.iterate(&events, now: machineClock.now()).statistics.last?.value
     }
 
-    /// One iteration of the core. Its work for the other threads waits for `writeLog` and `writeBackend`.
+    /// Runs one iteration of the core. The work that it produces for the other threads waits for `writeLog` and
+    /// `writeBackend`.
     package func iterate() {
         var effects = core.iterate(&events, now: machineClock.now())
         wakeAt = effects.wakeAt
@@ -156,7 +160,7 @@ package final class SimulatedMember {
         if !holdsPlans { readPlans() }
     }
 
-    /// The sink's threads do what waits for them.
+    /// Reads the records of all planned ranges, as a real server's range threads do.
     package func readPlans(limit: Int = .max) {
         for (callID, plan) in plans {
             if let (response, next) = plan.read(limit: limit) {
@@ -169,8 +173,8 @@ package final class SimulatedMember {
         plans = []
     }
 
-    /// The log's thread does what waits for it.
-    /// - Parameter count: of the work that it had when it began.
+    /// Does the queued work of the WAL thread.
+    /// - Parameter count: the most work items to do, such as the number that was queued when a simulated write began.
     package func writeLog(count: Int = .max) {
         guard !logWork.isEmpty || writer.isWaiting else { return }
         let batch = Array(logWork.prefix(count))
@@ -192,7 +196,7 @@ package final class SimulatedMember {
         }
     }
 
-    /// The backend's thread does what waits for it.
+    /// Does the queued work of the backend thread.
     package func writeBackend() {
         if let fetch = fetch.take() {
             fetch.perform()
@@ -203,8 +207,8 @@ package final class SimulatedMember {
         _ = backend.perform(batch) { events.append($0) }
     }
 
-    /// Lets time pass in ticks, everything done at once, until `condition` holds.
-    /// - Returns: whether it came to hold within `limit`.
+    /// Runs the member in steps of 10 ms, completing all disk work in each step, until `condition` holds.
+    /// - Returns: whether the condition became true within `limit`.
     package func run(upTo limit: Duration = .seconds(30), until condition: (SimulatedMember) -> Bool) -> Bool {
         let end = clock.now() + limit
         while !condition(self) {
@@ -237,14 +241,15 @@ package final class SimulatedMember {
         try backend.slot.file.close()
     }
 
-    /// A copy of what the file holds, as another member gets it.
+    /// Returns a copy of the backend file, as a peer would fetch it.
     package func database() throws -> [UInt8] {
         let copy = try backend.slot.file.beginCopy(named: "fetch")
         defer { copy.close() }
         return try copy.read(at: 0, count: Int(copy.size))
     }
 
-    /// What the member answers another's question for its hash.
+    /// Returns the member's answer to a peer's request for its hash. With `isForeign` it answers as etcd does, without
+    /// its state.
     package func hash(at revision: Int64, isForeign: Bool) -> PeerHash {
         let store = core.applier.store
         let answer: PeerHash.Answer
@@ -266,10 +271,10 @@ package final class SimulatedMember {
         return PeerHash(member: core.localID, answer: answer, state: isForeign ? nil : state)
     }
 
-    /// The backend's thread is to allocate the next segment of the log.
+    /// Queues the preallocation of the next WAL segment for the backend thread.
     package func prepareSegment() { backendWork.append(.prepareSegment) }
 
-    /// Whether a change of the membership waits for the log's thread.
+    /// Whether a membership change is queued for the WAL thread.
     var isLoggingMembershipChange: Bool {
         logWork.contains { work in
             guard case .append(_, _, let entries, _) = work else { return false }
@@ -278,7 +283,7 @@ package final class SimulatedMember {
     }
 
     package var waitingLogWork: Int { logWork.count }
-    /// Whether any of that work needs a sync.
+    /// Whether any work that is queued for the WAL thread needs a sync.
     var logWorkSyncs: Bool {
         logWork.contains { if case .append(_, _, _, let sync) = $0 { sync } else { true } }
     }

@@ -12,11 +12,11 @@ internal import MartletWatch
 package import Platform
 package import Simulation
 
-/// One run of a scenario with a seed: first clients and faults, then the cluster must heal, and what the clients were
-/// told is judged.
+/// One run of a scenario with a seed. First the clients and the faults are active, then the cluster must recover, and
+/// finally the responses that the clients got are checked. Start one with `SimulationRun.run`.
 package final class SimulationRun {
     package struct Options {
-        /// The numbers of the faults that happen; nil for all of the plan.
+        /// The numbers of the planned faults that happen; nil for all of them.
         package var faults: Set<Int>?
         /// How long clients and faults are active, in virtual seconds; nil for the scenario's.
         package var seconds: Double?
@@ -25,11 +25,13 @@ package final class SimulationRun {
         package var trace: ((String) -> Void)?
         /// Called after each virtual second in which clients and faults are active.
         package var progress: ((_ seconds: Int) -> Void)?
-        /// Receives the outcome so far at a virtual time. The run and its hash stay the same.
+        /// A virtual time, and a callback that receives the outcome up to that time. Setting it changes neither the run
+        /// nor its hash.
         package var interim: (time: Instant, receive: (Outcome) -> Void)?
-        /// A bug to put into the members; only in builds that have them.
+        /// A bug to inject into the members. It has an effect only in `DEBUG` builds.
         package var bug: SeededBug?
-        /// False for the control of a run with shared delays.
+        /// Whether the members follow the health policy. It is false in the control run that `SharedDelays` compares
+        /// with.
         var followsHealthPolicy: Bool = true
 
         package init() {}
@@ -40,18 +42,18 @@ package final class SimulationRun {
         package var violation: Violation?
         /// The newest lines of the trace.
         package var tail: [String]
-        /// What clients did and which faults there were.
+        /// The counts of the clients' operations and of the faults, by name.
         package var counts: [String: Int]
         package var virtualTime: Duration
-        /// What the timeline shows.
+        /// The events that the timeline picture shows.
         package var events: [(time: Instant, event: RunLog.Event)]
         package var members: Int
         /// The operations on single keys.
         package var history: [KeyOperation] = []
     }
 
-    /// How long a cluster may need for its first leader, to heal, and to answer then. A leader may wait 30 s before it
-    /// sends a snapshot again.
+    /// The timeout for each phase in which the run waits for the cluster: to elect its first leader, to recover, and to
+    /// answer afterwards. It is long because a leader may wait 30 s before it sends a snapshot again.
     private static let healing: Duration = .seconds(60)
 
     private let world: World
@@ -72,7 +74,7 @@ package final class SimulationRun {
         progress = options.progress
         plan = Self.plan(scenario, seed: seed, seconds: seconds).filter { options.faults?.contains($0.number) ?? true }
         var watchLimits = WatchLimits()
-        // Slow clients and short histories occur.
+        // Small watch limits make slow clients and short event histories occur in short runs.
         watchLimits.logBytes = 20_000
         watchLimits.unsentBytes = 400
         watchLimits.responseBytes = 300
@@ -143,7 +145,8 @@ package final class SimulationRun {
         for workload in workloads { workload.group.stop() }
         try wait("clients get responses") { [workloads] _ in workloads.allSatisfy(\.isIdle) }
         try wait("the members come to the same state") { $0.hasSettled }
-        // In a long run a slow watcher falls minutes behind. That time is not the members'.
+        // In a long run a slow watcher falls minutes behind. Let it catch up first, so that this time does not count
+        // against the members.
         if let read = world.machines.compactMap({ $0.watches?.lastArrival }).max(), read > world.now {
             try world.run(until: read)
         }
@@ -166,9 +169,9 @@ package final class SimulationRun {
     }
 }
 
-// The state that a healthy cluster comes to.
+// The checks of the state to which a healthy cluster converges.
 extension World {
-    /// Whether all members run, have one leader, and have applied the same.
+    /// Whether all members are running, there is a leader, and all have applied the same entries.
     fileprivate var hasSettled: Bool {
         let running = members.compactMap { cluster.members[$0] }
         guard running.count == members.count, leader != nil else { return false }

@@ -1,6 +1,6 @@
 internal import Platform
 
-/// Draws a run: a row for each member with its role and commit index, and a row for the faults below.
+/// Draws a run as an SVG picture: a row for each member with its role and commit index, and the faults below.
 package enum Timeline {
     private static let left = 60.0
     private static let width = 1_400.0
@@ -17,7 +17,7 @@ package enum Timeline {
     /// - Returns: an SVG document that needs no other file.
     package static func svg(_ outcome: SimulationRun.Outcome) -> String {
         let origin = outcome.events.first?.time ?? Instant(nanoseconds: 0)
-        // The labels show the times of the trace.
+        // The axis labels use the same times as the trace.
         let firstSecond = Double(origin.nanoseconds) / 1e9
         let end = max(outcome.virtualTime.inSeconds, 0.001)
         func time(_ instant: Instant) -> Double { (instant - origin).inSeconds }
@@ -83,7 +83,7 @@ package enum Timeline {
         return out + "</svg>\n"
     }
 
-    /// Puts spans that overlap into different lanes, with room for their texts.
+    /// Puts overlapping spans into different lanes, leaving space for their labels.
     private static func arrange(_ spans: [Span]) -> [(span: Span, lane: Int)] {
         var ends: [Double] = []
         return spans.map { span in

@@ -10,18 +10,18 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// The watches of one member's clients. It does with a ``Watch/WatchHub`` what the server does on an event loop. Each
-/// stream has one watch.
+/// Serves the watches of one simulated member's clients. It drives a ``Watch/WatchHub`` as the real server does on an
+/// event loop. Each stream has one watch.
 final class WatchServer {
     private struct Client {
-        /// The hub uses the numbers of streams again, and responses may still be on their way.
+        /// A unique number for this stream. The hub reuses stream numbers while old responses may still be in flight.
         var serial: Int
         var receive: (WatchStreamEvent) throws -> Void
-        /// When the newest response arrives: responses keep their order.
+        /// The arrival time of the latest response. Later responses arrive after it, so that they stay in order.
         var lastArrival: Instant
         /// How long the client needs for each response.
         var slowness: Duration
-        /// nil for those of an administrator.
+        /// The client's credentials; nil for an administrator's.
         var credentials: ClientCredentials?
     }
 
@@ -35,7 +35,7 @@ final class WatchServer {
             header: ResponseHeader(clusterID: member.clusterID, memberID: member.localID, term: member.term))
     }
 
-    /// When the clients will have read what has been sent to them.
+    /// The time by which all clients will have read the responses sent so far.
     var lastArrival: Instant? { clients.values.map(\.lastArrival).max() }
 
     fileprivate func open(
@@ -54,7 +54,8 @@ final class WatchServer {
         hub.close(stream)
     }
 
-    /// The arrival time of a response that is sent now, and the client's handler.
+    /// Queues a response that reaches the client at `time`. Returns when the client will have read it, with the
+    /// stream's serial number and the client's handler; nil if the stream is closed.
     fileprivate func arrival(
         on stream: Int, _ time: Instant
     ) -> (time: Instant, serial: Int, receive: (WatchStreamEvent) throws -> Void)? {
@@ -102,7 +103,8 @@ extension World {
         watch(description, at: i, slowness: slowness, credentials: nil, receive)
     }
 
-    /// - Parameter credentials: nil for those of an administrator.
+    /// Opens a stream with one watch at member `i`, or returns nil if the member is down.
+    /// - Parameter credentials: the client's credentials; nil for an administrator's.
     func watch(
         _ description: WatchDescription, at i: Int, slowness: Duration, credentials: ClientCredentials?,
         _ receive: @escaping (WatchStreamEvent) throws -> Void
@@ -145,18 +147,18 @@ extension World {
         forwardWatches(of: i)
     }
 
-    /// Ends the streams of a member's clients, who learn of it.
+    /// Ends all watch streams of a member, and notifies their clients.
     func loseWatches(of i: Int) {
         for receive in machines[i].watches?.endAll() ?? [] {
             scheduler.schedule(after: draw(Self.clientLatency)) { try receive(.lost) }
         }
     }
 
-    /// Lets the watches catch up, and sends what they have for the member and the clients.
+    /// Lets a member's watches catch up, then sends their requests to the member and their responses to the clients.
     private func forwardWatches(of i: Int) {
         guard let member = cluster.members[i], let watches = machines[i].watches else { return }
         watches.hub.work()
-        // The member does not serve them: it is a learner, or has no leader.
+        // End the streams that the member cannot serve, because it is a learner or has no leader.
         for (stream, _) in watches.hub.takeFailures() {
             guard let receive = watches.end(stream) else { continue }
             scheduler.schedule(after: draw(Self.clientLatency)) { try receive(.lost) }
@@ -188,7 +190,7 @@ extension World {
         else { return }
         log.record(UInt64(i), UInt64(stream), UInt64(bytes.count), text: "m\(i) watch \(stream): \(bytes.count) bytes")
         scheduler.schedule(at: arrival) { [unowned self] in
-            // A response that was on its way when the stream ended is lost with it.
+            // A response that was in flight when its stream ended is lost.
             guard machines[i].watches === watches, watches.isOpen(stream, serial) else { return }
             guard let response = try? Etcdserverpb_WatchResponse(serializedBytes: bytes) else {
                 throw Violation("clients can read the responses", "a watch response of member \(i)")

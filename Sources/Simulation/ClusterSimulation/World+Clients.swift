@@ -5,11 +5,11 @@ internal import MartletMemberRuntime
 internal import Platform
 internal import Simulation
 
-/// Why a client has no response.
+/// The reason why a client's call has failed.
 package enum CallFailure: Error, Sendable, CustomStringConvertible {
     /// The member has refused the request.
     case refused(EtcdError)
-    /// The connection was lost, or the client has given up. The request may have been carried out, or may yet be.
+    /// The connection was lost, or the call timed out. The request may have been executed, or may still be.
     case lost
 
     package var description: String {
@@ -22,7 +22,7 @@ package enum CallFailure: Error, Sendable, CustomStringConvertible {
 
 package typealias CallResult = Result<[UInt8], CallFailure>
 
-/// Calls of clients that have no response yet.
+/// The client calls that are in flight, by call ID.
 struct AwaitedCalls {
     struct Call {
         var member: Int
@@ -43,15 +43,15 @@ struct AwaitedCalls {
     func ids(at member: Int) -> [UInt64] { calls.filter { $0.value.member == member }.keys.sorted() }
 }
 
-// Clients talk to members over connections that work as long as the member's process runs.
+// The clients' calls to members. A client's connection works for as long as the member's process runs.
 extension World {
     static let clientLatency: ClosedRange<Duration> = .microseconds(50)...(.microseconds(400))
 
-    /// Calls a member.
+    /// Sends a client's request to member `i`.
     /// - Parameters:
-    ///   - credentials: nil for those of an administrator.
-    ///   - timeout: after which the client gives up.
-    ///   - done: called once, later.
+    ///   - credentials: the client's credentials; nil for an administrator's.
+    ///   - timeout: the time after which the call fails with `.lost`.
+    ///   - done: called exactly once, after this method has returned.
     package func call(
         _ body: ClientRequest.Body, at i: Int, credentials: ClientCredentials?, timeout: Duration,
         _ done: @escaping (CallResult) throws -> Void
@@ -64,7 +64,7 @@ extension World {
         }
         scheduler.schedule(after: timeout) { [unowned self] in
             guard let call = calls.take(id) else { return }
-            // As the server does for the calls that a member may hold.
+            // A member that does not serve clients may be holding the call, so cancel it, as the real server does.
             if let member = cluster.members[i], !member.core.state.servesClients {
                 member.post([ClientRequest(callID: id, body: .cancel)])
                 wake(i)
@@ -78,7 +78,7 @@ extension World {
     /// Sends the responses of an iteration to their clients.
     func deliverResponses(of i: Int, _ member: SimulatedMember) {
         if member.responses.isEmpty { return }
-        // The responses to forwarded requests of other members have greater numbers, and stay.
+        // Responses to requests that peers have forwarded have higher IDs. They stay for `returnForwardedResponses`.
         for id in member.responses.keys.sorted() where id < SimulatedCluster.firstForwardedCall {
             guard let response = member.takeResponse(id) else { continue }
             let result = response.mapError { CallFailure.refused($0) }
@@ -91,7 +91,7 @@ extension World {
         }
     }
 
-    /// The connections to a member that has ended are reset.
+    /// Fails the calls in flight at a member whose process has ended, as a connection reset does.
     func loseCalls(at i: Int) {
         for id in calls.ids(at: i) {
             scheduler.schedule(after: draw(Self.clientLatency)) { [unowned self] in

@@ -2,9 +2,10 @@ internal import MartletMemberCore
 internal import Platform
 internal import Simulation
 
-// What the transport tells a member of its connections with others.
+// The reports that the peer transport gives a member about its connections to other members.
 extension World {
-    /// The machine of a process that has ended refuses connections; one without power does not answer.
+    /// Tells the peers that member `i`'s process has ended. They can notice because its machine refuses connections; a
+    /// machine without power does not answer at all.
     func connectionsEnded(with i: Int) {
         let process = machines[i].process
         for peer in members where peer != i {
@@ -16,10 +17,10 @@ extension World {
         }
     }
 
-    /// A process has started, and its peers connect with it.
+    /// Connects the peers to member `i`, whose process has just started.
     func connectionsBegin(with i: Int) { for peer in members where peer != i { connectionBegins(at: peer, with: i) } }
 
-    /// Gives the links the properties that they have without a fault.
+    /// Resets all network links to their fault-free latency and loss.
     func resetLinks() {
         for (sender, receiver) in machines.indices.flatMap({ i in machines.indices.map { (i, $0) } }) {
             var link = SimulatedNetwork.Link()
@@ -39,7 +40,7 @@ extension World {
         network[from: i, to: other].isCut || network[from: other, to: i].isCut
     }
 
-    /// A fault that separated two members has ended; another one may still last.
+    /// Reconnects two members after a fault that separated them has ended, unless another fault still separates them.
     func reconnect(_ i: Int, _ other: Int) {
         connectionBegins(at: i, with: other)
         connectionBegins(at: other, with: i)
@@ -51,7 +52,8 @@ extension World {
         }
     }
 
-    /// Calls `report` with a peer of a member, if that peer runs now and then, and no fault separates the two.
+    /// Calls `report` with `peer` after a delay, if the peer's process is still the same and no fault separates it from
+    /// member `i`.
     private func report(
         to peer: Int, of i: Int, after latency: ClosedRange<Duration>,
         _ report: @escaping (SimulatedMember, any Clock) -> Void

@@ -3,11 +3,11 @@ internal import MartletBackend
 internal import MartletMemberCore
 internal import PlatformSim
 
-/// An operation that changes a disk in several steps.
+/// An operation of a member that changes its disk in several steps, and that a crash can therefore interrupt.
 enum DiskOperation {
     case snapshot, restore, logCut, membershipChange, reclaim, start
 
-    /// The most changes of the disk from its first step to its last, with those of other threads between them.
+    /// The most disk changes between the operation's first step and its last, including the changes of other threads.
     var steps: Int {
         switch self {
         case .snapshot, .logCut, .reclaim: 8
@@ -16,7 +16,7 @@ enum DiskOperation {
         }
     }
 
-    /// The call that begins it; nil if the member's state shows its beginning.
+    /// The disk call that begins the operation; nil if its beginning is detected from the member's state instead.
     fileprivate var firstCall: (operation: Fault.Operation, path: String)? {
         switch self {
         case .snapshot: (.write, ".snap")
@@ -27,21 +27,22 @@ enum DiskOperation {
     }
 }
 
-/// A crash in the middle of an operation.
+/// A planned crash of a member in the middle of a `DiskOperation`.
 struct Interruption {
     var fault: PlannedFault
     var member: Int
     var operation: DiskOperation
-    /// How many steps succeed.
+    /// The number of disk changes that succeed before the crash.
     var steps: Int
-    /// What survives of unsynced data; nil if the process is killed and its machine keeps running.
+    /// The policy for which unsynced data survive; nil if only the process is killed and its machine keeps running.
     var policy: CrashPolicy?
     /// Whether the member's disk has the crash point.
     var isPlaced = false
 }
 
 extension World {
-    /// Lets a crash wait for its operation, unless another one waits for the same operation of that member.
+    /// Registers a crash for a member's next such operation, unless another crash already waits for that operation of
+    /// that member.
     func add(_ interruption: Interruption) {
         if interruptions.contains(where: { $0.operation == interruption.operation && $0.member == interruption.member })
         {
@@ -50,12 +51,12 @@ extension World {
         interruptions.append(interruption)
     }
 
-    /// Gives the disk of a member the crash points that it can reach next.
+    /// Adds to a member's disk the crash points of the operations that the member can begin next.
     func placeCrashPoints(at i: Int) {
         let member = cluster.members[i]
         for (place, interruption) in interruptions.enumerated() where !interruption.isPlaced {
             let operation = interruption.operation
-            // A new member has no faults of its own yet, and starts for the first time.
+            // No fault targets a new member yet, so any pending crash in start-up may hit its first start.
             let isNew = operation == .start && machines[i].process == 0
             guard interruption.member == i || isNew else { continue }
             let isNear =
@@ -73,7 +74,7 @@ extension World {
         }
     }
 
-    /// The interruptions of a member wait for its next process.
+    /// Removes the crash points from a member's disk. Its interruptions stay pending for its next process.
     func removeCrashPoints(at i: Int) {
         for place in interruptions.indices where interruptions[place].member == i {
             interruptions[place].isPlaced = false
@@ -82,7 +83,7 @@ extension World {
     }
 
     /// Ends the process of a member whose disk has reached a crash point.
-    /// - Returns: whether it has.
+    /// - Returns: whether the process was ended.
     func endIfInterrupted(_ i: Int) -> Bool {
         guard !interruptions.isEmpty, let number = cluster.disks[i].reachedCrashPoint,
             let place = interruptions.firstIndex(where: { $0.fault.number == number })
@@ -94,7 +95,7 @@ extension World {
         return true
     }
 
-    /// No further interruption happens.
+    /// Drops all pending interruptions. A member that has already reached a crash point still crashes.
     func cancelInterruptions() {
         for i in members where !endIfInterrupted(i) { removeCrashPoints(at: i) }
         interruptions = []

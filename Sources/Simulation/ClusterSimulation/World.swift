@@ -12,33 +12,35 @@ package import PlatformSim
 internal import RaftCore
 package import Simulation
 
-/// A cluster of whole members with its machines, network and clients, in virtual time on one thread. All that happens
-/// follows from the seed.
+/// The event-driven simulation of a cluster: complete members with their machines, network and clients, in virtual time
+/// on one thread. The seed determines everything that happens. Workloads and ``Faults`` schedule their actions on it,
+/// and `run(until:)` executes them.
 package final class World {
     /// The machine of a member, and the process on it.
     struct Machine {
-        /// Counts the processes: what was under way for a former one is dropped.
+        /// The generation number of the member's process. Events that were in flight for an earlier process are
+        /// dropped.
         var process = 0
-        /// The process has been stopped by a signal, or its machine does nothing for a while.
+        /// Whether the process is paused, as by SIGSTOP or a frozen machine.
         var isPaused = false
         /// When the member's next iteration is planned.
         var nextIteration: Instant?
         var logIsBusy = false
         var backendIsBusy = false
-        /// A write has found no space, and is tried again.
+        /// Whether a retry is scheduled for a write that failed with ENOSPC.
         var awaitsRetry = false
-        /// How long a write and sync of the log takes, and a commit of the backend.
+        /// The time that a WAL write and sync takes, and the time that a backend commit takes.
         var logLatency = World.usualLogLatency
         var backendLatency = World.usualBackendLatency
-        /// Whether both are multiplied by `SeededGenerator.longTailedFactor(for:)`.
+        /// Whether the WAL and backend latencies are multiplied by `SeededGenerator.longTailedFactor(for:)`.
         var hasLongTail: Bool = false
-        /// The threads whose disk finishes nothing.
+        /// The threads whose disk calls do not complete.
         var stalled: Set<DiskThread> = []
-        /// An error of the disk has been injected, and may end the process.
+        /// Whether a disk error has been injected, so that a failure of the process is not a violation.
         var expectsDiskError = false
-        /// What survives of unsynced data when the machine loses power during a sync.
+        /// The policy for which unsynced data survive, if the machine is set to lose power during a sync.
         var crashPolicy: CrashPolicy?
-        /// The member has left the cluster for good.
+        /// Whether the member has left the cluster permanently.
         var isRetired = false
         var watches: WatchServer?
         var wasLeader = false
@@ -49,7 +51,7 @@ package final class World {
 
     static let usualLogLatency: ClosedRange<Duration> = .microseconds(100)...(.microseconds(1_500))
     static let usualBackendLatency: ClosedRange<Duration> = .microseconds(500)...(.milliseconds(8))
-    /// Between the arrival of an event and the iteration that handles it.
+    /// The delay between the arrival of an event and the iteration that handles it.
     private static let wakeLatency: ClosedRange<Duration> = .microseconds(50)...(.microseconds(400))
 
     package let scheduler: Scheduler
@@ -57,12 +59,12 @@ package final class World {
     package let log: RunLog
     package var network: SimulatedNetwork
     var machines: [Machine]
-    /// Draws latencies.
+    /// The random generator for latencies.
     var random: SeededGenerator
     var calls = AwaitedCalls()
     var peerURLsMade = 0
     private var leaders: [Term: (member: Int, process: Int)] = [:]
-    /// The entries that leaders have sent, to see whether one index and term has two contents.
+    /// The entries that leaders have sent, for checking that an index and a term never have two different entries.
     private var entries = SentEntries()
     /// Called when a member has become the leader.
     var onElection: ((Int) -> Void)?
@@ -70,19 +72,19 @@ package final class World {
     var onRemoval: (() -> Void)?
     /// Called with each line that a member logs.
     var onLine: ((Int, LogLine) throws -> Void)?
-    /// Since when no process has begun or ended, and there has been no fault; nil during one.
+    /// The time since which no process has started or ended and no fault has been active; nil while a fault is active.
     var calmSince: Instant? = Instant(nanoseconds: 0)
-    /// A member in another site, and the time that a message takes to it or from it.
+    /// A member at a remote site, and the extra latency of each message to it or from it.
     var farMember: (member: Int, latency: Duration)?
-    /// Crashes that wait for a member to reach their operation.
+    /// The planned crashes that wait for a member to begin a certain disk operation.
     var interruptions: [Interruption] = []
-    /// Called when one of them has ended a member's process.
+    /// Called when one of the `interruptions` has ended a member's process.
     var onInterruption: ((Int, PlannedFault) -> Void)?
     /// The greatest commit index that a member has known.
     private var committed = LogIndex.zero
     /// The newest revision up to which a client has requested a compaction.
     package var compactedRevision: Int64 = 0
-    /// What clients identify themselves with; members ignore it while authentication is off.
+    /// The administrator's credentials, which clients use by default. Members ignore them while authentication is off.
     let credentials = ClientCredentials.certificate(commonName: "root")
     /// The limits of the members' watches.
     private let watchLimits: WatchLimits
@@ -125,7 +127,7 @@ package final class World {
         }
     }
 
-    /// Runs everything up to a time.
+    /// Runs all scheduled events up to the virtual time `end`.
     /// - Throws: ``Violation``.
     package func run(until end: Instant) throws {
         try scheduler.run(until: end)
@@ -140,7 +142,7 @@ package final class World {
 
     // MARK: Iterations
 
-    /// Plans an iteration of a member, for which an event has arrived.
+    /// Schedules an iteration of a member, because an event has arrived for it.
     func wake(_ i: Int) { plan(i, at: now + draw(Self.wakeLatency)) }
 
     private func plan(_ i: Int, at time: Instant) {
@@ -189,7 +191,7 @@ package final class World {
     private func startThreads(_ i: Int, _ member: SimulatedMember) {
         if member.waitingLogWork > 0, !machines[i].logIsBusy {
             machines[i].logIsBusy = true
-            // What arrives during a sync waits for the next one.
+            // Work that arrives during a sync waits for the next sync.
             let start = now
             let count = member.waitingLogWork
             finishLater(i, .log, member.logWorkSyncs ? machines[i].logLatency : Self.usualLogLatency) {
@@ -212,7 +214,8 @@ package final class World {
         }
     }
 
-    /// Lets a thread finish its work after a time, once the disk responds.
+    /// Calls `finish` after a simulated disk latency. While the thread is stalled or the process is paused, the call is
+    /// postponed.
     private func finishLater(
         _ i: Int, _ thread: DiskThread, _ latency: ClosedRange<Duration>, _ finish: @escaping () -> Void
     ) {
@@ -247,8 +250,8 @@ package final class World {
         var delays = network.delays(from: from, to: to, at: now)
         switch transmission.content {
         case .message(let message):
-            // A connection does not repeat what it carries. Raft bears it if others do, but a client's change that a
-            // follower forwards would be made twice, as in etcd.
+            // Never duplicate a proposal, which a real connection does not do either. Raft tolerates duplicates of
+            // other messages, but a write that a follower forwards would be applied twice, as in etcd.
             if message.type == .propose { delays = Array(delays.prefix(1)) }
             if message.type == .append, let conflict = entries.add(message) {
                 throw Violation("an index and term have one entry", "member \(from) sent \(conflict)")
@@ -261,7 +264,7 @@ package final class World {
                 text: "m\(from) to m\(to) \(message.type) term \(message.term) index \(message.index) "
                     + "entries \(message.entries.count)\(delays.isEmpty ? " lost" : "")")
         case .snapshot(let index, let bytes):
-            // Its connection carries it at 100 MB/s; it arrives once or not at all.
+            // A snapshot has its own connection, at 100 MB/s, so it arrives once or not at all.
             delays = delays.prefix(1).map { $0 + .nanoseconds(Int64(bytes) * 10) }
             log.note("m\(from) to m\(to) snapshot \(index), \(bytes) bytes\(delays.isEmpty ? ", lost" : "")")
         case .request: delays = Array(delays.prefix(1))
@@ -276,7 +279,7 @@ package final class World {
         }
         for delay in delays {
             scheduler.schedule(after: delay) { [unowned self] in
-                // The connection has ended with the process that it belonged to.
+                // The message is lost if the receiver's process has ended, because the connection ended with it.
                 guard machines[to].process == processes.1, cluster.members[to] != nil else {
                     if machines[from].process == processes.0 { transmission.fail() }
                     return
@@ -298,7 +301,7 @@ package final class World {
     private func exchangeChecksums() {
         cluster.exchangeChecksums()
         for i in members where cluster.members[i] != nil {
-            // Who connects to a member that knows of its removal is told so.
+            // A removed member learns of its removal when it connects to a peer that knows of it.
             for other in members where !areSeparated(i, other) {
                 guard cluster.members[other]?.core.applier.cluster.isRemoved(cluster.id(i)) ?? false else { continue }
                 reportRemoval(of: i, by: other)
@@ -315,7 +318,7 @@ package final class World {
 
     // MARK: Processes
 
-    /// Begins to run the process of a member, which is open.
+    /// Begins to run a member whose data directory has just been opened.
     func begin(_ i: Int) {
         log.note("m\(i) starts")
         log.add(.started(i))
@@ -361,7 +364,7 @@ package final class World {
         loseCalls(at: i)
     }
 
-    /// The process ends at once; what it has written stays in the page cache.
+    /// Kills a member's process. The data that it has written stay in the page cache.
     package func kill(_ i: Int) {
         guard cluster.members[i] != nil else { return }
         log.note("m\(i) is killed")
@@ -370,14 +373,14 @@ package final class World {
         connectionsEnded(with: i)
     }
 
-    /// The machine loses power.
+    /// Simulates a power loss of a member's machine. `policy` decides which unsynced writes survive.
     package func crash(_ i: Int, _ policy: CrashPolicy) {
         log.note("m\(i) loses power, \(policy)")
         cluster.crash(i, policy)
         endProcess(i)
     }
 
-    /// The process stops in an orderly way.
+    /// Shuts a member down cleanly, or kills it if a disk fault prevents a clean stop.
     package func stop(_ i: Int) throws {
         guard canStopCleanly(i) else { return kill(i) }
         removeCrashPoints(at: i)
@@ -387,7 +390,7 @@ package final class World {
         connectionsEnded(with: i)
     }
 
-    /// Whether a member runs, and its disk takes what it has to write before it stops.
+    /// Returns whether a member is running, and its disk would accept the writes of a clean shutdown.
     func canStopCleanly(_ i: Int) -> Bool {
         cluster.members[i]?.waitsForSpace == false && !machines[i].expectsDiskError
             && cluster.disks[i].waitingFaults == 0 && cluster.disks[i].reachedCrashPoint == nil
@@ -415,7 +418,7 @@ package final class World {
         endProcess(i)
     }
 
-    /// Adds the machine of a new member, which the cluster knows already.
+    /// Adds a machine for a new member and starts it. The member must already be in the cluster's membership.
     package func join(_ id: MemberID, url: String, _ joined: JoinedCluster) throws {
         let i = cluster.addMachine(for: id, url: url, cluster: joined)
         cluster.configure(i, configure)
@@ -424,13 +427,15 @@ package final class World {
         try start(i)
     }
 
-    /// All members but the leader are lost for good, and the leader is started with `--force-new-cluster`.
-    /// - Returns: false, and nothing has happened, if that would lose committed entries.
+    /// Permanently removes all members but the leader, and restarts the leader with `--force-new-cluster`.
+    /// - Returns: false, with nothing changed, if that would lose committed entries, or if there is no leader that can
+    ///   stop cleanly.
     func forceNewCluster() throws -> Bool {
         guard let i = leader, cluster[i].core.committedIndex == committed, canStopCleanly(i) else { return false }
         try stop(i)
         for other in members where other != i { retire(other) }
-        // The forced changes replace uncommitted entries of the same term.
+        // The forced configuration changes replace uncommitted entries of the same term, so forget the entries sent so
+        // far.
         entries = SentEntries()
         cluster.configure(i) { $0.forcesNewCluster = true }
         log.note("m\(i) forces a new cluster")
@@ -463,7 +468,8 @@ package final class World {
     }
 }
 
-/// The newest entries that leaders have sent. Raft's log matching: an index and a term identify one entry.
+/// Records the entries that leaders have recently sent, to check raft's log matching property: an index and a term
+/// identify one entry.
 struct SentEntries {
     private static let limit = 5_000
 
@@ -477,7 +483,9 @@ struct SentEntries {
     /// The terms of the entries that leaders have sent as committed.
     private var committed: [LogIndex: Term] = [:]
 
-    /// - Returns: a description of an entry that was sent as committed with another term before.
+    /// Records the terms of the entries that an append message shows as committed.
+    /// - Returns: a description of an entry that was earlier sent as committed with a different term; nil if there is
+    ///   none.
     mutating func addCommitted(of message: Message) -> String? {
         let keys: [Key] =
             [Key(index: message.index, term: message.logTerm)]
@@ -490,7 +498,8 @@ struct SentEntries {
         return nil
     }
 
-    /// - Returns: a description of an entry that was sent with another content before.
+    /// Records the entries of an append message.
+    /// - Returns: a description of an entry that was earlier sent with different content; nil if there is none.
     mutating func add(_ message: Message) -> String? {
         for entry in message.entries {
             let key = Key(index: entry.index, term: entry.term)

@@ -3,8 +3,8 @@ internal import Checkers
 internal import MartletEtcdProto
 internal import MartletMemberCore
 
-/// Clients append elements to lists: what was acknowledged is in the list once, and every read shows a beginning of the
-/// list that all later reads continue.
+/// A workload whose clients append elements to lists. Each acknowledged element must be in its list exactly once, and
+/// every read must return a prefix of the final list.
 package final class AppendLists: Workload {
     private static let lists = 2
 

@@ -3,8 +3,8 @@ internal import Checkers
 internal import MartletEtcdProto
 internal import MartletMemberCore
 
-/// Clients transfer money between accounts: every read of all accounts shows the same sum, at any member, linearizable
-/// or not, and at any revision that is not compacted.
+/// A workload whose clients transfer money between accounts. Every read of all accounts must show the same sum, at any
+/// member, linearizable or not, and at any revision that is not compacted.
 package final class Bank: Workload {
     private static let accounts = 5
     private static let balance = 100
@@ -26,7 +26,7 @@ package final class Bank: Workload {
         let names = (0..<Self.accounts).map { "\(Self.prefix)\($0)" }
         let missing = Dictionary(uniqueKeysWithValues: names.map { ($0, Int64(0)) })
         let opening = names.map { Requests.putOperation($0, "\(Self.balance)") }
-        // A repetition finds the accounts there.
+        // The transaction is safe to retry: a second attempt finds that the accounts exist, and changes nothing.
         group.callUntilAnswered(Requests.txn(ifUnchanged: missing, opening)) { [unowned self] _ in
             isOpen = true
             for _ in 0..<clients { group.later { [unowned self] in act() } }
@@ -81,7 +81,7 @@ package final class Bank: Workload {
             let response = try Requests.decoded(Etcdserverpb_RangeResponse.self, bytes)
             newest = max(newest, response.header.revision)
             group.count("sums")
-            // A member that is behind, and an old revision, may not have the accounts yet.
+            // The accounts may not exist yet at a lagging member, or at an old revision.
             try checker.check(response.kvs.map { Int($0.valueText) }, mayPrecede: revision > 0 || serializable)
             if response.kvs.isEmpty { return done(nil) }
             done(response.kvs)

@@ -3,8 +3,8 @@ internal import Checkers
 internal import MartletEtcdProto
 internal import MartletMemberCore
 
-/// Writes many large values, deletes them, compacts and defragments, again and again: the log is cut often, and the
-/// backend file grows and shrinks. A read that a compaction overtakes is complete or refused.
+/// A workload that repeatedly writes many large values, deletes them, compacts and defragments, so that the WAL is cut
+/// often and the backend file grows and shrinks. A read that races with a compaction must be complete or be refused.
 package final class Bulk: Workload {
     private static let keys = 24
 
@@ -24,7 +24,8 @@ package final class Bulk: Workload {
         }
     }
 
-    /// Reads the values at the revision before their deletion, while that revision is being compacted.
+    /// Deletes the values, and then reads them at the revision before the deletion while that revision is being
+    /// compacted.
     private func delete() {
         group.call(Requests.delete("bulk/", to: "bulk0")) { [unowned self] result in
             group.later { [unowned self] in write() }

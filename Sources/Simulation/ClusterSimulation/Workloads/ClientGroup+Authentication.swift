@@ -5,7 +5,7 @@ internal import SwiftProtobuf
 
 extension ClientGroup {
     /// Adds `root` and a user with a role that has no permissions, and turns authentication on.
-    /// - Parameter done: not called if the group stops before.
+    /// - Parameter done: called when authentication is on, unless the group stops first.
     func enableAuthentication(user: String, role: String, _ done: @escaping () -> Void) {
         let pairs: [(user: String, role: String)] = [("root", "root"), (user, role)]
         let users: [ClientRequest.Body] = pairs.map { pair in
@@ -30,8 +30,9 @@ extension ClientGroup {
         perform(users + roles + grants + [Requests.change(.authEnable, Etcdserverpb_AuthEnableRequest())], done)
     }
 
-    /// Makes the changes one after the other. One that was made before is refused, which is as good.
-    /// - Parameter done: not called if the group stops before.
+    /// Sends the requests one after the other, and retries each until it succeeds. "User exists" and "role exists"
+    /// count as success, because an earlier attempt may have been applied.
+    /// - Parameter done: called after the last request, unless the group stops first.
     func perform(_ steps: [ClientRequest.Body], _ done: @escaping () -> Void) {
         guard let next = steps.first else { return done() }
         call(next, timeout: .seconds(2)) { [unowned self] result in

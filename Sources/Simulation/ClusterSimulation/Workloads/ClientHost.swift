@@ -7,17 +7,17 @@ package import MartletWatch
 package import Platform
 internal import Simulation
 
-/// An event of the stream of a client's watch.
+/// An event that a client receives on its watch stream.
 package enum WatchStreamEvent: Sendable {
     case response(Etcdserverpb_WatchResponse)
     /// The stream has ended; the client continues on another.
     case lost
 }
 
-/// What a client can do with the stream of its watch. Both do nothing once the stream has ended.
+/// The actions that a client can take on its watch stream. Both do nothing once the stream has ended.
 package struct WatchControls {
     var requestProgress: () -> Void
-    /// The client receives nothing afterwards.
+    /// Closes the stream. The client receives no further events.
     var close: () -> Void
 
     package init(requestProgress: @escaping () -> Void, close: @escaping () -> Void) {
@@ -26,11 +26,11 @@ package struct WatchControls {
     }
 }
 
-/// What clients work on: a simulated cluster, or servers on real machines. One thread calls it, and it calls back on
-/// the same one.
+/// The cluster that a workload's clients run against: a simulated one, or servers on real machines. A single thread
+/// calls the host, and the host calls back on that thread.
 package protocol ClientHost: AnyObject {
     var now: Instant { get }
-    /// The places of the members that clients know.
+    /// The indexes of the members that clients know.
     var members: [Int] { get }
     /// The members that answer linearizable reads: learners do not.
     var servingMembers: [Int] { get }
@@ -51,11 +51,11 @@ package protocol ClientHost: AnyObject {
         _ receive: @escaping (WatchStreamEvent) throws -> Void
     ) -> WatchControls?
 
-    /// Calls a member.
+    /// Sends a client's request to a member.
     /// - Parameters:
-    ///   - credentials: nil for those of an administrator.
-    ///   - timeout: after which the client gives up.
-    ///   - done: called once, later.
+    ///   - credentials: the client's credentials; nil for an administrator's.
+    ///   - timeout: the time after which the client gives up.
+    ///   - done: called exactly once, after this method has returned.
     func call(
         _ body: ClientRequest.Body, at member: Int, credentials: ClientCredentials?, timeout: Duration,
         _ done: @escaping (CallResult) throws -> Void)
@@ -69,15 +69,16 @@ extension World: ClientHost {
     }
 }
 
-/// What an operator does on the members' machines. It may happen after the call has returned.
+/// The actions that an operator takes on the members' machines. An action may take effect after its method has
+/// returned.
 package protocol MachineHost: AnyObject {
-    /// The peer URL of a machine that no member has used.
+    /// Returns a peer URL for a new machine, which no member has used before.
     func makePeerURL() -> String
 
-    /// Starts the members of a list that have no machine yet.
+    /// Starts a machine for each member of `cluster` that does not have one yet.
     func startNewMembers(of cluster: JoinedCluster) throws
 
-    /// Stops a member in an orderly way, and starts it with or without `--raise-cluster-version`.
+    /// Shuts a member down cleanly, and starts it again with or without `--raise-cluster-version`.
     func restart(_ member: Int, raisesClusterVersion: Bool) throws
 }
 

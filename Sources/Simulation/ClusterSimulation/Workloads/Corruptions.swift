@@ -3,9 +3,9 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import SwiftProtobuf
 
-/// Changes a value in the backend file of one member, which the cluster has to notice and repair. No other client reads
-/// that key. If faults have left no majority to compare with, the CORRUPT alarm is disarmed afterwards, as an operator
-/// would do it.
+/// A workload that corrupts a value in one member's backend file, which the cluster must detect and repair. No other
+/// client reads that key. If faults have left no majority to compare with, the workload disarms the CORRUPT alarm
+/// afterwards, as an operator would.
 package final class Corruptions: Workload {
     private static let value = "a value that one member loses"
 
@@ -42,7 +42,7 @@ package final class Corruptions: Workload {
 
     private func awaitRepair() { group.wait(.milliseconds(500)) { [unowned self] in compare(world.members[...], nil) } }
 
-    /// Reads the key at one member after the other. A member in quarantine refuses that.
+    /// Reads the key at each member in turn, and compares the results. A quarantined member refuses the read.
     private func compare(_ members: ArraySlice<Int>, _ expected: [Mvccpb_KeyValue]?) {
         guard let member = members.first else { return disarm { [unowned self] in again() } }
         group.call(Requests.range("corrupted"), at: member) { [unowned self] result in

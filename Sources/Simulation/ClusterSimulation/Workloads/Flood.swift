@@ -5,16 +5,18 @@ internal import MartletMVCC
 internal import MartletMemberCore
 internal import SwiftProtobuf
 
-/// One client rewrites keys in batches and compacts behind itself, and another grants leases that it never renews. Both
-/// cause several times the background work that the members would do by the clock alone. The history and the leases
-/// that wait for that work must stay bounded at every member.
+/// A workload that overloads the background work. One client rewrites keys in batches and compacts its history, and
+/// another grants leases that it never renews. Both cause several times the work that the members would do on their
+/// timers alone. The history that awaits compaction and the leases that await revocation must stay bounded at every
+/// member.
 package final class Flood: Workload {
     private static let keys: Int = 32
     private static let batchesPerCompaction: Int = 20
-    /// The rows of five intervals between compactions.
+    /// The most uncompacted records that a member may have: those of five intervals between compactions.
     private static let recordLimit: Int = 5 * batchesPerCompaction * keys
     private static let timeToLive: Int64 = 2
-    /// The grants of about eight seconds. A lease lasts for two, and starts over with a new leader.
+    /// The most leases that a member may have: about eight seconds of grants. A lease lasts two seconds, and a new
+    /// leader restarts that time.
     private static let leaseLimit: Int = 300
 
     package let group: ClientGroup
@@ -26,7 +28,7 @@ package final class Flood: Workload {
         self.world = world
     }
 
-    /// Makes the work that follows the clock slow, so that a load which is cheap to simulate exceeds it.
+    /// Slows down timer-driven compaction and revocation, so that a load which is cheap to simulate can outrun them.
     static func configure(_ configuration: inout MemberConfiguration) {
         configuration.compactionSlice = 5
         configuration.compactionPause = .milliseconds(10)

@@ -5,19 +5,21 @@ internal import MartletMemberCore
 internal import Platform
 internal import SwiftProtobuf
 
-/// Clients renew leases, mostly at one member, whether or not it still leads. After some acknowledgement each stops,
-/// and reads its key just before the time to live has passed since it sent that renewal: the key must be there.
+/// A workload that checks that a lease lasts as long as its renewal promised. Clients renew leases, mostly at one
+/// member, whether or not that member still leads. After a random acknowledgement a client stops renewing, and reads
+/// its key just before the TTL has passed since it sent that renewal. The key must still exist.
 package final class Holders: Workload {
-    /// That of the first member, which gets the leadership back again and again. The others have short ones.
+    /// The election timeout of the first member, to which the workload keeps returning the leadership. The other
+    /// members have short timeouts.
     static let longElectionTimeout: Duration = .milliseconds(2_500)
-    /// Seconds; not below the shortest lease of any member.
+    /// The TTL of the leases in seconds. It is not below the minimum TTL of any member.
     private static let timeToLive: Int64 = 4
-    /// The time to live by a clock that runs 5 % fast.
+    /// The time for which a lease must last: its TTL, as measured by a clock that runs 5 % fast.
     private static let promise: Duration = .milliseconds(3_800)
 
     package let group: ClientGroup
     private let clients: Int
-    /// Above the IDs that other workloads choose.
+    /// The last lease ID used. The IDs start above those of other workloads.
     private var lastLease: Int64 = 1 << 41
 
     package init(_ group: ClientGroup, clients: Int) {
@@ -30,7 +32,8 @@ package final class Holders: Workload {
         returnLeadership()
     }
 
-    /// Seldom, since each new leader starts the time of all leases again, which would hide a broken promise.
+    /// Moves the leadership to the first member every 10 s. The moves are rare because each new leader restarts the TTL
+    /// of all leases, which would hide an early expiry.
     private func returnLeadership() {
         guard !group.isStopped, let first = group.host.members.first else { return }
         for member in group.host.members { group.call(.moveLeader(to: group.host.id(of: first)), at: member) { _ in } }

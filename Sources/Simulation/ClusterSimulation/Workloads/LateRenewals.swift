@@ -7,23 +7,23 @@ internal import MartletMemberCore
 internal import Platform
 internal import SwiftProtobuf
 
-/// Clients renew leases at the leader shortly before they expire, and do not wait for the answers. No lease may end
-/// within its time to live of a renewal that has reached a leader, for as long as that member leads.
+/// A workload whose clients renew leases at the leader shortly before they expire, and do not wait for the responses.
+/// Once a renewal has reached a leader, the lease must last for another TTL, as long as that member leads.
 package final class LateRenewals: Workload {
     /// A member and the term in which it leads.
     private typealias Leader = (member: Int, term: Term)
 
-    /// Seconds.
+    /// The TTL of the leases in seconds.
     private static let timeToLive: Int64 = 2
-    /// Less than the time to live, also by a clock that runs 5 % fast.
+    /// The time between two renewals. It is less than the TTL, even on a clock that runs 5 % fast.
     private static let interval: Duration = .milliseconds(1_850)
-    /// By this time a request has reached an iteration of a member that runs.
+    /// The time within which a request is certain to reach an iteration of a running member.
     private static let delivery: Duration = .milliseconds(2)
 
     package let group: ClientGroup
     private let world: World
     private let clients: Int
-    /// Above the IDs that other workloads choose.
+    /// The last lease ID used. The IDs start above those of other workloads.
     private var lastLease: Int64 = 1 << 40
 
     package init(_ group: ClientGroup, _ world: World, clients: Int) {

@@ -6,14 +6,14 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// Clients hold locks that are attached to leases, which they renew at whichever member answers. No lease ends early,
-/// no other client gets a lock before the holder's lease can have ended, and the lock of a client that is gone becomes
-/// free.
+/// A workload whose clients hold locks that are attached to leases, and renew the leases at any member. No lease may
+/// end early, no other client may get a lock before the holder's lease can have ended, and the lock of a vanished
+/// client must become free.
 package final class Locks: Workload {
     private static let locks = 2
-    /// Seconds; the shortest that members grant.
+    /// The TTL of the leases in seconds, which is the shortest that members grant.
     private static let timeToLive: Int64 = 2
-    /// What a client subtracts from its lease, because a leader's clock may run faster than its own.
+    /// The time that a client subtracts from its lease's TTL, because a leader's clock may run faster than its own.
     private static let margin: Duration = .milliseconds(200)
 
     package let group: ClientGroup
@@ -57,10 +57,11 @@ package final class Locks: Workload {
 
     private var time: Int64 { Int64(group.host.now.nanoseconds) }
 
-    /// The lease lasts at least its time to live from the moment at which the client requested or renewed it.
+    /// Returns the earliest time at which a lease can end, given the time at which the client sent its grant or
+    /// renewal.
     private static func end(since sent: Int64) -> Int64 { sent + (.seconds(timeToLive) - margin).inNanoseconds }
 
-    /// Renews the lease a few times; then the client returns the lock, or is gone.
+    /// Holds the lock through a random number of renewals. Then the client either releases the lock or vanishes.
     private func hold(_ lock: Int, _ client: Int, _ lease: Int64, _ done: @escaping () -> Void) {
         guard !group.isStopped, group.random.chance(4, in: 5) else {
             if group.random.chance(1, in: 2) { return done() }
@@ -71,7 +72,7 @@ package final class Locks: Workload {
         group.wait(.milliseconds(500)) { [unowned self] in renew(lock, client, lease, done) }
     }
 
-    /// Tries one member after the other, for as long as the lease is certain to last.
+    /// Renews the lease, and retries at random members for as long as the lease is certain to last.
     private func renew(_ lock: Int, _ client: Int, _ lease: Int64, _ done: @escaping () -> Void) {
         let sent = time
         group.call(.lease(LeaseRequest(.keepAlive, of: LeaseID(lease)))) { [unowned self] result in
@@ -90,7 +91,7 @@ package final class Locks: Workload {
         }
     }
 
-    /// All leases end by themselves: the locks become free.
+    /// Checks that every lock becomes free, because all leases expire once the clients have stopped.
     package func readFinalState() { for lock in 0..<Self.locks { awaitFree(lock, since: group.host.now) } }
 
     private func awaitFree(_ lock: Int, since start: Instant) {

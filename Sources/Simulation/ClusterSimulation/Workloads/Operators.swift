@@ -5,7 +5,7 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// Moves the leadership to another member again and again.
+/// A workload that repeatedly transfers the leadership to a random member.
 package final class LeaderMoves: Workload {
     package let group: ClientGroup
 
@@ -28,7 +28,7 @@ package final class LeaderMoves: Workload {
     }
 }
 
-/// Compacts the history again and again, up to a revision that clients may still read.
+/// A workload that repeatedly compacts the history, up to a revision so recent that clients may still be reading it.
 package final class Compactions: Workload {
     package let group: ClientGroup
 

@@ -1,9 +1,9 @@
 internal import Base
 internal import PlatformSim
 
-/// Grows a cluster from one voter to two and shrinks it again, over and over. Just after a change has been answered, or
-/// a removed member has ended, a remaining member often loses its process or its power. If it then forgets a removal,
-/// it waits for the removed member for ever.
+/// A workload that repeatedly grows a cluster from one voter to two and shrinks it again. Just after a membership
+/// change is acknowledged, or a removed member has exited, it often kills a remaining member or cuts its power. A
+/// member that then forgot a removal would wait for the removed member for ever.
 package final class Pairs: Workload {
     private let replacements: Replacements
     private let world: World

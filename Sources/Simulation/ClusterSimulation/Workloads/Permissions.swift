@@ -6,8 +6,8 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import SwiftProtobuf
 
-/// Authentication is on, and an administrator grants and revokes the permission of a user: after the response the
-/// user's changes are accepted, and refused, by every member.
+/// A workload in which an administrator repeatedly grants and revokes a user's permission. After a grant is
+/// acknowledged, every member must accept the user's writes; after a revocation, every member must refuse them.
 package final class Permissions: Workload {
     private static let user = "alice"
     private static let role = "writers"
@@ -15,7 +15,8 @@ package final class Permissions: Workload {
     package let group: ClientGroup
     private let clients: Int
     private var checker = PermissionChecker()
-    /// Counts the keys: a change without a response may happen at any later time, so another key is used then.
+    /// The number in the current key's name. A grant or revocation without a response may take effect at any later
+    /// time, so the workload then moves on to a new key.
     private var generation = 0
     private var key: String { "permitted/\(generation)" }
 

@@ -4,8 +4,9 @@ internal import MartletMemberCore
 internal import Platform
 internal import Simulation
 
-/// The members have random priorities, and one may be far away. A transfer for priority must go upwards, come twice as
-/// long after the former one of its leader and target, and fail no write unless a fault meets it.
+/// A workload that checks the leadership transfers which `--leader-priority` causes. The members have random
+/// priorities, and one may be at a remote site. Each transfer must go to a higher priority, must double the wait before
+/// the next transfer between the same two members, and must fail no write unless it coincides with a fault.
 final class Priorities: Workload {
     /// A leader's process, and the target of its transfers.
     private struct Pair: Hashable {
@@ -14,18 +15,19 @@ final class Priorities: Workload {
         var target: Int
     }
 
-    /// After a fault has ended, members may need this long to elect a leader and to catch up.
+    /// The time that members may need after a fault to elect a leader and to catch up.
     private static let settling: Duration = .seconds(2)
-    /// A clock may run 5 % fast.
+    /// The factor by which a required wait is shortened, because a member's clock may run 5 % fast.
     private static let tolerance: Double = 0.9
 
     let group: ClientGroup
     private let world: World
     private let timeout: Duration
     private var transfers: [Pair: (count: Int, last: Instant)] = [:]
-    /// When the newest write was sent that each member has acknowledged.
+    /// The send time of the newest write that each member has acknowledged.
     private var served: [Int: Instant] = [:]
-    /// The last transfer, if it began in a sound cluster and no other kind of transfer has met it.
+    /// The start time of the last leadership transfer, if its writes are to be checked: it began in a healthy cluster,
+    /// and no other kind of transfer has followed it.
     private var judged: Instant?
 
     init(_ group: ClientGroup, _ world: World, mayBeFar: Bool) {
@@ -56,7 +58,8 @@ final class Priorities: Workload {
                 guard let judged, (judged + timeout / -2...judged + timeout).contains(sent), isCalm(before: judged)
                 else { return }
                 guard case .failure(let failure) = result else { return group.count("writes during a transfer") }
-                // The logs are so short that a far member may get its write in a snapshot, and cannot answer then.
+                // The logs are so short that a remote member may receive its own write inside a snapshot, and then
+                // cannot answer the client.
                 guard world.cluster.snapshotsSent == snapshots else { return }
                 throw Violation(
                     "a transfer for priority fails no write", "at m\(member), \(sent - judged) after it: \(failure)")
@@ -80,7 +83,8 @@ final class Priorities: Workload {
         }
         guard isSound, !group.isStopped else { return }
         judged = world.now
-        // Each step of the transfer meets writes, whether the links take microseconds or a good part of a second.
+        // Send writes at doubling intervals, so that some coincide with each step of the transfer, whether the links
+        // take microseconds or a large part of a second.
         for step in 0..<11 { group.wait(.microseconds(250 << step)) { [unowned self] in write() } }
     }
 
@@ -91,7 +95,7 @@ final class Priorities: Workload {
         guard other.leaderPriority > own.leaderPriority else { throw Violation("leadership moves upwards", text) }
         let first: Duration = own.electionTimeout * own.priorityWaitTimeouts * Self.tolerance
         var count: Int = 0
-        // From twice the longest wait on, a member may have forgotten.
+        // After twice the longest wait, a member may have forgotten its earlier transfers, so the count starts again.
         if let former = transfers[pair], world.now - former.last < first * 256 {
             count = former.count
             group.count("transfers repeated")

@@ -4,9 +4,10 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import Simulation
 
-/// Clients read and change single keys: their history must have a linear order.
+/// A workload whose clients read and write single keys. The history of their operations must be linearizable.
 package final class Registers: Workload {
-    /// Used at the same time; they change now and then, so that no key has too long a history.
+    /// The number of keys in use at a time. The workload moves to new keys now and then, so that no key's history gets
+    /// too long.
     private static let keys = 3
 
     package let group: ClientGroup
@@ -15,7 +16,7 @@ package final class Registers: Workload {
     private var lastSeen: [Int: UInt64] = [:]
     private var lastValue: UInt64 = 0
     private var firstKey = 0
-    /// Orders calls and responses.
+    /// A logical clock that orders the calls and the responses in the history.
     private var moment: Int64 = 0
 
     package init(_ group: ClientGroup, clients: Int) {
@@ -94,7 +95,7 @@ package final class Registers: Workload {
 }
 
 extension KeyOperation {
-    /// As a request to a member.
+    /// Returns the operation as a request to a member.
     func requestBody() throws -> ClientRequest.Body {
         let message = try message()
         return switch action {

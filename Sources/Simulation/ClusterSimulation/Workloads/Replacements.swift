@@ -5,16 +5,17 @@ package import MartletMemberCore
 internal import MartletMembership
 internal import SwiftProtobuf
 
-/// Replaces members: a new one joins, as a voter or as a learner that is promoted, and then an old one is removed. A
-/// member that was removed never returns.
+/// A workload that keeps replacing members: a new member joins, as a voter or as a learner that is then promoted, and
+/// then a random member is removed. A removed member must never return.
 ///
-/// A change without a response may happen at any later time, so each step follows from the list of members.
+/// A membership change without a response may take effect at any later time, so each step is chosen from the current
+/// member list.
 package final class Replacements: Workload {
     package let group: ClientGroup
     private let machines: any MachineHost
     /// The number of voters between two replacements.
     private let voters: Int
-    /// Called when a change has been acknowledged.
+    /// Called when a membership change has been acknowledged.
     var onChange: (() -> Void)?
     private var removed: Set<UInt64> = []
 
@@ -35,7 +36,8 @@ package final class Replacements: Workload {
             try machines.startNewMembers(of: JoinedCluster(list.header, list.members))
             if let learner = list.members.first(where: \.isLearner) { return promote(learner.id) }
             if list.members.count <= voters {
-                // Fewer than three voters would lose their quorum to a new one that does not run yet.
+                // A cluster with fewer than three voters would lose its quorum by adding a voter that is not running
+                // yet.
                 let isLearner = list.members.count < 3 || group.random.chance(1, in: 2)
                 return add(machines.makePeerURL(), isLearner: isLearner)
             }
@@ -59,7 +61,8 @@ package final class Replacements: Workload {
             try check(response.members)
             onChange?()
             if isLearner, !group.isStopped, group.random.chance(1, in: 4) {
-                // An ID follows from the URL and the second: this often asks for the ID that has just been removed.
+                // A member ID is derived from the peer URL and the time in seconds, so adding the same URL again often
+                // produces the ID that has just been removed.
                 return remove(response.member.id) { [unowned self] in
                     group.count("additions repeated")
                     add(url, isLearner: true)
@@ -93,7 +96,7 @@ package final class Replacements: Workload {
 }
 
 extension JoinedCluster {
-    /// The cluster that a response lists.
+    /// Creates the description of a cluster from the header and the member list of a response.
     package init(_ header: Etcdserverpb_ResponseHeader, _ members: [Etcdserverpb_Member]) {
         self.init(
             id: ClusterID(header.clusterID),
@@ -103,8 +106,8 @@ extension JoinedCluster {
     }
 }
 
-/// Loses all members but one, again and again, which continues with `--force-new-cluster`. ``Replacements`` adds new
-/// ones.
+/// A workload that repeatedly loses all members but one, and restarts that one with `--force-new-cluster`.
+/// ``Replacements`` then adds new members.
 package final class Recoveries: Workload {
     package let group: ClientGroup
     private let world: World

@@ -9,8 +9,10 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// A client writes without end into a store with a reserve, beside one that renews a key. Only the first may be
-/// refused, no alarm may come, and the bytes in use stay bounded. In the end its keys are deleted, and there is room.
+/// A workload in which a runaway client writes without end into a store that has a reserve above its quota, while
+/// another client keeps updating one key. Only the runaway client may be refused, no NOSPACE alarm may be raised, and
+/// the bytes in use must stay bounded. At the end, deleting the runaway's keys must bring the store back under its
+/// quota.
 package final class Runaway: Workload {
     private enum Kind: CaseIterable { case creates, updates, inventsPrefixes }
 

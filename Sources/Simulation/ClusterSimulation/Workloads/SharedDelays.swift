@@ -5,16 +5,19 @@ internal import MartletMemberCore
 internal import Platform
 internal import Simulation
 
-/// The disks or the links of a quorum or of all members are slow together, by a tenth of an election timeout up to
-/// three; the seed chooses. In some runs the leader is killed meanwhile.
+/// A workload that slows down the disks or the links of a quorum, or of all members, at the same time. The seed chooses
+/// a delay between a tenth of an election timeout and three timeouts. In some runs the leader is killed during the
+/// delay.
 ///
-/// No quorum does better than any member, so none may refuse clients, and slow disks alone must neither depose a leader
-/// nor prevent an election. ``SimulationRun`` also compares the progress with that of members without a health policy.
+/// No quorum is faster than any single member, so no member may refuse clients. Slow disks alone must neither depose a
+/// leader nor prevent an election. ``SimulationRun`` also compares the progress with that of a control run without the
+/// health policy.
 final class SharedDelays: Workload {
     private enum Kind: CaseIterable { case syncs, pauses, links, syncsAndLinks }
 
     private static let progress: String = "puts under a delay"
-    /// Times are in election timeouts.
+    /// The phases of the workload in election timeouts: the time before the delay begins (`onset`), its length
+    /// (`duration`), and the time into it after which a put must still succeed (`settling`).
     private static let onset: Int = 4
     private static let duration: Int = 40
     private static let settling: Int = 24
@@ -23,7 +26,7 @@ final class SharedDelays: Workload {
     private let world: World
     private let configuration: MemberConfiguration
     private let kind: Kind
-    /// Of a sync, a pause or a round trip.
+    /// The length of one slow sync, disk pause or round trip.
     private let delay: Duration
     private let killsLeader: Bool
     private var slow: [Int] = []
@@ -39,7 +42,8 @@ final class SharedDelays: Workload {
         killsLeader = group.random.chance(1, in: 2)
     }
 
-    /// Judges a run by the counts of its control.
+    /// Compares a run with its control run, which has no health policy. Returns a violation if the run completed fewer
+    /// than 90 % as many puts.
     static func compare(_ counts: [String: Int], with control: [String: Int]) -> Violation? {
         let own: Int = counts[progress, default: 0]
         let other: Int = control[progress, default: 0]
@@ -58,7 +62,7 @@ final class SharedDelays: Workload {
 
     private func put(round: Int) {
         guard !group.isStopped else { return }
-        // Large enough to reach the smaller bound of the backlog.
+        // The value is large enough for the WAL backlog to reach the smaller of its two possible limits.
         let body: ClientRequest.Body = Requests.put("delayed", String(repeating: "v", count: 2_000))
         group.call(body, at: world.members[round % world.members.count], timeout: configuration.requestTimeout) {
             [unowned self] result in
@@ -120,8 +124,8 @@ final class SharedDelays: Workload {
             if !killsLeader, term != formerTerm {
                 throw Violation("slow disks depose no leader", "\(summary): term \(formerTerm), then \(term)")
             }
-            // As in etcd, a quick candidate gives up on a much slower voter, and without pre-votes both followers
-            // become candidates within one sync, again and again.
+            // An election cannot always be required. As in etcd, a fast candidate times out on a much slower voter, and
+            // without pre-vote both followers keep becoming candidates within one sync.
             let canElect: Bool = configuration.preVote && (slow.count == world.memberCount || delay <= timeout * 1.3)
             if !killsLeader || canElect, lastPut ?? since < since + timeout * Self.settling {
                 throw Violation("a cluster with slow disks goes on", summary)

@@ -9,31 +9,34 @@ internal import PlatformSim
 internal import Simulation
 internal import SwiftProtobuf
 
-/// One member at a time is sick for up to two minutes, while a client at each member puts and reads on time. Meanwhile
-/// the healthy members must be quick, the sick one must be quick or refuse at once, and its memory must stay bounded.
+/// A workload that degrades one member at a time for up to two minutes, while a client at each member puts and reads at
+/// a fixed rate. The healthy members must answer quickly. The degraded member must answer quickly or refuse at once,
+/// and its memory must stay bounded.
 package final class Sicknesses: Workload {
     private enum Kind: CaseIterable {
         case slowSyncs, hangingDisk, hangingLog, hangingBackend, fullDataDisk, fullLog, starvation, freeze
 
-        /// Whether the member runs, and so has to answer.
+        /// Whether only the member's disk is affected, so that the member still runs and has to answer.
         var concernsDisk: Bool { self != .starvation && self != .freeze }
     }
 
-    /// The calls at one member since the last verdict.
+    /// The counts of the calls at one member since the last check.
     private struct Tally {
         var calls: Int = 0
         var bad: Int = 0
         var lastBad: String = ""
     }
 
-    /// A bound that the load reaches in seconds, and one that it does not reach.
+    /// The two limits on the WAL backlog that runs use: one that the load reaches in seconds, and one that it never
+    /// reaches.
     static let backlogBounds: [Int] = [200_000, MemberConfiguration().logBacklogBytes]
-    /// Reached in half a minute by a member that removes no history.
+    /// The store's quota, which a member that compacts no history reaches in half a minute.
     static let quota: Int64 = 2 << 20
     private static let value: String = String(repeating: "v", count: 4_000)
     private static let interval: Duration = .milliseconds(200)
     private static let quick: Duration = .milliseconds(100)
-    /// For an election or a transfer of leadership.
+    /// The time after a member degrades in which calls are not checked, to allow for an election or a leadership
+    /// transfer.
     private static let grace: Duration = .seconds(4)
     private static let checkInterval: Duration = .seconds(10)
 
@@ -69,7 +72,8 @@ package final class Sicknesses: Workload {
     private func call(_ body: ClientRequest.Body, at member: Int) {
         let start: Instant = world.now
         group.call(body, at: member, timeout: .seconds(1)) { [unowned self] result in
-            // From reads: the puts that a frozen member has queued may fill the quota, and then no put succeeds.
+            // Take the revision for compactions from reads. The puts that a frozen member has queued may fill the
+            // quota, and then no put succeeds.
             if case .range = body, case .success(let bytes) = result {
                 revision = max(revision, try Requests.decoded(Etcdserverpb_RangeResponse.self, bytes).header.revision)
             }
@@ -160,7 +164,7 @@ package final class Sicknesses: Workload {
         throw Violation("memory is bounded", "\(context); m\(member) holds \(held) bytes for its disk")
     }
 
-    /// Every other sickness ends with a loss of power.
+    /// Ends a member's degradation, in half of the cases with a power loss, and checks that the member recovers.
     private func recover(_ member: Int) throws {
         sick = nil
         world.calmSince = world.now
@@ -175,7 +179,7 @@ package final class Sicknesses: Workload {
         if world.cluster[member].openingLines.contains(where: { $0.message.hasPrefix("the log is older") }) {
             throw Violation("the backend is not ahead of the log", "m\(member) has found it so at its start")
         }
-        // The others count a disk as strained for ten election timeouts more.
+        // Wait before the check, because the peers count a disk as strained for another ten election timeouts.
         group.wait(.seconds(15)) { [unowned self] in
             guard world.cluster[member].core.state.servesClients else {
                 throw Violation(

@@ -7,11 +7,13 @@ internal import MartletMemberCore
 internal import MartletWatch
 internal import SwiftProtobuf
 
-/// Authentication is on, and clients without credentials call every member, whatever its state.
+/// A workload that enables authentication, and then lets *strangers*, clients without credentials, call every member in
+/// whatever state it is.
 ///
-/// A member that was there before may not know of the authentication yet, as in etcd; it is judged from its first
-/// refusal on. After a restart it may show its status from a state that a power loss has set back. A member that
-/// was added later serves a stranger nothing, and never lacks a key that is older than itself.
+/// As in etcd, an existing member may not know yet that authentication is on, so it is checked only from its first
+/// refusal on. After a restart it may also answer a status request, from a state that a power loss has rolled back. A
+/// member that was added later must serve a stranger nothing, and must never lack a key that was written before it
+/// joined.
 final class Strangers: Workload {
     private static let rule: String = "a member answers only from what it knows"
     private static let key: String = "secret"
@@ -26,7 +28,7 @@ final class Strangers: Workload {
     let group: ClientGroup
     private let world: World
     private let clients: Int
-    /// The members from this place on were started after the key was written.
+    /// The index of the first member that was started after the key was written.
     private var firstNewMember: Int = 0
     private var haveRefused: Set<Int> = []
 
@@ -45,9 +47,10 @@ final class Strangers: Workload {
         }
     }
 
-    /// Does not wait for the response: a member that holds one call must get the next ones, too.
+    /// Sends one call, and schedules the next without waiting for the response: a member that is holding one call must
+    /// get further calls, too.
     private func act() {
-        // The newest member is the one that may have no state.
+        // Prefer the newest member, because it may not have received any state yet.
         let member: Int = group.random.chance(1, in: 2) ? world.members.last ?? 0 : group.anyMember()
         if member < firstNewMember, !haveRefused.contains(member) {
             call(Requests.range(Self.key, serializable: true), at: member)

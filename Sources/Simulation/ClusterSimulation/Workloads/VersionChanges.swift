@@ -3,8 +3,8 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import SwiftProtobuf
 
-/// Lowers the cluster's version to 3.5, one minor version at a time, and raises it to 3.7 again. Between the two it
-/// restarts one member after the other, with or without `--raise-cluster-version`.
+/// A workload that downgrades the cluster's version to 3.5, one minor version at a time, and upgrades it to 3.7 again.
+/// At each turn it restarts the members one by one, with or without `--raise-cluster-version`.
 package final class VersionChanges: Workload {
     package let group: ClientGroup
     private let machines: any MachineHost
@@ -18,7 +18,7 @@ package final class VersionChanges: Workload {
     package func start() { group.later { [unowned self] in act() } }
 
     private func act() {
-        // The response contains the cluster's version, whether or not a downgrade was under way.
+        // Cancelling a downgrade returns the cluster's version, whether or not a downgrade was in progress.
         request(.cancel) { [unowned self] version in
             switch (version, isRaising) {
             case ("3.7", false): request(.enable, "3.6") { [unowned self] _ in start() }

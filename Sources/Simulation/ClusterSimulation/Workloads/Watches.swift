@@ -9,18 +9,18 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// Some clients write a few keys, others watch them, at one member after the other: each watch must receive every event
-/// once, in order, and in whole revisions.
+/// A workload in which some clients write a few keys, and others watch them while moving from member to member. Each
+/// watch must receive every event exactly once, in order, and in whole revisions.
 package final class Watches: Workload {
     private static let keys = ["watch/a", "watch/b", "watch/c", "watch/d"]
     private static let rule = "watches receive every event once"
     private static let end = "watch0"
 
-    /// A client with one watch after the other.
+    /// The state of a watching client, which has one watch at a time.
     private struct Watcher {
         var trace = 0
         var stream: WatchControls?
-        /// Counts the streams: what a former one still reports is ignored.
+        /// The serial number of the client's current stream. Events from its earlier streams are ignored.
         var attempt = 0
     }
 
@@ -31,11 +31,11 @@ package final class Watches: Workload {
     private var checker = WatchChecker()
     private var traces: [WatchTrace] = []
     private var lastValue = 0
-    /// Of a write that all open watches must report in the end.
+    /// The revision of the final write, which all open watches must report before the run ends.
     private var lastRevision: Int64?
 
     /// - Parameters:
-    ///   - clients: a third of them write.
+    ///   - clients: the number of clients. A third of them write, and the others watch.
     ///   - requestsProgress: whether the watchers request progress notifications.
     package init(_ group: ClientGroup, clients: Int, requestsProgress: Bool = true) {
         self.group = group
@@ -137,7 +137,7 @@ package final class Watches: Workload {
         }
         watchers[client].stream = stream
         if stream == nil { return open(client, after: .milliseconds(50)) }
-        // Clients change the member now and then.
+        // The client moves to another member after a random time.
         let stay = Duration.milliseconds(Int64(300 + group.random.next(below: 6_000)))
         group.host.schedule(after: stay) { [unowned self] in leave(client, attempt) }
     }
@@ -147,7 +147,8 @@ package final class Watches: Workload {
         if let fault = traces[number].fault { throw Violation(Self.rule, "\(traces[number].name): \(fault)") }
         if requestsProgress, group.random.chance(1, in: 6) { watchers[client].stream?.requestProgress() }
         guard traces[number].isOver else { return }
-        // Its history has been compacted: the client begins anew behind that.
+        // The watch was cancelled because its history was compacted, so the client starts a new watch at the compaction
+        // revision.
         watchers[client].stream?.close()
         if group.isStopped { return }
         beginTrace(client, from: response.compactRevision > 0 ? response.compactRevision : nil)
@@ -163,7 +164,7 @@ package final class Watches: Workload {
         reopen(client, after: .zero)
     }
 
-    /// The client has lost its stream, and continues elsewhere.
+    /// Resumes a client's watch on a new stream after `pause`, because the client has lost or closed its stream.
     private func reopen(_ client: Int, after pause: Duration) {
         watchers[client].stream = nil
         let number = watchers[client].trace
@@ -181,7 +182,7 @@ package final class Watches: Workload {
 
     // MARK: The end
 
-    /// After the last write all watches have to catch up.
+    /// Whether no calls are in flight or, after the final write, whether all watches have caught up with that write.
     package var isIdle: Bool {
         guard let lastRevision else { return group.pending == 0 }
         return watchers.allSatisfy { watcher in

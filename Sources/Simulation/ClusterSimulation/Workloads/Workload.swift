@@ -8,19 +8,20 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// Clients that use a cluster in one way, and judge what they were told. They know only the API.
+/// A set of simulated clients that use a cluster in one way, through its API, and check the responses. A run calls
+/// `start()`, later stops the `group`, and then calls `readFinalState()` and `judge()`.
 package protocol Workload: AnyObject {
     var group: ClientGroup { get }
-    /// Lets the clients begin. Called when the cluster has a leader.
+    /// Starts the clients. Called once the cluster has a leader.
     func start()
-    /// Whether everything that was begun has ended; after `group` has stopped it must become true.
+    /// Whether no operation is in flight. It must eventually become true after `group` has stopped.
     var isIdle: Bool { get }
-    /// Begins to read the final state, which all members can answer now.
+    /// Starts the reads of the final state. Called after the faults have ended, when all members can answer.
     func readFinalState()
-    /// Judges what was not judged when its response came.
+    /// Runs the checks that need the whole history, and so could not run when each response arrived.
     /// - Throws: the first ``Violation`` found.
     func judge() throws
-    /// What was done, for the summary of a run.
+    /// The counts of the workload's operations by name, for the summary of a run.
     var counts: [String: Int] { get }
 }
 
@@ -31,12 +32,13 @@ extension Workload {
     package var counts: [String: Int] { group.counts }
 }
 
-/// What the clients of a workload have in common: random numbers of their own, and the choice of members.
+/// The state that the clients of one workload share: their own random generator, their calls in flight, and their
+/// counters. A workload makes its calls and schedules its pauses through its group.
 package final class ClientGroup {
     let host: any ClientHost
     var random: SeededGenerator
     private(set) var isStopped = false
-    /// Calls without a response, and pauses within an operation.
+    /// The number of calls in flight, plus the number of pauses within unfinished operations.
     private(set) var pending = 0
     var counts: [String: Int] = [:]
     /// The mean pause of a client between two operations.
@@ -48,12 +50,12 @@ package final class ClientGroup {
         random = SeededGenerator(seed: seed)
     }
 
-    /// The clients begin nothing new.
+    /// Stops the clients from beginning new operations. Operations in flight continue.
     package func stop() { isStopped = true }
 
     func count(_ name: String) { counts[name, default: 0] += 1 }
 
-    /// Any member, running or not: clients know all endpoints.
+    /// Returns a random member, running or not, because clients know all endpoints.
     func anyMember() -> Int {
         let members = host.members
         return members[random.next(below: members.count)]
@@ -67,7 +69,7 @@ package final class ClientGroup {
         }
     }
 
-    /// Calls any member, or a certain one.
+    /// Sends a request to `member`, or to a random member if that is nil. The default timeout is random, too.
     func call(
         _ body: ClientRequest.Body, at member: Int? = nil, credentials: ClientCredentials? = nil,
         timeout: Duration? = nil, _ done: @escaping (CallResult) throws -> Void
@@ -100,7 +102,7 @@ package final class ClientGroup {
         }
     }
 
-    /// Calls until there is a response, at one member if it is given.
+    /// Retries a request until it succeeds, at `member` if one is given, and otherwise at random members.
     func callUntilAnswered(
         _ body: ClientRequest.Body, at member: Int? = nil, _ done: @escaping ([UInt8]) throws -> Void
     ) {
@@ -111,14 +113,14 @@ package final class ClientGroup {
     }
 }
 
-/// Requests as etcd's messages.
+/// Builds the etcd requests that workloads send, and decodes the responses.
 enum Requests {
     static func range(_ key: String, to end: String = "", revision: Int64 = 0, serializable: Bool = false)
         -> ClientRequest.Body
     {
         let request = Etcdserverpb_RangeRequest.with {
             $0.key = Data(key.utf8)
-            // Half of the keys are read as a range of one key, which takes the way of a list.
+            // Half of the keys are read as a range that contains one key, to exercise the code path of list requests.
             $0.rangeEnd = Data((end.isEmpty && (key.utf8.last ?? 0) % 2 == 1 ? key + "\0" : end).utf8)
             $0.revision = revision
             $0.serializable = serializable
@@ -147,7 +149,8 @@ enum Requests {
         return .deleteRange(encoded(request))
     }
 
-    /// Performs changes if keys still have the revisions at which they were read; 0 for a missing key.
+    /// Returns a transaction that performs `changes` if the keys still have the given mod revisions; 0 means that a key
+    /// must not exist.
     static func txn(
         ifUnchanged revisions: [String: Int64], _ changes: [Etcdserverpb_RequestOp]
     ) -> ClientRequest.Body {
@@ -169,7 +172,8 @@ enum Requests {
         do { return try message.serializedBytes() } catch { preconditionFailure("cannot encode a request: \(error)") }
     }
 
-    /// - Throws: ``Violation``, because a client could not go on.
+    /// Decodes a response.
+    /// - Throws: ``Violation`` if the bytes are not a valid message, because a real client could not continue.
     static func decoded<M: Message>(_ type: M.Type, _ bytes: [UInt8]) throws -> M {
         do { return try M(serializedBytes: bytes) } catch {
             throw Violation("clients can read the responses", "\(type): \(error)")

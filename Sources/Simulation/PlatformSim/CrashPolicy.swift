@@ -7,22 +7,23 @@ internal import Base
 package enum CrashPolicy: Sendable, Hashable, CustomStringConvertible {
     /// Nothing unsynced survives.
     case loseUnsynced
-    /// Everything survives, as after a crash of the process alone.
+    /// All unsynced changes survive, as after a crash of the process alone.
     case keepUnsynced
-    /// A random number of changes was written back in the given order; of the next one, a random set of sectors.
+    /// A random number of changes survive, taken in the given order. Of the next change, a random set of sectors
+    /// survives.
     case partial(seed: UInt64, order: WritebackOrder)
 
     /// The order in which the changes were written back.
     package enum WritebackOrder: Sendable, Hashable, CaseIterable {
-        /// As they were issued.
+        /// The changes are written back in the order in which they were issued.
         case issued
-        /// The last one first.
+        /// The changes are written back in reverse order, the last one first.
         case reversed
-        /// Each sector of each change independently.
+        /// Each sector of each change is written back or lost independently.
         case scattered
     }
 
-    /// All policies: lose all, keep all, and each order for each seed.
+    /// Returns every policy: lose all changes, keep all changes, and each write-back order for each seed.
     package static func all(seeds: some Sequence<UInt64>) -> [CrashPolicy] {
         [.loseUnsynced, .keepUnsynced]
             + seeds.flatMap { seed in WritebackOrder.allCases.map { .partial(seed: seed, order: $0) } }

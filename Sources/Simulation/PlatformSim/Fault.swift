@@ -10,21 +10,22 @@ package struct Fault: Sendable {
     package enum Effect: Sendable, Equatable {
         /// The call does nothing and fails.
         case fail(DiskError.Reason)
-        /// The call takes effect and fails all the same, as when the answer of a file server is lost.
+        /// The call takes effect but still fails, as when a file server's reply is lost.
         case loseAnswer(DiskError.Reason)
-        /// A sync of a file fails, and its data count as written afterwards, as on Linux: programs still read them,
+        /// A sync of a file fails, and its dirty pages are marked clean, as on Linux. Programs still read the data,
         /// later syncs skip them, and a power loss loses them, unless they are written again.
         case loseWrites(DiskError.Reason)
         /// A write stores this many of its bytes and then fails, as on a disk that becomes full.
         case failAfter(bytes: Int, DiskError.Reason)
         /// A read returns at most this many bytes.
         case shortRead(count: Int)
-        /// The call takes this long: reported to the disk's `onStall` without waiting.
+        /// The call stalls for this long. The disk reports the duration to its `onStall` callback, and does not really
+        /// wait.
         case stall(Duration)
     }
 
     package var operation: Operation
-    /// A part of the path; nil for any path.
+    /// A substring that the call's path must contain; nil matches any path.
     package var path: String?
     /// How many matching calls succeed before the first affected one.
     package var after: Int
@@ -50,9 +51,9 @@ package struct Fault: Sendable {
 
 /// A point within a series of calls at which a disk stops, as if the process had ended there.
 package struct CrashPoint: Sendable {
-    /// Chosen by the caller.
+    /// An identifier that the caller chooses. `SimDisk.reachedCrashPoint` reports it.
     package var id: Int
-    /// The call with which the series begins, and a part of its path; nil once it has begun.
+    /// The operation and the path substring of the call that starts the countdown; nil once the countdown has started.
     private var beginning: (operation: Fault.Operation, path: String)?
     private var changesLeft: Int
 
@@ -68,7 +69,7 @@ package struct CrashPoint: Sendable {
     }
 
     /// Counts a call that changes or syncs something.
-    /// - Returns: whether the disk stops before it.
+    /// - Returns: whether the disk must stop before this call.
     mutating func isReached(by operation: Fault.Operation, _ path: String) -> Bool {
         if let beginning, operation != beginning.operation || !path.containsBytes(of: beginning.path) { return false }
         beginning = nil

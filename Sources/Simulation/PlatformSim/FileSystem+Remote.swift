@@ -3,7 +3,8 @@ internal import Platform
 // The rules of a disk that is not local: for each call, the strictest of NFS, SMB and FUSE. See
 // docs/internals/file-systems.md.
 extension FileSystem {
-    /// The names of removed files that are still open. They are listed, and no other file can have them.
+    /// Returns the names of removed files that are still open. A listing still shows these names, and no other file can
+    /// take them.
     func lingeringNames(in directory: Int) -> [String] {
         removedWhileOpen.filter { $0.directory == directory && isBusy($0.node) }.map(\.name)
     }
@@ -25,7 +26,8 @@ extension FileSystem {
         !isLocal && file(node)?.locks.contains { $0.description != description && (writing || !$0.isShared) } == true
     }
 
-    /// On NFS the lack of space that a write reports may be that of any write since the last sync.
+    /// Undoes a file's unsynced writes after ENOSPC on a remote disk. On NFS, the ENOSPC that one write reports may
+    /// belong to any write since the last sync.
     mutating func reportDeferredWrites(of node: Int) {
         if isLocal { return }
         let sequence: Int = takeSequence()

@@ -1,14 +1,14 @@
 internal import Base
 internal import Platform
 
-/// The state of a simulated disk; a value, so that a fork is a copy. Locked by its owner.
+/// The state of a simulated disk. It is a value type, so a copy forks the disk. `SimDisk` guards it with a lock.
 struct FileSystem: Sendable {
     static let root = 0
 
     private(set) var nodes: [Int: Node] = [root: .directory(DirectoryNode())]
     private var nextNode = 1
     private var nextSequence = 0
-    /// Name space changes that no sync has covered, oldest first.
+    /// The directory changes that no sync has covered, oldest first.
     private(set) var journal: [DirectoryChange] = []
 
     var syncCount = 0
@@ -19,7 +19,7 @@ struct FileSystem: Sendable {
     var reachedCrashPoint: Int?
     var recording: [String]?
     var nextDescription = 1
-    /// False for the rules of `FileSystem+Remote.swift`.
+    /// Whether the disk is local. If not, the stricter rules in `FileSystem+Remote.swift` apply.
     var isLocal: Bool = true
     /// Files of a remote file system that were open when they were removed.
     var removedWhileOpen: [(directory: Int, name: String, node: Int)] = []
@@ -49,7 +49,7 @@ struct FileSystem: Sendable {
         return node
     }
 
-    /// The directory that holds the last part of `path`, and that part.
+    /// Returns the node of the directory that contains `path`, and the last component of `path`.
     func findParent(_ path: String, operation: String) throws(DiskError) -> (directory: Int, name: String) {
         var parts = FileSystem.components(path)
         guard let name = parts.popLast() else { throw DiskError(.exists, operation: operation, path: path) }
@@ -120,7 +120,8 @@ struct FileSystem: Sendable {
 
     // MARK: Crash
 
-    /// The disk after a power loss: everything on it durable, no fault, no lock, no mapping.
+    /// Returns the disk as it is after a power loss: all that survives is durable, and no fault, lock or mapping
+    /// remains.
     func crashed(_ policy: CrashPolicy) -> FileSystem {
         let numbers = nodes.keys.sorted()
         var sequence = journal.map(\.sequence)

@@ -84,7 +84,8 @@ extension SimDisk {
             }
             if let old = state.entries(of: to.directory)?[to.name], old != node {
                 try SimDisk.checkReplaceable(old, by: node, in: state, path: both)
-                // The SMB client removes the target, and tries again in vain.
+                // Like the SMB client, remove an open target. The rename then still fails, because the target's name
+                // lingers.
                 if state.isBusy(old) { state.unlink(old, named: to.name, in: to.directory) }
             }
             let hasOpenFile: Bool = state.entries(of: node) != nil && state.isBusy(node)

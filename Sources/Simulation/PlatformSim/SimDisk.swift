@@ -28,8 +28,8 @@ package final class SimDisk: Disk {
 
     // MARK: Crashes and faults
 
-    /// The disk as it is after a power loss now. This disk does not change, so the same moment can be crashed under
-    /// many policies. O(number of files and unsynced changes).
+    /// Returns the disk as it would be after a power loss at this moment. This disk does not change, so the same moment
+    /// can be crashed under many policies. O(number of files and unsynced changes).
     package func crash(_ policy: CrashPolicy) -> SimDisk {
         let image = state.withLock { $0.crashed(policy) }
         return SimDisk(image, onStall: onStall)
@@ -38,8 +38,8 @@ package final class SimDisk: Disk {
     /// How many calls of `syncData`, `sync` and `syncDirectory` there have been.
     package var syncCount: Int { state.withLock { $0.syncCount } }
 
-    /// The `n`-th sync from the start of this disk, counted from 1, and every call after it, fails with `.stopped`
-    /// and does nothing; nil cancels that.
+    /// Makes the disk's `n`-th sync, counted from 1 since its creation, and every later call fail with `.stopped` and
+    /// do nothing. Pass nil to cancel the stop.
     package func stop(atSync n: Int?) {
         state.withLock {
             $0.stopAtSync = n
@@ -50,7 +50,7 @@ package final class SimDisk: Disk {
     /// Makes all further calls fail with `.stopped`.
     package func stop() { state.withLock { $0.stopped = true } }
 
-    /// From the first crash point that is reached on, all calls fail with `.stopped` and do nothing.
+    /// Adds a crash point. Once any crash point is reached, all calls fail with `.stopped` and do nothing.
     package func add(_ point: CrashPoint) { state.withLock { $0.crashPoints.append(point) } }
 
     /// The ID of the crash point at which the disk has stopped.
@@ -64,7 +64,8 @@ package final class SimDisk: Disk {
         }
     }
 
-    /// Releases all locks and open files, as the kernel does when a process ends; the simulation may still hold them.
+    /// Releases all locks and open files, as the kernel does when a process ends. The simulation may still hold the
+    /// file objects.
     package func releaseLocks() {
         state.withLock { state in
             for node in state.nodes.keys where state.file(node)?.isOpen == true {
@@ -125,7 +126,7 @@ package final class SimDisk: Disk {
     /// Starts to record all calls that change the disk, such as `write a/b 4096+512`.
     package func startRecording() { state.withLock { $0.recording = [] } }
 
-    /// The calls since `startRecording`.
+    /// The calls that have changed the disk since `startRecording`.
     package var recording: [String] { state.withLock { $0.recording ?? [] } }
 
     // MARK: Every call

@@ -122,7 +122,8 @@ final class SimFile: DiskFile {
                     $0.description != description && ($0.kind == kind || !isLocal) && (writable || !$0.isShared)
                 }
                 guard !conflicts else { throw DiskError(.locked, operation: name, path: path) }
-                // SMB grants this lock, and the next page fault in the other mapping ends the process.
+                // SMB would grant this lock, and the next page fault in the other mapping would kill the process. The
+                // simulation fails the lock instead.
                 if !isLocal, writable,
                     file.mappedDescriptions.contains(where: { $0 != description && file.descriptions.contains($0) })
                 {
@@ -148,7 +149,8 @@ final class SimFile: DiskFile {
         releaseLocks()
     }
 
-    /// Works on a stopped disk too, as the kernel releases locks when a process ends.
+    /// Closes this open file description and releases its locks. It also works on a stopped disk, as the kernel
+    /// releases locks when a process ends.
     private func releaseLocks() {
         disk.state.withLock { state in
             state.withFile(node) { file in

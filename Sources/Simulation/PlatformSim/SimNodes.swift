@@ -9,19 +9,20 @@ struct FileChange: Sendable {
         case resize(Int)
     }
 
-    /// The number of the change among all changes of the disk.
+    /// The sequence number that orders this change among all changes of the disk.
     var sequence: Int
     var kind: Kind
 }
 
 /// A file: the content that programs see, the durable content, and the changes between them, oldest first.
 ///
-/// Invariant: `durable`, or `clean` if there is one, with all of `pending` applied is `current`.
+/// Invariant: applying all of `pending` to `clean`, or to `durable` if `clean` is nil, gives `current`.
 struct FileNode: Sendable {
     private(set) var current = SparseBytes()
     private(set) var durable = SparseBytes()
     private(set) var pending: [FileChange] = []
-    /// After a failed sync: the content that counts as written, although the disk does not have all of it.
+    /// The content that the page cache considers written after a failed sync, although the disk does not have all of
+    /// it; nil if no sync has failed.
     private var clean: SparseBytes?
     private var mappings: [WeakMapping] = []
     /// The numbers of the open file descriptions.
@@ -36,11 +37,11 @@ struct FileNode: Sendable {
 
     private struct WeakMapping: Sendable {
         weak var memory: ReservedMemory?
-        /// Nil once its process has ended.
+        /// The open file description that created the mapping; nil once its process has ended.
         var description: Int?
     }
 
-    /// The descriptions that a mapping keeps open.
+    /// The open file descriptions that a live mapping keeps open.
     var mappedDescriptions: [Int] { mappings.compactMap { $0.memory == nil ? nil : $0.description } }
     var isOpen: Bool { !descriptions.isEmpty || !mappedDescriptions.isEmpty }
 
@@ -114,7 +115,8 @@ struct FileNode: Sendable {
         pending = current.size == durable.size ? [] : [FileChange(sequence: last.sequence, kind: .resize(current.size))]
     }
 
-    /// The writes since the last sync have not reached the file server, and the cache forgets them.
+    /// Reverts the writes since the last sync, as if they had never reached the file server and the cache had dropped
+    /// them.
     mutating func undoWrites(sequence: Int) {
         for case .write(let offset, let bytes) in pending.map(\.kind) {
             let shown: [UInt8] = current.read(at: offset, count: bytes.count)
@@ -149,8 +151,8 @@ struct FileNode: Sendable {
         }
     }
 
-    /// The content after a crash. A sector that was written back with one change contains all earlier writes to it too,
-    /// because it is written from memory as a whole.
+    /// Returns the file's content after a crash. A sector that was written back for one change also contains all
+    /// earlier writes to that sector, because it is written from memory as a whole.
     func image(_ filter: inout CrashFilter) -> SparseBytes {
         var bytes = durable
         var memory = clean ?? durable
@@ -181,7 +183,7 @@ struct FileNode: Sendable {
 /// The unit that a disk writes atomically, in bytes.
 private let sectorSize = 512
 
-/// A directory: the node of each name, as programs see it and as it is durable.
+/// A simulated directory. It maps names to nodes twice: as programs see them, and as they are durable on the disk.
 struct DirectoryNode: Sendable {
     var current: [String: Int] = [:]
     var durable: [String: Int] = [:]

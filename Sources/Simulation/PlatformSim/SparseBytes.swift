@@ -1,12 +1,12 @@
-/// The bytes of a file in pages that copies share. Pages exist only where data were written; the rest reads as zeros. A
-/// copy costs nothing until one of the two changes, so a disk can be forked at every sync.
+/// The content of a simulated file, stored as copy-on-write pages. Pages exist only where data were written; the rest
+/// reads as zeros. A copy costs nothing until it or the original changes, so a disk can be forked at every sync.
 ///
 /// Invariant: all bytes of a page beyond `size` are zero.
 struct SparseBytes: Sendable, Equatable {
     static let pageSize = 4096
 
     private(set) var size = 0
-    /// An empty array is a page of zeros, as are pages beyond the end of this array.
+    /// The file's pages. An empty page reads as zeros, and so does a page beyond the end of this array.
     private var pages: [[UInt8]] = []
 
     static func == (a: SparseBytes, b: SparseBytes) -> Bool {
@@ -18,7 +18,7 @@ struct SparseBytes: Sendable, Equatable {
         return (0..<max(a.pages.count, b.pages.count)).allSatisfy { page(a, $0) == page(b, $0) }
     }
 
-    /// Bytes from `offset` up to `count`, or to the end.
+    /// Returns `count` bytes from `offset`, or fewer at the end of the file.
     func read(at offset: Int, count: Int) -> [UInt8] {
         let end = min(size, offset + count)
         guard offset < end else { return [] }
@@ -46,8 +46,8 @@ struct SparseBytes: Sendable, Equatable {
             let piece = source.prefix(n)
             while pages.count <= index { pages.append([]) }
             if pages[index].isEmpty {
-                // Pages of zeros are not stored, so a 64 MB segment that is copied in takes only the memory of its
-                // data. Small writes are not searched, because that takes longer than the write.
+                // Pages of zeros are not stored, so a 64 MB WAL segment that is copied in takes only the memory of its
+                // data. Small writes are not checked for zeros, because the check takes longer than the write.
                 if bytes.count <= 1 << 16 || piece.contains(where: { $0 != 0 }) {
                     pages[index] = [UInt8](repeating: 0, count: SparseBytes.pageSize)
                     pages[index].replaceSubrange(start..<(start + n), with: piece)

@@ -16,10 +16,10 @@ public final class ManualClock: Clock {
 
     public func now() -> Instant { time }
 
-    /// 2023-11-14 22:13:20 UTC, and the time that has passed since 0.
+    /// Returns the simulated wall-clock time: 2023-11-14 22:13:20 UTC plus the monotonic time.
     public func unixMilliseconds() -> Int64 { 1_700_000_000_000 + Int64(time.nanoseconds / 1_000_000) }
 
-    /// - Parameter duration: at least zero.
+    /// Moves the clock forward by `duration`, which must not be negative.
     public func advance(_ duration: Duration) {
         precondition(duration >= .zero, "the time went backwards by \(duration)")
         time = time + duration

@@ -1,5 +1,5 @@
-/// A hash of everything that has happened in a run: the same seed must give the same hash in every process and on every
-/// machine. 64 bits, not for protection against forgery.
+/// A hash of everything that has happened in a simulated run, for checking determinism: the same seed must give the
+/// same hash in every process and on every machine. The hash has 64 bits and is not cryptographic.
 public struct RunHash: Sendable, Hashable, CustomStringConvertible {
     @usableFromInline var state: UInt64 = 0xCBF2_9CE4_8422_2325
 
@@ -12,7 +12,7 @@ public struct RunHash: Sendable, Hashable, CustomStringConvertible {
 
     @inlinable public mutating func combine(_ value: Int) { combine(UInt64(bitPattern: Int64(value))) }
 
-    /// O(length).
+    /// Adds the length and the content of `bytes` to the hash. O(length).
     @inlinable public mutating func combine(_ bytes: some Collection<UInt8>) {
         combine(bytes.count)
         var word: UInt64 = 0
@@ -29,7 +29,7 @@ public struct RunHash: Sendable, Hashable, CustomStringConvertible {
         if filled > 0 { combine(word) }
     }
 
-    /// Sixteen hexadecimal digits.
+    /// The hash as sixteen hexadecimal digits.
     public var description: String {
         let digits = String(state, radix: 16)
         return String(repeating: "0", count: 16 - digits.count) + digits

@@ -9,21 +9,22 @@ public import Platform
 /// try scheduler.run(until: scheduler.now + .seconds(10))   // takes microseconds
 /// ```
 public final class Scheduler {
-    /// Without references, so that moving it costs little.
+    /// A heap entry for one scheduled action. It holds no references, so that moving it in the heap is cheap.
     private struct Event {
         var time: UInt64
         var order: UInt64
-        /// The place of its action.
+        /// The index of the event's action in `actions`.
         var slot: Int
 
         func precedes(_ other: Event) -> Bool { (time, order) < (other.time, other.order) }
     }
 
-    /// A bare closure in an array would be wrapped in a second one, with an allocation.
+    /// A wrapper for a scheduled closure. Swift would wrap a bare closure in an array in a second closure, with an
+    /// allocation.
     private struct Action { var run: () throws -> Void }
 
     public let clock: ManualClock
-    /// A binary heap; the next event is the first.
+    /// The pending events as a binary heap, with the earliest event first.
     private var events: [Event] = []
     private var actions: [Action?] = []
     private var freeSlots: [Int] = []
@@ -33,7 +34,7 @@ public final class Scheduler {
 
     public var now: Instant { clock.time }
 
-    /// Number of actions that have not run.
+    /// The number of scheduled actions that have not run yet.
     public var count: Int { events.count }
 
     /// Schedules an action. O(log n).
@@ -55,8 +56,9 @@ public final class Scheduler {
         moveUp(events.count - 1)
     }
 
-    /// Runs all actions up to and including `end`, those that they schedule included, and advances the clock to it.
-    /// - Throws: the first error of an action; the time is then that of this action.
+    /// Runs all actions that are due up to and including `end`, also newly scheduled ones, and advances the clock to
+    /// `end`.
+    /// - Throws: the first error of an action. The clock then stays at that action's time.
     public func run(until end: Instant) throws {
         while let next = events.first, next.time <= end.nanoseconds { try runNext() }
         if clock.time < end { clock.time = end }

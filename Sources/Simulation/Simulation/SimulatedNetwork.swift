@@ -1,8 +1,8 @@
 internal import Base
 public import Platform
 
-/// Decides when messages between the nodes of a simulation arrive, and which are lost. It carries nothing itself, so it
-/// serves any kind of message.
+/// Decides when messages between the nodes of a simulation arrive, and which are lost. It only computes delays, and the
+/// caller delivers the messages, so it works for any kind of message.
 ///
 /// As on a TCP connection, messages of one direction keep their order, unless the link reorders them.
 ///
@@ -14,11 +14,11 @@ public import Platform
 /// }
 /// ```
 public struct SimulatedNetwork: Sendable {
-    /// One direction between two nodes.
+    /// The latency and the faults of one direction between two nodes.
     public struct Link: Sendable {
         /// The least and the greatest time that a message takes.
         public var latency: ClosedRange<Duration> = .microseconds(100)...(.microseconds(600))
-        /// Whether that time is multiplied by `SeededGenerator.longTailedFactor(for:)`.
+        /// Whether each latency is multiplied by `SeededGenerator.longTailedFactor(for:)`.
         public var hasLongTail: Bool = false
         /// How many of a thousand messages are lost, arrive twice, or arrive behind later ones.
         public var lost = 0
@@ -48,8 +48,8 @@ public struct SimulatedNetwork: Sendable {
         set { links[sender * nodes + receiver] = newValue }
     }
 
-    /// Adds a node with perfect links. O(n²).
-    /// - Returns: its number.
+    /// Adds a node whose links have no faults. O(n²).
+    /// - Returns: the new node's number.
     public mutating func addNode() -> Int {
         let former = self
         nodes += 1
@@ -64,8 +64,8 @@ public struct SimulatedNetwork: Sendable {
         return nodes - 1
     }
 
-    /// Decides about one message.
-    /// - Returns: after what time it arrives: nothing if it is lost, two times if it is duplicated.
+    /// Decides whether and when one message arrives.
+    /// - Returns: the delay of each delivery: none if the message is lost, and two if it is duplicated.
     public mutating func delays(from sender: Int, to receiver: Int, at now: Instant) -> [Duration] {
         let number = sender * nodes + receiver
         let link = links[number]

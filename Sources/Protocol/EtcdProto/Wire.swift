@@ -206,7 +206,9 @@ public enum Wire {
     @inlinable public static func appendVarint(_ value: UInt64, to out: inout [UInt8]) {
         if value < 0x80 { return out.append(UInt8(truncatingIfNeeded: value)) }
         // Up to eight bytes at a time: each append checks the array's ownership and capacity.
-        var (rest, word, count): (UInt64, UInt64, Int) = (value, 0, 0)
+        var rest = value
+        var word: UInt64 = 0
+        var count = 0
         repeat {
             word |= (rest & 0x7F | (rest < 0x80 ? 0 : 0x80)) &<< (8 &* count)
             rest >>= 7
@@ -235,7 +237,9 @@ public enum Wire {
             if value >= 0x80 { out.append(UInt8(truncatingIfNeeded: value | 0x80)) }
             return out.append(UInt8(truncatingIfNeeded: value < 0x80 ? value : value >> 7))
         }
-        var (rest, word, count): (UInt64, UInt64, Int) = (value, tag, 1)
+        var rest = value
+        var word = tag
+        var count = 1
         repeat {
             word |= (rest & 0x7F | (rest < 0x80 ? 0 : 0x80)) &<< (8 &* count)
             rest >>= 7

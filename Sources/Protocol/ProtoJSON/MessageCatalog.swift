@@ -222,7 +222,8 @@ extension MessageCatalog {
         private mutating func addFields(of definition: Google_Protobuf_DescriptorProto, to type: MessageType) {
             precondition(definition.field.count <= fieldLimit, "too many fields: \(definition.name)")
             var firstOfUnion: [Int32: Int] = [:]
-            let (start, firstName) = (fields.count, fieldNames.count)
+            let start = fields.count
+            let firstName = fieldNames.count
             for (index, field) in definition.field.sorted(by: { $0.number < $1.number }).enumerated() {
                 var bit = index
                 if field.hasOneofIndex {

@@ -15,8 +15,10 @@ package struct Activity: Sendable, Equatable {
         package var responseBytes: Int
 
         package init(reads: Int = 0, writes: Int = 0, requestBytes: Int = 0, responseBytes: Int = 0) {
-            (self.reads, self.writes) = (reads, writes)
-            (self.requestBytes, self.responseBytes) = (requestBytes, responseBytes)
+            self.reads = reads
+            self.writes = writes
+            self.requestBytes = requestBytes
+            self.responseBytes = responseBytes
         }
 
         /// What "busiest" means: a call counts as much as a KiB that it carries.
@@ -35,7 +37,10 @@ package struct Activity: Sendable, Equatable {
         /// Empty for none.
         package var user: String
 
-        package init(address: String, user: String) { (self.address, self.user) = (address, user) }
+        package init(address: String, user: String) {
+            self.address = address
+            self.user = user
+        }
     }
 
     /// The time that the counts cover.
@@ -112,8 +117,12 @@ extension Activity {
             let connections = rows("connections", client),
             let prefixes = rows("prefixes", { $0["prefix"]?.decodedBase64 })
         else { return nil }
-        (self.milliseconds, self.isSampled, self.total) = (milliseconds, isSampled, total)
-        (self.clients, self.connections, self.prefixes) = (clients, connections, prefixes)
+        self.milliseconds = milliseconds
+        self.isSampled = isSampled
+        self.total = total
+        self.clients = clients
+        self.connections = connections
+        self.prefixes = prefixes
     }
 }
 
@@ -144,8 +153,11 @@ extension Activity {
                 responseBytes: scale(load.responseBytes))
         }
         var result: Activity = self
-        (result.milliseconds, result.total, result.prefixes) = (target, scale(total), prefixes.mapValues(scale))
-        (result.clients, result.connections) = (clients.mapValues(scale), connections.mapValues(scale))
+        result.milliseconds = target
+        result.total = scale(total)
+        result.prefixes = prefixes.mapValues(scale)
+        result.clients = clients.mapValues(scale)
+        result.connections = connections.mapValues(scale)
         return result
     }
 }

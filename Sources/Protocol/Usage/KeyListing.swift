@@ -60,7 +60,10 @@ package struct KeyListing: Sendable {
         /// Of a key; 0 for a prefix.
         package var modRevision: Int64
 
-        package init(name: [UInt8], modRevision: Int64) { (self.name, self.modRevision) = (name, modRevision) }
+        package init(name: [UInt8], modRevision: Int64) {
+            self.name = name
+            self.modRevision = modRevision
+        }
     }
 
     /// Nil when the page is complete.
@@ -72,8 +75,11 @@ package struct KeyListing: Sendable {
     private let search: SubstringSearch
     private var revision: Int64 = 0
     /// The keys from the page's start to the end of the query's range, and those from the last entry on.
-    private var (total, sinceLast): (Int, Int) = (0, 0)
-    private var (searched, seenBytes, listedBytes): (Int, Int, Int) = (0, 0, 0)
+    private var total: Int = 0
+    private var sinceLast: Int = 0
+    private var searched: Int = 0
+    private var seenBytes: Int = 0
+    private var listedBytes: Int = 0
 
     package init(_ query: Query) {
         self.query = query
@@ -103,7 +109,11 @@ package struct KeyListing: Sendable {
     /// - Parameter count: of all keys in its range.
     package mutating func add(_ rows: [Entry], count: Int, revision: Int64) {
         guard var read else { preconditionFailure("the page is complete") }
-        if read.revision == 0 { (self.revision, read.revision, total) = (revision, revision, count) }
+        if read.revision == 0 {
+            self.revision = revision
+            read.revision = revision
+            total = count
+        }
         self.read = nil
         let before: Int = entries.count
         var resume: [UInt8]? = read.key
@@ -118,7 +128,8 @@ package struct KeyListing: Sendable {
             seenBytes += entry.name.count
             guard search.isFound(in: entry.name.dropFirst(query.prefix.count)) else { continue }
             entries.append(entry)
-            (sinceLast, listedBytes) = (count - index, listedBytes + entry.name.count)
+            sinceLast = count - index
+            listedBytes += entry.name.count
         }
         guard rows.count < count, let resume, read.end.map({ resume.lexicographicallyPrecedes($0) }) ?? true else {
             return closeEntry(keysLeft: 0)

@@ -30,7 +30,10 @@ package struct KeyUsage: Sendable, Equatable {
         package var bytes: Int
 
         package init(name: [UInt8], isPrefix: Bool, keys: Int, bytes: Int) {
-            (self.name, self.isPrefix, self.keys, self.bytes) = (name, isPrefix, keys, bytes)
+            self.name = name
+            self.isPrefix = isPrefix
+            self.keys = keys
+            self.bytes = bytes
         }
     }
 
@@ -63,7 +66,10 @@ package struct KeyUsage: Sendable, Equatable {
         guard let revision = json["revision"]?.string.flatMap({ Int64($0) }), let keys = json["keys"]?.count,
             let bytes = json["bytes"]?.count, let partCount = json["part_count"]?.count, let list = json["parts"]?.array
         else { return nil }
-        (self.revision, self.keys, self.bytes, self.partCount) = (revision, keys, bytes, partCount)
+        self.revision = revision
+        self.keys = keys
+        self.bytes = bytes
+        self.partCount = partCount
         for part in list {
             guard let name = part["name"]?.decodedBase64, let isPrefix = part["is_prefix"]?.bool,
                 let keys = part["keys"]?.count, let bytes = part["bytes"]?.count

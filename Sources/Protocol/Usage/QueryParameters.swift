@@ -21,7 +21,8 @@ enum QueryParameters {
     }
 
     private static func unescape(_ text: [UInt8]) throws(ValueError) -> [UInt8] {
-        var (rest, bytes): (ArraySlice<UInt8>, [UInt8]) = (text[...], [])
+        var rest = text[...]
+        var bytes: [UInt8] = []
         while let byte = rest.popFirst() {
             guard byte == UInt8(ascii: "%") else {
                 bytes.append(byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)

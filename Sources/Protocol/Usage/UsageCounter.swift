@@ -42,7 +42,8 @@ package struct UsageCounter: Sendable {
     /// A separator at the start of a key begins its first level, and ends none.
     private func part(of key: Span<UInt8>) -> (length: Int, isPrefix: Bool) {
         let longest: Int = query.prefix.count + Self.longestName
-        var (index, levels): (Int, Int) = (max(query.prefix.count, 1), 0)
+        var index = max(query.prefix.count, 1)
+        var levels = 0
         while index < min(key.count, longest) {
             if key[index] == query.separator { levels += 1 }
             index += 1
@@ -58,7 +59,8 @@ package struct UsageCounter: Sendable {
         usage.partCount += 1
         if current.bytes > threshold { usage.parts.append(current) }
         if usage.parts.count >= 2 * query.limit { keepLargest() }
-        (current.keys, current.bytes) = (0, 0)
+        current.keys = 0
+        current.bytes = 0
     }
 
     private mutating func keepLargest() {

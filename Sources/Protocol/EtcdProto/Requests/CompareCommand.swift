@@ -40,7 +40,8 @@ public struct CompareCommand: Sendable, Equatable {
 
     init(_ bytes: Span<UInt8>, at range: Range<Int>) throws(WireError) {
         var reader = FieldReader(range)
-        var (result, target) = (Int32(0), Int32(0))
+        var result = Int32(0)
+        var target = Int32(0)
         while let (field, value) = try reader.next(in: bytes) {
             switch (field, value) {
             case (1, _): reader.read(value, field, into: &result)

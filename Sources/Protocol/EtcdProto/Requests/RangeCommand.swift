@@ -42,7 +42,8 @@ public struct RangeCommand: Sendable, Equatable {
 
     init(_ bytes: Span<UInt8>, at range: Range<Int>) throws(WireError) {
         var reader = FieldReader(range)
-        var (order, target) = (Int32(0), Int32(0))
+        var order = Int32(0)
+        var target = Int32(0)
         while let (field, value) = try reader.next(in: bytes) {
             switch field {
             case 1: reader.read(value, field, into: &key)

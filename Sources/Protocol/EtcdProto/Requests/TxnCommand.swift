@@ -21,7 +21,7 @@ public struct TxnCommand: Sendable, Equatable {
         public fileprivate(set) var failure = 0..<0
         /// 1 for the outermost transaction.
         public fileprivate(set) var depth: Int
-        fileprivate var window: Range<Int>
+        fileprivate var position: Range<Int>
     }
 
     public enum Operation: Sendable, Equatable {
@@ -43,7 +43,7 @@ public struct TxnCommand: Sendable, Equatable {
     private var elseOperations: [Range<Int>] = []
 
     /// A transaction without compares and operations.
-    public init() { txns.append(Txn(depth: 1, window: 0..<0)) }
+    public init() { txns.append(Txn(depth: 1, position: 0..<0)) }
 
     /// Decodes the message at `range` of `bytes`. O(bytes).
     public init(_ bytes: [UInt8], at range: Range<Int>) throws(WireError) { try read(bytes.span, at: range) }
@@ -56,7 +56,7 @@ public struct TxnCommand: Sendable, Equatable {
         compares.removeAll(keepingCapacity: true)
         operations.removeAll(keepingCapacity: true)
         form = .canonical
-        txns.append(Txn(depth: 1, window: range))
+        txns.append(Txn(depth: 1, position: range))
         var next = 0
         while next < txns.count {
             try readTxn(next, bytes)
@@ -69,7 +69,7 @@ public struct TxnCommand: Sendable, Equatable {
         let firstCompare = compares.count
         let firstOperation = operations.count
         elseOperations.removeAll(keepingCapacity: true)
-        var reader = FieldReader(txn.window)
+        var reader = FieldReader(txn.position)
         while let (field, value) = try reader.next(in: bytes) {
             switch field {
             case 1:
@@ -93,8 +93,8 @@ public struct TxnCommand: Sendable, Equatable {
         txns[index] = txn
     }
 
-    private mutating func readOperation(_ bytes: Span<UInt8>, at window: Range<Int>, depth: Int) throws(WireError) {
-        var reader = FieldReader(window)
+    private mutating func readOperation(_ bytes: Span<UInt8>, at position: Range<Int>, depth: Int) throws(WireError) {
+        var reader = FieldReader(position)
         var operation = Operation.empty
         while let (field, value) = try reader.next(in: bytes) {
             guard (1...4).contains(field) else {
@@ -124,7 +124,7 @@ public struct TxnCommand: Sendable, Equatable {
                 operation = .deleteRange(delete)
             default:
                 operation = .txn(txns.count)
-                txns.append(Txn(depth: depth + 1, window: element))
+                txns.append(Txn(depth: depth + 1, position: element))
             }
         }
         note(reader.form)

@@ -122,7 +122,8 @@ public struct AlarmCommand: Sendable, Equatable {
     /// Decodes the message at `range` of `bytes`.
     public init(_ bytes: [UInt8], at range: Range<Int>) throws(WireError) {
         var reader = FieldReader(range)
-        var (number, member) = (Int32(0), Int64(0))
+        var number = Int32(0)
+        var member = Int64(0)
         while let (field, value) = try reader.next(in: bytes.span) {
             switch field {
             case 1: reader.read(value, field, into: &number)

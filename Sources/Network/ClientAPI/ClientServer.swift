@@ -259,7 +259,8 @@ extension ClientServer.Configuration {
         limits.slowCall = TimeAmount(slowCall)
         limits.measuresCalls = measuresCalls
         limits.tracer = tracer.map { CallTracer($0) }
-        (limits.observesCalls, limits.audit) = (true, audit)
+        limits.observesCalls = true
+        limits.audit = audit
         limits.watchProgressInterval = TimeAmount(watchProgressInterval)
         limits.fragmentBytes = maxRequestBytes + Self.messageOverhead
         limits.probeTimeout = TimeAmount(requestTimeout)

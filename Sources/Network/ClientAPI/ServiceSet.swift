@@ -46,7 +46,7 @@ final class ServiceSet: Sendable {
             endpoints: endpoints, probe: service(of: eventLoop), gateway: gateway(of: eventLoop),
             inspection: InspectionEndpoints(
                 service: service(of: eventLoop), activity: { self.activity(on: eventLoop) },
-                survey: endpoints.console?.survey))
+                fetchPeerReports: endpoints.console?.fetchPeerReports))
     }
 
     private func activity(on eventLoop: any EventLoop) -> EventLoopFuture<Activity> {

@@ -27,7 +27,10 @@ package final class AuditRecorder {
     )
     private var time: [UInt8] = []
     /// What the line has so far.
-    private var (keys, omitted, hasChange, isCut): (Int, Int, Bool, Bool) = (0, 0, false, false)
+    private var keys: Int = 0
+    private var omitted: Int = 0
+    private var hasChange: Bool = false
+    private var isCut: Bool = false
 
     package init(output: @escaping Output) { self.output = output }
 
@@ -37,7 +40,8 @@ package final class AuditRecorder {
         _ method: Method, of origin: CallOrigin, request message: [UInt8], response: Range<Int> = 0..<0,
         in bytes: [UInt8] = [], error: EtcdError?, at now: NIODeadline
     ) {
-        let (request, response): (WireFields, WireFields) = (WireFields(message), WireFields(bytes, response))
+        let request = WireFields(message)
+        let response = WireFields(bytes, response)
         let isRefusal: Bool = error?.isRefusal ?? false
         guard isRefusal || method.isAudited, isRefusal || method != .alarm || request.number(1) != 0 else { return }
         user.removeAll(keepingCapacity: true)
@@ -67,7 +71,10 @@ package final class AuditRecorder {
     }
 
     private func begin(_ origin: CallOrigin, _ now: NIODeadline) {
-        (keys, omitted, hasChange, isCut) = (0, 0, false, user.count > Self.longestText)
+        keys = 0
+        omitted = 0
+        hasChange = false
+        isCut = user.count > Self.longestText
         if now >= head.time + .milliseconds(1) {
             head.time = now
             time.removeAll(keepingCapacity: true)
@@ -82,7 +89,8 @@ package final class AuditRecorder {
         line.append(literal: #","address":""#)
         origin.address.appendText(to: &line)
         line.append(literal: #"","method":""#)
-        (head.count, head.address) = (line.count, origin.address)
+        head.count = line.count
+        head.address = origin.address
         swap(&head.user, &user)
     }
 
@@ -160,7 +168,8 @@ package final class AuditRecorder {
     private func append(txn request: WireFields, _ response: WireFields?, withReads: Bool, depth: Int) {
         let taken: Int? = response.map { $0.number(2) != 0 ? 2 : 3 }
         for branch in 2...3 where taken ?? branch == branch {
-            var (steps, results): (WireCursor, WireCursor) = (.init(request.range), .init(response?.range ?? 0..<0))
+            var steps = WireCursor(request.range)
+            var results = WireCursor(response?.range ?? 0..<0)
             while let step = request.next(branch, &steps) {
                 let result: WireFields? = response?.next(3, &results)?.operation?.message
                 guard let (kind, message) = step.operation else { continue }

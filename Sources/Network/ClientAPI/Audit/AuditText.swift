@@ -7,7 +7,8 @@ extension [UInt8] {
     }
 
     mutating func append(decimal value: UInt64) {
-        var (rest, first): (UInt64, Int) = (value, count)
+        var rest = value
+        var first = count
         repeat {
             append(UInt8(ascii: "0") + UInt8(truncatingIfNeeded: rest % 10))
             rest /= 10
@@ -15,7 +16,8 @@ extension [UInt8] {
         var last: Int = count - 1
         while first < last {
             swapAt(first, last)
-            (first, last) = (first + 1, last - 1)
+            first += 1
+            last -= 1
         }
     }
 
@@ -23,7 +25,8 @@ extension [UInt8] {
     /// and a backslash is doubled.
     package mutating func append(escaping bytes: [UInt8], _ range: Range<Int>) {
         append(UInt8(ascii: "\""))
-        var (plain, index): (Int, Int) = (range.lowerBound, range.lowerBound)
+        var plain = range.lowerBound
+        var index = range.lowerBound
         while index < range.upperBound {
             let byte: UInt8 = bytes[index]
             if byte &- 0x20 < 0x5F, byte != UInt8(ascii: "\""), byte != UInt8(ascii: "\\") {

@@ -25,7 +25,8 @@ package struct CallOrigin {
     package var user: User
 
     package init(address: ClientAddress = ClientAddress(nil), user: User = .none) {
-        (self.address, self.user) = (address, user)
+        self.address = address
+        self.user = user
     }
 }
 

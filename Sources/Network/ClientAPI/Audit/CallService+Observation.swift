@@ -76,7 +76,8 @@ extension CallService {
 
     /// A call has ended that was not one request to the member.
     func observe(_ method: Method, of origin: CallOrigin, request: [UInt8], _ result: Result<[UInt8]?, any Error>) {
-        let (bytes, now): ([UInt8], NIODeadline) = ((try? result.get()) ?? [], .now())
+        let bytes: [UInt8] = (try? result.get()) ?? []
+        let now = NIODeadline.now()
         let error: EtcdError? =
             switch result {
             case .success: nil
@@ -118,7 +119,8 @@ extension CallService {
         case .range, .rangeStream: return (request[1].range, false)
         case .put, .deleteRange, .lock, .unlock, .campaign: return (request[1].range, true)
         case .txn:
-            var (key, isWrite): (Range<Int>, Bool) = (0..<0, false)
+            var key = 0..<0
+            var isWrite = false
             for branch in 2...3 {
                 var steps: WireCursor = WireCursor(request.range)
                 while !isWrite, let (kind, step) = request.next(branch, &steps)?.operation {

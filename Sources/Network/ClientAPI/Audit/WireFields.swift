@@ -6,17 +6,22 @@ struct WireFields {
     let bytes: [UInt8]
     let range: Range<Int>
 
-    init(_ bytes: [UInt8], _ range: Range<Int>? = nil) { (self.bytes, self.range) = (bytes, range ?? bytes.indices) }
+    init(_ bytes: [UInt8], _ range: Range<Int>? = nil) {
+        self.bytes = bytes
+        self.range = range ?? bytes.indices
+    }
 
     /// The contents of a field of type `bytes`, `string` or message.
     subscript(field: Int) -> WireFields {
-        var (cursor, found): (WireCursor, Range<Int>) = (WireCursor(range), 0..<0)
+        var cursor = WireCursor(range)
+        var found = 0..<0
         while let contents = next(field, &cursor) { found = contents.range }
         return WireFields(bytes, found)
     }
 
     func number(_ wanted: Int) -> UInt64 {
-        var (cursor, found): (WireCursor, UInt64) = (WireCursor(range), 0)
+        var cursor = WireCursor(range)
+        var found: UInt64 = 0
         while let (field, value) = try? cursor.next(in: bytes.span) {
             if field == wanted, case .varint(let number) = value { found = number }
         }

@@ -58,8 +58,10 @@ package struct CallCredentials: Sendable {
 extension CallService {
     /// The credentials of a call's client. A token takes precedence over a certificate, which names the gateway for
     /// calls that came through one.
-    func credentials(_ terms: Terms, _ metadata: CallMetadata?, on connection: Connection) -> CallCredentials {
-        if let token = terms.token { return token }
+    func credentials(
+        _ parsed: ParsedMetadata, _ metadata: CallMetadata?, on connection: Connection
+    ) -> CallCredentials {
+        if let token = parsed.token { return token }
         if certificateNames.isEmpty || metadata?.throughGateway ?? false { return CallCredentials() }
         return CallCredentials(certificateNames[connection.id].map { .certificate(commonName: $0) } ?? .none)
     }

@@ -16,13 +16,18 @@ struct RSAVerifier: Sendable {
     init(_ key: _RSA.Signing.PublicKey) {
         self.key = key
         let parts: _RSA.Signing.PublicKey.Primitives? = try? key.getKeyPrimitives()
-        (modulus, exponent) = (Self.words(Array(parts?.modulus ?? Data())), Array(parts?.publicExponent ?? Data()))
+        modulus = Self.words(Array(parts?.modulus ?? Data()))
+        exponent = Array(parts?.publicExponent ?? Data())
         guard let low = modulus.first else { return }
         for _ in 0..<6 { inverse &*= 2 &+ low &* inverse }
         square = [1] + Array(repeating: 0, count: modulus.count - 1)
         for _ in 0..<128 * modulus.count {
             var carry: UInt64 = 0
-            for index in square.indices { (square[index], carry) = (square[index] << 1 | carry, square[index] >> 63) }
+            for index in square.indices {
+                let word = square[index]
+                square[index] = word << 1 | carry
+                carry = word >> 63
+            }
             square = reduced(square, carry)
         }
     }
@@ -30,7 +35,8 @@ struct RSAVerifier: Sendable {
     func isPSSWithAnySalt<Function: HashFunction>(
         _ signature: Data, for digest: Function.Digest, by _: Function.Type
     ) -> Bool {
-        let (bits, size): (Int, Int) = (key.keySizeInBits - 1, Function.Digest.byteCount)
+        let bits = key.keySizeInBits - 1
+        let size = Function.Digest.byteCount
         guard signature.count == bits / 8 + 1, let opened = power(of: Self.words(Array(signature))) else {
             return false
         }
@@ -74,10 +80,13 @@ struct RSAVerifier: Sendable {
         let count: Int = modulus.count
         var sum: [UInt64] = Array(repeating: 0, count: 2 * count + 1)
         func add(_ number: [UInt64], times factor: UInt64, at start: Int) {
-            var (carry, index): (UInt128, Int) = (0, 0)
+            var carry: UInt128 = 0
+            var index = 0
             while index < count || carry > 0 {
                 carry += UInt128(sum[start + index]) + (index < count ? UInt128(number[index]) * UInt128(factor) : 0)
-                (sum[start + index], carry, index) = (UInt64(truncatingIfNeeded: carry), carry >> 64, index + 1)
+                sum[start + index] = UInt64(truncatingIfNeeded: carry)
+                carry >>= 64
+                index += 1
             }
         }
         for index in 0..<count {

@@ -19,7 +19,10 @@ final class ComposedCalls<Connection: CallConnection> {
     private var cleanUps: [UInt64: Task<Void, Never>] = [:]
     private var lastCleanUp: UInt64 = 0
 
-    init(_ service: CallService<Connection>) { (self.service, eventLoop) = (service, service.eventLoop) }
+    init(_ service: CallService<Connection>) {
+        self.service = service
+        eventLoop = service.eventLoop
+    }
 
     var runningTasks: [Task<Void, Never>] { Array(tasks.values) + cleanUps.values }
 
@@ -40,7 +43,8 @@ final class ComposedCalls<Connection: CallConnection> {
     ) {
         let key = CallKey(connection: connection.id, stream: call.stream)
         let bound = NIOLoopBound((service: service, connection: connection, origin: origin), eventLoop: eventLoop)
-        let (eventLoop, message) = (eventLoop, call.message)
+        let eventLoop = eventLoop
+        let message = call.message
         // A client may send an expired token along with its login.
         let member = localMember(
             method == .authenticate ? CallCredentials() : credentials, for: key, of: connection.client(of: call.stream))
@@ -123,7 +127,8 @@ final class ComposedCalls<Connection: CallConnection> {
     }
 
     private func localMember(_ credentials: CallCredentials, for call: CallKey, of client: UInt32) -> LocalMember {
-        let (eventLoop, bound) = (eventLoop, NIOLoopBound(service, eventLoop: eventLoop))
+        let eventLoop = eventLoop
+        let bound = NIOLoopBound(service, eventLoop: eventLoop)
         return LocalMember(
             credentials,
             call: { method, message, credentials in
@@ -160,7 +165,9 @@ final class ComposedCalls<Connection: CallConnection> {
     private func keepTrying(_ attempt: @escaping LocalMember.Attempt) {
         guard !service.isDraining else { return }
         lastCleanUp += 1
-        let (number, eventLoop, bound) = (lastCleanUp, eventLoop, NIOLoopBound(service, eventLoop: eventLoop))
+        let number = lastCleanUp
+        let eventLoop = eventLoop
+        let bound = NIOLoopBound(service, eventLoop: eventLoop)
         cleanUps[number] = Task.detached {
             var pause: Duration = .milliseconds(100)
             while (try? await Task.sleep(for: pause)) != nil, await !attempt() { pause = min(pause * 2, .seconds(2)) }
@@ -205,7 +212,8 @@ private enum ComposedMethods {
         to method: Method, _ message: [UInt8], from member: LocalMember, auth: AuthService,
         send: @escaping @Sendable ([UInt8]) async -> Void
     ) async throws -> [UInt8]? {
-        let (locks, elections) = (LockService(member: member), ElectionService(member: member))
+        let locks = LockService(member: member)
+        let elections = ElectionService(member: member)
         switch method {
         case .lock: return try await locks.lock(message)
         case .unlock: return try await locks.unlock(message)

@@ -13,7 +13,7 @@ internal import SwiftProtobuf
 struct ClusterOverview {
     static let path: String = "/martlet/v1/cluster"
     /// A member that has not caught up holds the question for the caller's rights, and that is worth showing.
-    private static let patience: TimeAmount = .milliseconds(500)
+    private static let authorizationTimeout: TimeAmount = .milliseconds(500)
 
     private let member: MemberStatistics
     private let calls: CallCounters
@@ -26,15 +26,19 @@ struct ClusterOverview {
 
     static func make(
         for credentials: CallCredentials, of origin: CallOrigin, on service: CallService<ServerConnection>,
-        _ survey: Console.Survey?, end: @escaping (Result<JSON, EtcdError>) -> Void
+        _ fetchPeerReports: Console.Survey?, end: @escaping (Result<JSON, EtcdError>) -> Void
     ) {
-        service.ask(.status, for: credentials, within: patience) { answer, _ in
+        service.ask(.status, for: credentials, within: authorizationTimeout) { answer, _ in
             let refusal: EtcdError? = answer.error
             if let refusal, refusal.isRefusal, refusal != .userEmpty {
                 service.observation?.audit?.record(refusal: refusal, path: path, of: origin)
             }
             let reports: EventLoopPromise<[MemberID: JSON]> = service.eventLoop.makePromise()
-            if refusal == nil, let survey { survey { reports.succeed($0) } } else { reports.succeed([:]) }
+            if refusal == nil, let fetchPeerReports {
+                fetchPeerReports { reports.succeed($0) }
+            } else {
+                reports.succeed([:])
+            }
             // The service cannot be entered while it passes on responses.
             service.eventLoop.assumeIsolated().execute {
                 let parts = service.statistics().and(service.callCounters()).and(reports.futureResult)
@@ -48,7 +52,8 @@ struct ClusterOverview {
                     guard refusal == nil, let filling = member.reserve.filling else {
                         return end(.success(overview.json))
                     }
-                    service.checkRead(ofPrefix: filling.key, for: credentials, within: patience) { mayRead in
+                    service.checkRead(ofPrefix: filling.key, for: credentials, within: authorizationTimeout) {
+                        mayRead in
                         if mayRead { overview.filling = filling }
                         end(.success(overview.json))
                     }
@@ -58,7 +63,10 @@ struct ClusterOverview {
     }
 
     private init(member: MemberStatistics, calls: CallCounters, servesClients: Bool, refusal: EtcdError?) {
-        (self.member, self.calls, self.servesClients, self.refusal) = (member, calls, servesClients, refusal)
+        self.member = member
+        self.calls = calls
+        self.servesClients = servesClients
+        self.refusal = refusal
     }
 
     private var json: JSON {

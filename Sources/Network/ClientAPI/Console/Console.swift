@@ -19,10 +19,13 @@ package struct Console: Sendable {
     ].joined(separator: "; ")
 
     private let files: [String: String]
-    let survey: Survey
+    let fetchPeerReports: Survey
 
     /// - Parameter files: texts by their paths below `/console/`.
-    package init(files: [String: String], survey: @escaping Survey) { (self.files, self.survey) = (files, survey) }
+    package init(files: [String: String], survey: @escaping Survey) {
+        self.files = files
+        self.fetchPeerReports = survey
+    }
 
     /// Nil for a request that is not the console's.
     func response(to request: HTTPRequest) -> HTTPResponse? {

@@ -20,7 +20,10 @@ final class ListingScan {
         _ query: KeyListing.Query, _ credentials: CallCredentials, _ service: CallService<ServerConnection>,
         _ isWanted: @escaping () -> Bool, _ end: @escaping (Result<JSON, EtcdError>) -> Void
     ) {
-        (self.credentials, self.service, self.isWanted, self.end) = (credentials, service, isWanted, end)
+        self.credentials = credentials
+        self.service = service
+        self.isWanted = isWanted
+        self.end = end
         listing = KeyListing(query)
     }
 
@@ -46,7 +49,8 @@ final class ListingScan {
     }
 
     private func add(_ response: WireFields) {
-        var (cursor, rows): (WireCursor, [KeyListing.Entry]) = (WireCursor(response.range), [])
+        var cursor = WireCursor(response.range)
+        var rows: [KeyListing.Entry] = []
         while let row = response.next(2, &cursor) {
             rows.append(.init(name: Array(row.bytes[row[1].range]), modRevision: Int64(clamping: row.number(3))))
         }

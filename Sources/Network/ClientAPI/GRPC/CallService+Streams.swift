@@ -35,7 +35,7 @@ extension CallService {
             }
         }
         submit()
-        if concernsWatches { watches.carryOn() }
+        if concernsWatches { watches.processPending() }
         // These were sent before the client had heard of the shutdown.
         if isDraining { endStreams() }
     }
@@ -44,9 +44,9 @@ extension CallService {
         guard let method = Method(rawValue: call.method) else { preconditionFailure("method \(call.method)") }
         let credentials: CallCredentials
         do throws(EtcdError) {
-            let terms = try terms(of: call.metadata)
-            counters.start(method, bytes: 0, version: terms.version)
-            credentials = self.credentials(terms, call.metadata, on: connection)
+            let parsed = try parseMetadata(of: call.metadata)
+            counters.start(method, bytes: 0, version: parsed.version)
+            credentials = self.credentials(parsed, call.metadata, on: connection)
             // During an election the stream waits for its outcome: see `checkLeader`.
             let requiresLeader: Bool =
                 call.metadata?.requiresLeader == true && (method == .watch || method == .leaseKeepAlive)

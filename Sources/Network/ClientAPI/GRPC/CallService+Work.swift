@@ -7,14 +7,14 @@ internal import NIOPosix
 
 // Responses that take long to compute, on threads that may block.
 extension CallService {
-    func workOut(_ work: @escaping @Sendable () throws(EtcdError) -> [UInt8], for call: Call) {
-        guard workUnderWay < ClientLimits.fileHashesPerLoop else {
+    func computeInBackground(_ work: @escaping @Sendable () throws(EtcdError) -> [UInt8], for call: Call) {
+        guard computationsInFlight < ClientLimits.fileHashesPerLoop else {
             return finish(call, .failure(refusal(.maintenance)))
         }
-        workUnderWay += 1
+        computationsInFlight += 1
         let result = NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { Result(catching: work) }
         result.assumeIsolated().whenComplete { [self] result in
-            workUnderWay -= 1
+            computationsInFlight -= 1
             if isCancelled(call, .now()) { return }
             // The threads are only shut down when the process is about to end.
             finish(call, (try? result.get()) ?? .failure(.stopped))

@@ -46,14 +46,14 @@ package final class CallService<Connection: CallConnection> {
         var isLong: Bool = false
         var isChange: Bool = false
         /// See ``ClientRequest/window``; 0 if it does not count as a read.
-        var window: Int = 0
+        var partSize: Int = 0
         /// For the log.
         var message: [UInt8] = []
         var origin = CallOrigin()
     }
 
     /// The parsed metadata of a call.
-    struct Terms {
+    struct ParsedMetadata {
         var version = 0
         var token: CallCredentials?
         /// Nil when the client set no bound; a bad value counts only where a bound would.
@@ -78,7 +78,7 @@ package final class CallService<Connection: CallConnection> {
     private var readsMany = false
     private var snapshots: [CallKey: SnapshotStream<Connection>] = [:]
     /// Responses that are being computed on other threads.
-    var workUnderWay = 0
+    var computationsInFlight = 0
     private(set) lazy var reads: ReadCalls<Connection> = ReadCalls(self)
     private(set) lazy var composed: ComposedCalls<Connection> = ComposedCalls(self)
     let waitingOutput: Waiters<CallKey>
@@ -91,7 +91,7 @@ package final class CallService<Connection: CallConnection> {
     var isDraining = false
     private var watchStreams: WatchStreams<Connection>?
     /// The metadata that was parsed last, as most calls of a connection share theirs.
-    private var lastMetadata: (value: CallMetadata, terms: Terms)?
+    private var lastMetadata: (value: CallMetadata, parsed: ParsedMetadata)?
     private var logsEachCall = false
     private var batches: [ResponseBatch] = []
     var requests: [ClientRequest] = []
@@ -199,9 +199,9 @@ extension CallService {
         let requestBytes = call.message.count
         var origin = CallOrigin()
         do throws(EtcdError) {
-            let terms = try terms(of: call.metadata)
-            counters.start(method, bytes: requestBytes, version: terms.version)
-            let credentials = credentials(terms, call.metadata, on: connection)
+            let parsed = try parseMetadata(of: call.metadata)
+            counters.start(method, bytes: requestBytes, version: parsed.version)
+            let credentials = credentials(parsed, call.metadata, on: connection)
             origin = self.origin(credentials, connection.remoteAddress(of: call.stream))
             if method.isComposed {
                 composed.begin(call, method, credentials, origin, on: connection)
@@ -212,24 +212,25 @@ extension CallService {
                 return
             }
             let body = try requestBody(method, call.message, call.metadata)
-            var handed = Call(
+            var pending = Call(
                 connection: connection, stream: call.stream, method: method, requestBytes: requestBytes,
                 start: start, deadline: call.deadline)
             if method == .rangeStream, case .range = body {
                 if let refusal = refusalOnArrival(of: method, requiresLeader: false) { throw refusal }
-                handed.isSortedStream = true
+                pending.isSortedStream = true
             }
-            handed.message = call.message
-            handed.origin = origin
-            if limits.audit != nil, let change = body.canonicalChange { handed.message = change }
-            (handed.isLong, handed.isChange) = (readsMany || method == .deleteRange, body.changesKeys)
+            pending.message = call.message
+            pending.origin = origin
+            if limits.audit != nil, let change = body.canonicalChange { pending.message = change }
+            pending.isLong = readsMany || method == .deleteRange
+            pending.isChange = body.changesKeys
             // The audit log takes a change's keys from its whole response.
-            if body.readsKeys || handed.isChange && method != .put && limits.audit == nil {
-                handed.window = reads.window(on: connection, isLong: handed.isLong)
+            if body.readsKeys || pending.isChange && method != .put && limits.audit == nil {
+                pending.partSize = reads.partSize(on: connection, isLong: pending.isLong)
             }
-            if limits.tracer != nil { handed.traceParent = call.metadata?.traceParent }
-            let maxStaleness = body.readsKeys ? try terms.maxStaleness?.get() : nil
-            let callID = register(handed)
+            if limits.tracer != nil { pending.traceParent = call.metadata?.traceParent }
+            let maxStaleness = body.readsKeys ? try parsed.maxStaleness?.get() : nil
+            let callID = register(pending)
             if readsMany || mayBeHeld || body.changesKeys || method == .leaseTimeToLive || method == .leaseLeases {
                 cancellable[CallKey(connection: connection.id, stream: call.stream)] = ClientRequest(
                     callID: callID, client: connection.client(of: call.stream), body: .cancel)
@@ -240,7 +241,7 @@ extension CallService {
                     deadline: call.deadline.map { Instant(nanoseconds: UInt64($0.uptimeNanoseconds)) },
                     requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials.current,
                     maxStaleness: maxStaleness))
-            requests[requests.count - 1].window = UInt32(handed.window)
+            requests[requests.count - 1].window = UInt32(pending.partSize)
         } catch let failure {
             let error: EtcdError = firstError(failure, of: method, call.message, call.metadata)
             observe(method, of: origin, request: call.message, .failure(error))
@@ -251,7 +252,7 @@ extension CallService {
 
     /// Assigns an ID to a call that goes to the member.
     private func register(_ call: Call) -> UInt64 {
-        if call.window > 0 { reads.count(reads: 1, isLong: call.isLong) }
+        if call.partSize > 0 { reads.count(reads: 1, isLong: call.isLong) }
         call.connection.beginWork(requestBytes: call.requestBytes)
         return pendingCalls.insert(.call(call))
     }
@@ -268,7 +269,7 @@ extension CallService {
     }
 
     private func unregister(_ call: Call) {
-        if call.window > 0 { reads.count(reads: -1, isLong: call.isLong) }
+        if call.partSize > 0 { reads.count(reads: -1, isLong: call.isLong) }
         call.connection.endWork(requestBytes: call.requestBytes)
         if !cancellable.isEmpty { cancellable[CallKey(connection: call.connection.id, stream: call.stream)] = nil }
     }
@@ -301,20 +302,20 @@ extension CallService {
         }
     }
 
-    func terms(of metadata: CallMetadata?) throws(EtcdError) -> Terms {
-        guard let metadata else { return Terms() }
-        if let lastMetadata, lastMetadata.value === metadata { return lastMetadata.terms }
-        var terms = Terms()
+    func parseMetadata(of metadata: CallMetadata?) throws(EtcdError) -> ParsedMetadata {
+        guard let metadata else { return ParsedMetadata() }
+        if let lastMetadata, lastMetadata.value === metadata { return lastMetadata.parsed }
+        var parsed = ParsedMetadata()
         if let bytes = metadata.clientAPIVersion {
             guard let text = String(validating: bytes, as: UTF8.self) else { throw .invalidClientAPIVersion }
-            terms.version = counters.version(text)
+            parsed.version = counters.version(text)
         }
-        terms.token = CallCredentials(metadata, logins.tokens)
-        terms.maxStaleness = metadata.maxStaleness.map { value in
+        parsed.token = CallCredentials(metadata, logins.tokens)
+        parsed.maxStaleness = metadata.maxStaleness.map { value in
             Result { () throws(EtcdError) in try StalenessBound.parse(value) }
         }
-        lastMetadata = (metadata, terms)
-        return terms
+        lastMetadata = (metadata, parsed)
+        return parsed
     }
 
     /// The validated request to the member.
@@ -396,7 +397,7 @@ extension CallService {
             for response in batch.responses {
                 pass(response, batch.bytes, stages.first?.callID == response.callID ? stages.popFirst() : nil, now)
             }
-            if batch.recalledRevision > 0 { reads.recall(through: batch.recalledRevision) }
+            if batch.recalledRevision > 0 { reads.revokePins(through: batch.recalledRevision) }
             if batch.watches.isEmpty { continue }
             for case .leaderLost in batch.watches { endKeepAlivesThatRequireLeader() }
             watches.receive(batch.watches)
@@ -433,14 +434,14 @@ extension CallService {
                 stream(snapshot, to: call)
                 return
             } else if let work = response.work {
-                workOut(work, for: call)
+                computeInBackground(work, for: call)
                 return
             } else if response.next != nil || call.method == .rangeStream {
                 reads.begin(call, with: ReadCalls<Connection>.part(response, in: bytes), next: response.next, now)
                 if call.method == .rangeStream { return }
             } else {
                 // There was room for its window.
-                if response.range.count > ClientLimits.smallResponseBytes, response.range.count / 2 <= call.window {
+                if response.range.count > ClientLimits.smallResponseBytes, response.range.count / 2 <= call.partSize {
                     call.connection.hold(response.range.count + ClientLimits.narrowWindow, for: call.stream)
                 }
                 call.connection.respond(call.stream, message: bytes[response.range])
@@ -482,7 +483,7 @@ extension CallService {
         reads.count(reads: 1)
         snapshots[key] = SnapshotStream(
             snapshot, to: call.stream, on: call.connection, eventLoop: eventLoop, patience: limits.snapshotPatience,
-            logger: logger, window: { [weak self] in self?.reads.window(on: call.connection) ?? 0 }
+            logger: logger, window: { [weak self] in self?.reads.partSize(on: call.connection) ?? 0 }
         ) { [weak self] event in
             guard let self else { return }
             switch event {

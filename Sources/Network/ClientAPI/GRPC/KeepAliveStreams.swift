@@ -15,10 +15,11 @@ final class KeepAliveStream<Connection: CallConnection> {
     /// The call is over, even if renewals are still in progress.
     fileprivate(set) var isClosed = false
     /// Renewals that have begun, and those of them whose responses have been sent.
-    private(set) var begun: Int = 0, finished: Int = 0
+    private(set) var begun: Int = 0
+    private(set) var finished: Int = 0
     /// Responses that wait for earlier ones, by the renewal's number: etcd answers a stream in order.
     var early: [Int: Result<[UInt8], EtcdError>] = [:]
-    private var underWay: Int { begun - finished }
+    private var inFlight: Int { begun - finished }
     /// The client sends no more; the call ends with the last response.
     private var isHalfClosed = false
     private var isPaused = false
@@ -34,7 +35,7 @@ final class KeepAliveStream<Connection: CallConnection> {
     /// - Parameter all: the renewals in progress on the event loop.
     func begin(among all: Int) {
         begun += 1
-        guard max(all, underWay) >= ClientLimits.renewalsPerLoop, !isPaused else { return }
+        guard max(all, inFlight) >= ClientLimits.renewalsPerLoop, !isPaused else { return }
         isPaused = true
         connection.pauseReading(key.stream)
     }
@@ -43,18 +44,18 @@ final class KeepAliveStream<Connection: CallConnection> {
     /// - Returns: whether the call is over with it.
     func finish(among all: Int) -> Bool {
         finished += 1
-        if isPaused, underWay == 0 || max(all, underWay) <= ClientLimits.renewalsPerLoop / 2 {
+        if isPaused, inFlight == 0 || max(all, inFlight) <= ClientLimits.renewalsPerLoop / 2 {
             isPaused = false
             connection.resumeReading(key.stream)
         }
-        return isHalfClosed && underWay == 0
+        return isHalfClosed && inFlight == 0
     }
 
     /// The client sends no more.
     /// - Returns: whether the call is over with it.
     func halfClose() -> Bool {
         isHalfClosed = true
-        return underWay == 0
+        return inFlight == 0
     }
 }
 

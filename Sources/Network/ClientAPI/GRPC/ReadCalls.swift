@@ -33,25 +33,26 @@ final class ReadCalls<Connection: CallConnection> {
         fileprivate var cursor: RangeCursor?
         fileprivate var sentBytes: Int = 0
         /// The member wants its history back.
-        fileprivate var isRecalled: Bool = false
+        fileprivate var isPinRevoked: Bool = false
         /// All that is left has room, and is read without waiting for the client.
-        fileprivate var hasRoomForRest: Bool = false
+        fileprivate var hasReservedRest: Bool = false
         /// What has been asked of the member.
-        fileprivate var window: Int = 0
+        fileprivate var partSize: Int = 0
         /// What it has in `orders`.
         fileprivate var orderBytes: Int = 0
 
         fileprivate init(_ call: CallService<Connection>.Call, after time: TimeAmount) {
-            (self.call, self.time) = (call, time)
+            self.call = call
+            self.time = time
             key = CallKey(connection: call.connection.id, stream: call.stream)
         }
 
         /// The room that it keeps for parts that have not been read.
-        fileprivate var keptBytes: Int { hasRoomForRest ? cursor?.left ?? 0 : 0 }
+        fileprivate var reservedBytes: Int { hasReservedRest ? cursor?.left ?? 0 : 0 }
     }
 
     fileprivate enum Step {
-        case awaitingMember, awaitingClient, awaitingRoom, ended
+        case awaitingMember, awaitingClient, awaitingMemory, ended
     }
 
     /// The other event loops learn of the reads in progress when their number has changed by so many.
@@ -79,7 +80,7 @@ final class ReadCalls<Connection: CallConnection> {
     }
 
     /// See ``ClientRequest/window``.
-    func window(on connection: Connection, isLong: Bool = true) -> Int {
+    func partSize(on connection: Connection, isLong: Bool = true) -> Int {
         service.limits.memory.window(isLong: isLong, uncounted: uncounted, holding: connection.heldResponses)
     }
 
@@ -92,10 +93,11 @@ final class ReadCalls<Connection: CallConnection> {
         var limit: Int = service.limits.memory.parts.keptRange
         switch service.pendingCalls[callID] {
         case .call(let call)?:
-            (request, limit) = (self.request(callID, call, plan.beginning, window: call.window), 2 * call.window)
+            request = self.request(callID, call, plan.beginning, partSize: call.partSize)
+            limit = 2 * call.partSize
         case .part(let reader)?:
-            request = self.request(callID, reader.call, plan.beginning, window: reader.window)
-            limit = 2 * max(min(reader.window, ClientLimits.largestWindow), plan.beginning.partBytes)
+            request = self.request(callID, reader.call, plan.beginning, partSize: reader.partSize)
+            limit = 2 * max(min(reader.partSize, ClientLimits.largestWindow), plan.beginning.partBytes)
         default: break
         }
         if plan.isBrief, let (message, next) = plan.read(limit: limit) {
@@ -112,12 +114,12 @@ final class ReadCalls<Connection: CallConnection> {
     }
 
     private func request(
-        _ callID: UInt64, _ call: CallService<Connection>.Call, _ cursor: RangeCursor, window: Int
+        _ callID: UInt64, _ call: CallService<Connection>.Call, _ cursor: RangeCursor, partSize: Int
     ) -> ClientRequest {
         var request: ClientRequest = ClientRequest(
             callID: callID, client: call.connection.client(of: call.stream), body: .rangePart(cursor),
             deadline: call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) })
-        request.window = UInt32(clamping: window)
+        request.window = UInt32(clamping: partSize)
         return request
     }
 
@@ -145,9 +147,11 @@ final class ReadCalls<Connection: CallConnection> {
     /// - Returns: false if the client's other sorted ranges leave no room for this one's order.
     private func keep(_ order: Int, for reader: Reader) -> Bool {
         let client: UInt32 = reader.call.connection.client(of: reader.call.stream)
-        let (others, share): (Int, Int) = (orders[client] ?? 0, memory.level.unaskedShare)
+        let others = orders[client] ?? 0
+        let share = memory.level.unaskedShare
         guard others + order <= share || orders.isEmpty else { return false }
-        (orders[client], reader.orderBytes) = (others + order, order)
+        orders[client] = others + order
+        reader.orderBytes = order
         memory.add(Holdings(unasked: order))
         return true
     }
@@ -166,7 +170,9 @@ final class ReadCalls<Connection: CallConnection> {
     }
 
     private func send(_ part: ArraySlice<UInt8>, next: RangeCursor?, to reader: Reader) {
-        let (connection, stream, method) = (reader.call.connection, reader.call.stream, reader.call.method)
+        let connection = reader.call.connection
+        let stream = reader.call.stream
+        let method = reader.call.method
         if !part.isEmpty {
             if method == .rangeStream { service.counters.send(method, bytes: part.count) }
             // The part keeps to its window, for which there was room.
@@ -179,11 +185,11 @@ final class ReadCalls<Connection: CallConnection> {
         }
         reader.sentBytes += part.count
         reader.cursor = next
-        connection.hold(reader.keptBytes, for: stream)
+        connection.hold(reader.reservedBytes, for: stream)
         if next == nil {
             connection.end(stream)
             end(reader, .ok)
-        } else if part.isEmpty || reader.hasRoomForRest {
+        } else if part.isEmpty || reader.hasReservedRest {
             readNext(reader)
         } else {
             reader.step = .awaitingClient
@@ -197,16 +203,16 @@ final class ReadCalls<Connection: CallConnection> {
         guard let reader = readers[key] else { return false }
         switch reader.step {
         case .awaitingClient:
-            if reader.isRecalled { reserveRest(of: reader) }
+            if reader.isPinRevoked { reserveRest(of: reader) }
             readNext(reader)
-        case .awaitingMember, .awaitingRoom, .ended: break
+        case .awaitingMember, .awaitingMemory, .ended: break
         }
         return true
     }
 
     /// Only a connection above its share waits here, or all when the member's mailbox is full.
     private func readNext(_ reader: Reader) {
-        reader.step = .awaitingRoom
+        reader.step = .awaitingMemory
         if !request(nextPartOf: reader) {
             service.waitingOutput.wait(reader.key) { [unowned self] in request(nextPartOf: reader) }
         }
@@ -214,20 +220,21 @@ final class ReadCalls<Connection: CallConnection> {
 
     /// - Returns: false when it has to be tried again.
     private func request(nextPartOf reader: Reader) -> Bool {
-        guard case .awaitingRoom = reader.step, let cursor = reader.cursor else { return true }
-        let (connection, stream): (Connection, StreamID) = (reader.call.connection, reader.call.stream)
-        if reader.hasRoomForRest {
-            reader.window = Int(ClientRequest.unlimitedWindow)
+        guard case .awaitingMemory = reader.step, let cursor = reader.cursor else { return true }
+        let connection = reader.call.connection
+        let stream = reader.call.stream
+        if reader.hasReservedRest {
+            reader.partSize = Int(ClientRequest.unlimitedWindow)
         } else {
-            reader.window = max(window(on: connection), ClientLimits.smallestPart)
-            let bytes: Int = min(max(reader.window, cursor.partBytes), cursor.left ?? .max)
-            guard connection.reserve(reader.keptBytes + bytes, for: stream) else { return false }
+            reader.partSize = max(partSize(on: connection), ClientLimits.smallestPart)
+            let bytes: Int = min(max(reader.partSize, cursor.partBytes), cursor.left ?? .max)
+            guard connection.reserve(reader.reservedBytes + bytes, for: stream) else { return false }
         }
         reader.step = .awaitingMember
         let callID: UInt64 = service.pendingCalls.insert(.part(reader))
-        if service.submit([request(callID, reader.call, cursor, window: reader.window)]) { return true }
+        if service.submit([request(callID, reader.call, cursor, partSize: reader.partSize)]) { return true }
         _ = service.pendingCalls.remove(callID)
-        reader.step = .awaitingRoom
+        reader.step = .awaitingMemory
         if service.isDraining { fail(reader, .stopped) }
         return service.isDraining
     }
@@ -235,20 +242,20 @@ final class ReadCalls<Connection: CallConnection> {
     // MARK: Recalls
 
     /// See ``ResponseBatch/recalledRevision``. O(readers).
-    func recall(through revision: Int64) {
+    func revokePins(through revision: Int64) {
         for reader in readers.values where reader.cursor?.pin.map({ $0.revision <= revision }) ?? false {
-            reader.isRecalled = true
+            reader.isPinRevoked = true
             reserveRest(of: reader)
-            if reader.hasRoomForRest, case .awaitingClient = reader.step { readNext(reader) }
+            if reader.hasReservedRest, case .awaitingClient = reader.step { readNext(reader) }
         }
     }
 
     private func reserveRest(of reader: Reader) {
         // Admission lets one response of any size stand beside the budget. This one does not exist yet.
-        guard !reader.hasRoomForRest, let left = reader.cursor?.left, left <= service.limits.memory.parts.pool else {
+        guard !reader.hasReservedRest, let left = reader.cursor?.left, left <= service.limits.memory.parts.pool else {
             return
         }
-        reader.hasRoomForRest = reader.call.connection.reserve(reader.keptBytes + left, for: reader.call.stream)
+        reader.hasReservedRest = reader.call.connection.reserve(reader.reservedBytes + left, for: reader.call.stream)
     }
 
     // MARK: Ends
@@ -274,7 +281,9 @@ final class ReadCalls<Connection: CallConnection> {
     }
 
     private func end(_ reader: Reader, _ code: GRPCCode) {
-        (reader.step, reader.cursor, readers[reader.key]) = (.ended, nil, nil)
+        reader.step = .ended
+        reader.cursor = nil
+        readers[reader.key] = nil
         service.waitingOutput.remove(reader.key)
         reader.call.connection.endWork(requestBytes: reader.call.requestBytes)
         count(reads: -1)

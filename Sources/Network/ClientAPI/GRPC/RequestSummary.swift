@@ -18,17 +18,24 @@ package struct RequestSummary: Equatable {
         switch method {
         case .range:
             guard let range = try? Etcdserverpb_RangeRequest(serializedBytes: request) else { return }
-            (requestCount, responseCount, content) = (0, field(4), Self.text(range))
+            requestCount = 0
+            responseCount = field(4)
+            content = Self.text(range)
         case .put:
             guard let put = try? Etcdserverpb_PutRequest(serializedBytes: request) else { return }
-            (requestCount, responseCount, content) = (1, 0, Self.text(put))
+            requestCount = 1
+            responseCount = 0
+            content = Self.text(put)
         case .deleteRange:
             guard let delete = try? Etcdserverpb_DeleteRangeRequest(serializedBytes: request) else { return }
-            (requestCount, responseCount, content) = (0, field(2), Self.text(delete))
+            requestCount = 0
+            responseCount = field(2)
+            content = Self.text(delete)
         case .txn:
             guard let txn = try? Etcdserverpb_TxnRequest(serializedBytes: request) else { return }
             requestCount = Int64(field(2) != 0 ? txn.success.count : txn.failure.count)
-            (responseCount, content) = (0, Self.text(txn))
+            responseCount = 0
+            content = Self.text(txn)
         default: return
         }
         if content.count > Self.contentLimit { content = content.prefix(Self.contentLimit) + "…" }

@@ -19,7 +19,7 @@ package final class SnapshotStream<Connection: CallConnection> {
     private let eventLoop: any EventLoop
     private let start: NIODeadline
     private let logger: Logger
-    private let window: () -> Int
+    private let partSize: () -> Int
     /// Called with the size of each message, and finally once with the outcome.
     private let report: (Event) -> Void
 
@@ -30,10 +30,10 @@ package final class SnapshotStream<Connection: CallConnection> {
     /// The connection has sent everything and waits.
     private var awaitsData = true
     private var hasEnded = false
-    private let patience: TimeAmount
+    private let stallTimeout: TimeAmount
     /// When the last block was queued on the connection, or the client last took some of it.
     private var lastSent: NIODeadline
-    private var patienceTimer: Scheduled<Void>?
+    private var stallTimer: Scheduled<Void>?
 
     package enum Event {
         case sent(bytes: Int)
@@ -51,9 +51,9 @@ package final class SnapshotStream<Connection: CallConnection> {
         self.stream = stream
         self.eventLoop = eventLoop
         self.logger = logger
-        self.window = window
+        self.partSize = window
         self.report = report
-        self.patience = patience
+        self.stallTimeout = patience
         start = .now()
         lastSent = start
         logger.info(
@@ -63,14 +63,14 @@ package final class SnapshotStream<Connection: CallConnection> {
     }
 
     private func awaitProgress() {
-        patienceTimer = eventLoop.assumeIsolated().scheduleTask(deadline: lastSent + patience) { self.checkProgress() }
+        stallTimer = eventLoop.assumeIsolated().scheduleTask(deadline: lastSent + stallTimeout) { self.checkProgress() }
     }
 
     private func checkProgress() {
         // While no data is ready, the client waits for the disk.
         lastSent = awaitsData ? .now() : max(lastSent, connection.lastProgress(of: stream) ?? lastSent)
-        guard lastSent + patience <= .now() else { return awaitProgress() }
-        let seconds = patience.nanoseconds / 1_000_000_000
+        guard lastSent + stallTimeout <= .now() else { return awaitProgress() }
+        let seconds = stallTimeout.nanoseconds / 1_000_000_000
         let reason = "martlet: the client has read nothing of the snapshot for \(seconds) s"
         logger.warning("failed to send database snapshot", metadata: ["error": "\(reason)"])
         connection.fail(stream, code: GRPCCode.resourceExhausted.rawValue, message: reason)
@@ -94,7 +94,7 @@ package final class SnapshotStream<Connection: CallConnection> {
     private func readAhead() {
         guard !isReading, ready == nil, !position.isAtEnd else { return }
         isReading = true
-        let messages: Int = max(1, window() / 2 / SnapshotSource.messageBytes)
+        let messages: Int = max(1, partSize() / 2 / SnapshotSource.messageBytes)
         let block = NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { [source, position] in
             try source.read(at: position, messages: messages)
         }
@@ -144,7 +144,7 @@ package final class SnapshotStream<Connection: CallConnection> {
         guard !hasEnded else { return }
         hasEnded = true
         ready = nil
-        patienceTimer?.cancel()
+        stallTimer?.cancel()
         source.close()
         if let code { report(.ended(code)) }
     }

@@ -118,7 +118,7 @@ final class WatchStreams<Connection: CallConnection> {
             guard let self else { return }
             hub.notifyProgress(of: number)
             scheduleProgress(number)
-            carryOn()
+            processPending()
         }
     }
 
@@ -135,7 +135,7 @@ final class WatchStreams<Connection: CallConnection> {
         var description = WatchDescription(WatchSubject(range))
         description.startRevision = revision
         hub.receive(.create(description), on: number)
-        carryOn()
+        processPending()
         return lastLocal
     }
 
@@ -143,7 +143,7 @@ final class WatchStreams<Connection: CallConnection> {
     func close(local: UInt64) {
         guard let number = locals[local] else { return }
         close(number, nil)
-        carryOn()
+        processPending()
     }
 
     /// - Returns: false when the call is of another kind.
@@ -164,7 +164,7 @@ final class WatchStreams<Connection: CallConnection> {
     func cancelled(_ key: CallKey) -> Bool {
         guard let number = numbers[key] else { return false }
         close(number, .cancelled)
-        carryOn()
+        processPending()
         return true
     }
 
@@ -172,7 +172,7 @@ final class WatchStreams<Connection: CallConnection> {
         guard let number = numbers[key] else { return false }
         if hub.drained(number) {
             changed.append(number)
-            carryOn()
+            processPending()
         }
         return true
     }
@@ -181,13 +181,13 @@ final class WatchStreams<Connection: CallConnection> {
     func end(_ key: CallKey, _ error: EtcdError) {
         guard let number = numbers[key] else { return }
         fail(number, error)
-        carryOn()
+        processPending()
     }
 
     /// Ends all calls: clients must continue at another member.
     func endAll(_ error: EtcdError) {
         for number in streams.keys.sorted() { fail(number, error) }
-        carryOn()
+        processPending()
     }
 
     private func fail(_ number: Int, _ error: EtcdError) {
@@ -215,7 +215,7 @@ final class WatchStreams<Connection: CallConnection> {
     // MARK: The member's side
 
     func receive(_ reports: [FeedMessage]) {
-        adjustWindow()
+        adjustPartSize()
         for report in reports {
             switch report {
             case .leaderLost:
@@ -232,13 +232,13 @@ final class WatchStreams<Connection: CallConnection> {
             }
             hub.receive(report, reserve: reserve)
         }
-        carryOn()
+        processPending()
     }
 
     /// Sends the hub's output and runs its pending work.
-    func carryOn() {
+    func processPending() {
         if hub.hasWork {
-            adjustWindow()
+            adjustPartSize()
             hub.work(limit: Self.workLimit, reserve: reserve)
         }
         let failures: [(stream: Int, error: EtcdError)] = hub.takeFailures()
@@ -269,7 +269,7 @@ final class WatchStreams<Connection: CallConnection> {
         if hub.hasWork { scheduleWork(in: failures.isEmpty ? .zero : Self.pauseAfterFailures) }
     }
 
-    private func adjustWindow() { hub.setWindow(max(limits.memory.window(), 2 * ClientLimits.smallestPart)) }
+    private func adjustPartSize() { hub.setWindow(max(limits.memory.window(), 2 * ClientLimits.smallestPart)) }
 
     private func send(_ output: WatchOutput, on stream: Stream) {
         guard let call = stream.call, let connection = stream.connection else { return }
@@ -309,7 +309,7 @@ final class WatchStreams<Connection: CallConnection> {
             guard connection.reserve(bytes, for: call.stream) else { return false }
             hub.resume(number)
             changed.append(number)
-            carryOn()
+            processPending()
             // The watch may have ended meanwhile, and left the room unused.
             _ = connection.reserve(stream.reservedBytes, for: call.stream)
             return true
@@ -351,7 +351,7 @@ final class WatchStreams<Connection: CallConnection> {
         workIsScheduled = true
         eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in
             self?.workIsScheduled = false
-            self?.carryOn()
+            self?.processPending()
         }
     }
 }

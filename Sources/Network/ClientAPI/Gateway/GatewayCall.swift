@@ -111,9 +111,9 @@ final class GatewayCall {
 
     /// Counts output, or else its refusal.
     private func queue(_ bytes: Int) -> Bool {
-        let hasRoom: Bool = account.queue(bytes, in: 0, gateway.memory.level)
-        if hasRoom { held.output += bytes } else { gateway.refused(.responseMemory) }
-        return hasRoom
+        let fits: Bool = account.queue(bytes, in: 0, gateway.memory.level)
+        if fits { held.output += bytes } else { gateway.refused(.responseMemory) }
+        return fits
     }
 
     var lastProgress: NIODeadline { .uptimeNanoseconds(UInt64(account.lastProgress(of: 0))) }

@@ -38,7 +38,8 @@ enum OpenAPIDocument {
 
     private static func operation(_ route: GatewayRoute) -> JSON {
         let service = route.rpc.dropFirst().split(separator: "/")[0].split(separator: ".").last.map(String.init) ?? ""
-        let (request, response) = (reference(route.messages.request), reference(route.messages.response))
+        let request = reference(route.messages.request)
+        let response = reference(route.messages.response)
         var body = [JSON.Member("schema", request)]
         if let example = examples[route.path] { body.append(.init("example", example)) }
         var content = [JSON.Member("application/json", .object([.init("schema", response)]))]

@@ -26,7 +26,7 @@ package struct HTTPEndpoints: Sendable {
     private let processStatistics: @Sendable () -> ProcessStatistics
     private let threads: (@Sendable () -> [ThreadUsage])?
     private let tlsFiles: TLSFileReports
-    private let survey: Console.Survey
+    private let fetchPeerReports: Console.Survey
     private let logger: Logger
 
     /// - Parameters:
@@ -38,7 +38,7 @@ package struct HTTPEndpoints: Sendable {
         threads: (@Sendable () -> [ThreadUsage])? = nil, tlsFiles: TLSFileReports = TLSFileReports(),
         survey: Console.Survey? = nil, logger: Logger
     ) {
-        self.survey = survey ?? { $0([:]) }
+        self.fetchPeerReports = survey ?? { $0([:]) }
         self.tlsFiles = tlsFiles
         self.threads = threads
         self.scope = scope
@@ -101,7 +101,7 @@ package struct HTTPEndpoints: Sendable {
         guard request.method == "GET" else { return immediately(.methodNotAllowed) }
         if isVersion { return version(probe) }
         if let checks {
-            return HealthChecks(probe: probe, tlsFiles: tlsFiles, survey: survey)
+            return HealthChecks(probe: probe, tlsFiles: tlsFiles, fetchPeerReports: fetchPeerReports)
                 .run(checks.checks, kind: checks.kind, request, record)
         }
         return health(request, probe)

@@ -21,7 +21,7 @@ struct HealthChecks {
 
     let probe: any MemberProbe
     let tlsFiles: TLSFileReports
-    let survey: Console.Survey
+    let fetchPeerReports: Console.Survey
 
     /// By path.
     static let kinds: [(path: String, checks: [Check])] = [
@@ -89,7 +89,8 @@ struct HealthChecks {
             probe.statistics().map { $0?.isCommitStalled == true ? "no quorum stores the leader's entries" : nil }
         case .revocationList:
             probe.eventLoop.makeSucceededFuture(tlsFiles.refusesClients ? "--client-crl-file cannot be read" : nil)
-        case .peerConnections: PeerConnectionCheck(loop: probe.eventLoop, survey: survey).run(probe.statistics())
+        case .peerConnections:
+            PeerConnectionCheck(loop: probe.eventLoop, fetchPeerReports: fetchPeerReports).run(probe.statistics())
         case .nonLearner:
             probe.statistics().map { statistics in
                 guard let statistics else { return EtcdError.timeout.message }

@@ -12,7 +12,7 @@ struct PeerConnectionCheck: Sendable {
     private static let interval: TimeAmount = .seconds(1)
 
     let loop: any EventLoop
-    let survey: Console.Survey
+    let fetchPeerReports: Console.Survey
 
     /// Why the check fails, or nil.
     func run(_ statistics: EventLoopFuture<MemberStatistics?>) -> EventLoopFuture<String?> {
@@ -31,7 +31,7 @@ struct PeerConnectionCheck: Sendable {
 
     private func reports() -> EventLoopFuture<[MemberID: JSON]> {
         let promise: EventLoopPromise<[MemberID: JSON]> = loop.makePromise()
-        survey { promise.succeed($0) }
+        fetchPeerReports { promise.succeed($0) }
         return promise.futureResult
     }
 

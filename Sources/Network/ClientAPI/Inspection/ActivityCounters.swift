@@ -33,7 +33,8 @@ package final class ActivityCounters {
             clients.removeAll()
             connections.removeAll()
             prefixes.removeAll()
-            (total, isSampled) = (Activity.Load(), false)
+            total = Activity.Load()
+            isSampled = false
         }
     }
 
@@ -51,9 +52,11 @@ package final class ActivityCounters {
     private var name: [UInt8] = []
 
     package init(start: NIODeadline, seed: UInt64) {
-        (current, previous) = (Tables(seed: seed), Tables(seed: seed))
+        current = Tables(seed: seed)
+        previous = Tables(seed: seed)
         self.start = start.uptimeNanoseconds
-        (periodNumber, lastRecovery) = (self.start / Self.period, self.start)
+        periodNumber = self.start / Self.period
+        lastRecovery = self.start
         random = SeededGenerator(seed: seed)
         name.reserveCapacity(LoadTable.nameBytes)
     }
@@ -65,12 +68,16 @@ package final class ActivityCounters {
         let elapsed: UInt64 = max(now.uptimeNanoseconds, lastRecovery) - lastRecovery
         if elapsed >= Self.recovery {
             shift = max(0, shift - Int(min(elapsed / Self.recovery, 64)))
-            (samples, lastRecovery) = (0, now.uptimeNanoseconds)
+            samples = 0
+            lastRecovery = now.uptimeNanoseconds
         }
         let factor: Int = 1 << shift
         guard random.next() & UInt64(factor - 1) == 0 else { return 0 }
         samples += 1
-        if samples == Self.samplesAtOneRate { (samples, shift) = (0, shift + 1) }
+        if samples == Self.samplesAtOneRate {
+            samples = 0
+            shift += 1
+        }
         return factor
     }
 
@@ -95,7 +102,8 @@ package final class ActivityCounters {
         origin.user.append(to: &name, limit: LoadTable.nameBytes - ClientAddress.byteCount)
         current.connections.add(load, to: name.span)
         // Without the port.
-        (name[0], name[1]) = (0, 0)
+        name[0] = 0
+        name[1] = 0
         current.clients.add(load, to: name.span)
         if !key.isEmpty { current.prefixes.add(load, to: key.extracting(first: Self.prefixLength(of: key))) }
     }
@@ -133,9 +141,11 @@ package final class ActivityCounters {
 
     /// Through the separator of the last of the first levels; a key without levels stands for itself.
     private static func prefixLength(of key: Span<UInt8>) -> Int {
-        var (length, found): (Int, Int) = (key.count, 0)
+        var length = key.count
+        var found = 0
         for index in 1..<min(key.count, LoadTable.nameBytes) where key[index] == UInt8(ascii: "/") {
-            (length, found) = (index + 1, found + 1)
+            length = index + 1
+            found += 1
             if found == levels { break }
         }
         return length

@@ -19,7 +19,7 @@ struct InspectionEndpoints {
     /// The counters of all event loops, added up.
     let activity: () -> EventLoopFuture<Activity>
     /// Nil without a console.
-    let survey: Console.Survey?
+    let fetchPeerReports: Console.Survey?
 
     static func serves(_ request: HTTPRequest, hasConsole: Bool) -> Bool {
         request.path == KeyUsage.path || request.path == Activity.path || hasConsole && isOnlyForConsole(request)
@@ -100,7 +100,7 @@ struct InspectionEndpoints {
                 activity().assumeIsolated().whenComplete { end($0.map { $0.json() }.mapError { _ in .stopped }) }
             }
         case ClusterOverview.path:
-            ClusterOverview.make(for: credentials, of: origin, on: service, survey, end: end)
+            ClusterOverview.make(for: credentials, of: origin, on: service, fetchPeerReports, end: end)
         default: scan(request, credentials, while: { channel()?.isActive ?? false }, end)
         }
     }

@@ -31,7 +31,10 @@ final class UsageScan {
         _ query: KeyUsage.Query, _ credentials: CallCredentials, _ service: CallService<ServerConnection>,
         _ isWanted: @escaping () -> Bool, _ end: @escaping (Result<KeyUsage, EtcdError>) -> Void
     ) {
-        (self.service, self.credentials, self.isWanted, self.end) = (service, credentials, isWanted, end)
+        self.service = service
+        self.credentials = credentials
+        self.isWanted = isWanted
+        self.end = end
         counter = UsageCounter(query)
     }
 
@@ -53,7 +56,9 @@ final class UsageScan {
         var rows: WireCursor = WireCursor(response)
         while let (field, value) = try? rows.next(in: bytes) {
             guard field == 2, case .bytes(let row) = value else { continue }
-            var (fields, key, valueBytes): (WireCursor, Range<Int>, Int) = (WireCursor(row), 0..<0, 0)
+            var fields = WireCursor(row)
+            var key = 0..<0
+            var valueBytes = 0
             while let (field, value) = try? fields.next(in: bytes) {
                 guard case .bytes(let contents) = value else { continue }
                 if field == 1 { key = contents } else if field == 5 { valueBytes = contents.count }

@@ -3,7 +3,7 @@ internal import Platform
 
 // A disk or a processor that is slow. etcd has no counterpart.
 extension MetricsPage {
-    func addSickness(to out: inout MetricsText) {
+    func addDegradation(to out: inout MetricsText) {
         out.gauge("martlet_disk_full", "1 while a write waits for space on the disk.", member.isDiskFull ? 1 : 0)
         out.gauge(
             "martlet_disk_stall_seconds", "Time for which the current write of the WAL or the backend has run.",

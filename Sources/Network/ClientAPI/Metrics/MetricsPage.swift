@@ -40,7 +40,7 @@ package struct MetricsPage: Sendable {
         addBoundedReads(to: &out)
         addPeers(to: &out)
         addHealth(to: &out)
-        addSickness(to: &out)
+        addDegradation(to: &out)
         addTLS(to: &out)
         addCalls(to: &out)
         addAdmission(to: &out)

@@ -73,7 +73,8 @@ extension CallService {
         do throws(EtcdError) {
             let response = try stream.responder.response(to: request)
             if !stream.isPaused { stream.connection.pauseReading(key.stream) }
-            (stream.isSending, stream.isPaused) = (true, true)
+            stream.isSending = true
+            stream.isPaused = true
             stream.connection.send(key.stream, message: response[...])
             stream.connection.flush()
             counters.send(stream.method, bytes: response.count)

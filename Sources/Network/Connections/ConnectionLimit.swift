@@ -2,18 +2,18 @@ public import Logging
 internal import NIOCore
 internal import Synchronization
 
-/// How many connections one or more listeners may have open at a time. Connections above the limit wait in the kernel's
-/// queue until others are closed, except the first few of each listener. Usable from any thread.
+/// Limits how many connections one or more listeners may have open at a time. Connections above the limit wait in the
+/// kernel's queue until others are closed, but each listener always accepts its first few. Usable from any thread.
 public final class ConnectionLimit: Sendable {
     /// Why listeners do not accept connections now.
     public enum Reason: Sendable {
         /// The limit is reached.
         case limit
-        /// The system has no file descriptor or memory for another connection. The error's text.
+        /// The system has no file descriptor or memory for another connection. The value is the text of the error.
         case system(String)
     }
 
-    /// Time between two log lines about the limit.
+    /// The minimum time between two log lines about the limit.
     private static let reportInterval = TimeAmount.minutes(10)
 
     public let maximum: Int
@@ -22,15 +22,15 @@ public final class ConnectionLimit: Sendable {
     private let logger: Logger?
 
     /// - Parameters:
-    ///   - maximum: at least one.
-    ///   - logger: logs that the limit is reached; nil: no log.
+    ///   - maximum: the number of connections that may be open; at least one.
+    ///   - logger: gets a warning when the limit is reached. Pass nil for no warnings.
     public init(maximum: Int, logger: Logger? = nil) {
         precondition(maximum > 0)
         self.maximum = maximum
         self.logger = logger
     }
 
-    /// Connections that are open now, those in a TLS handshake included.
+    /// The number of open connections, including those in a TLS handshake.
     public var count: Int { open.load(ordering: .relaxed) }
 
     var isReached: Bool { count >= maximum }
@@ -38,7 +38,7 @@ public final class ConnectionLimit: Sendable {
     func opened() { open.add(1, ordering: .relaxed) }
     func closed() { open.subtract(1, ordering: .relaxed) }
 
-    /// Logs that connections wait, once in ``reportInterval``.
+    /// Logs that new connections have to wait, at most once per ``reportInterval``.
     func report(_ reason: Reason) {
         guard let logger else { return }
         let isDue = lastReport.withLock { last in

@@ -5,12 +5,13 @@ package import NIOCore
 package import NIOPosix
 
 extension ClientBootstrap {
-    /// Connects to the first address of `host` that accepts. NIO's own resolver has one queue for an event loop, so
-    /// that the slow name of a dead peer would delay the connections to all others.
+    /// Connects to the first address of `host` that accepts the connection. The host is resolved by `names`, because
+    /// NIO's own resolver has one queue per event loop, where a slow lookup of a dead peer would delay the connections
+    /// to all other peers.
     /// - Parameters:
-    ///   - eventLoop: the bootstrap's.
-    ///   - traffic: nil for connections that take no forward proxy.
-    ///   - prepare: replaces the bootstrap's initializer.
+    ///   - eventLoop: the event loop of this bootstrap.
+    ///   - traffic: the kind of traffic, or nil if the connection must not use a forward proxy.
+    ///   - prepare: replaces the bootstrap's channel initializer.
     package func dial(
         _ host: String, port: Int, on eventLoop: any EventLoop, for traffic: ForwardProxy.Traffic? = nil,
         names: NameService = .system, proxy: ForwardProxy? = .ofProcess,
@@ -22,7 +23,8 @@ extension ClientBootstrap {
                 return bootstrap.dial(proxy.host, port: proxy.port, on: eventLoop, names: names) { channel in
                     prepare(channel).flatMapThrowing { try proxy.tunnel(channel, to: host, port: port) }
                 }.flatMapErrorThrowing { error in
-                    // Of another type, so that the proxy's refusal does not pass for the end of a peer.
+                    // Change the error's type, so that a connection that the proxy refuses is not mistaken for a sign
+                    // that the peer's process has exited.
                     throw ValueError("proxyconnect tcp: \(NetworkErrorText.text(error))")
                 }
             }
@@ -39,7 +41,8 @@ extension ClientBootstrap {
             .connect(host: host, port: port)
     }
 
-    /// An address of `host` that accepts connections, for a library that takes no resolver. Blocks.
+    /// Returns an address of `host` that accepts connections, for a library that cannot be given a resolver. A host's
+    /// only address is returned without a test. Blocks the calling thread.
     package static func address(of host: String, accepting port: Int) throws -> String {
         if IPAddress.isValid(host) { return host }
         let all: [String] = try NameService.system.addresses.wait(for: host)
@@ -53,8 +56,10 @@ extension ClientBootstrap {
     }
 }
 
-/// One lookup has the addresses of both families. NIO begins with the answer to its AAAA query and then alternates, so
-/// that answer has the family of the first address, which is the one that Go begins with.
+/// A NIO resolver that answers both the A and the AAAA query from the result of a single lookup.
+///
+/// NIO dials the answer to its AAAA query first and then alternates. That answer therefore holds the addresses of the
+/// first address's family, even if it is IPv4, so that the dials start with the same family as in Go.
 private struct FoundAddresses: Resolver, Sendable {
     let all: EventLoopFuture<[String]>
 
@@ -70,7 +75,7 @@ private struct FoundAddresses: Resolver, Sendable {
 
     private func addresses(port: Int, ofFirstFamily: Bool) -> EventLoopFuture<[SocketAddress]> {
         all.map { texts in
-            // A line of the hosts file may name a zone that this machine lacks.
+            // Skip addresses that do not parse: the hosts file may name an IPv6 zone that this machine lacks.
             let found: [SocketAddress] = texts.compactMap { try? SocketAddress(ipAddress: $0, port: port) }
             return found.filter { ($0.protocol == found[0].protocol) == ofFirstFamily }
         }

@@ -1,16 +1,16 @@
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Decodes requests as Go's server does. NIO's decoder refuses lines that end without a carriage return, and reads
-/// nothing behind a request to change the protocol, even if that is declined.
+/// Decodes HTTP/1 requests as Go's server does. It replaces NIO's decoder, which refuses lines that end without a
+/// carriage return, and reads nothing after a request to upgrade the protocol, even if the upgrade is declined.
 final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = HTTPServerRequestPart
 
-    /// Bytes of a request's head, or of its trailers.
+    /// The maximum size in bytes of a request's head, or of its trailers.
     private static let headLimit: Int = 80 << 10
 
-    /// Bytes of the line with a chunk's size and extensions.
+    /// The maximum length in bytes of the line with a chunk's size and extensions.
     private static let chunkLineLimit: Int = 4096
 
     private enum State {
@@ -29,14 +29,15 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
     private let switchesProtocol: (HTTPRequestHead) -> Bool
     private var state: State = .requestLine
     private var buffer: ByteBuffer = ByteBuffer()
-    /// Bytes of the buffer that are known to hold no line feed.
+    /// The number of bytes at the start of `buffer` that are known to hold no line feed.
     private var searched: Int = 0
     private var headBytes: Int = 0
     private var head: HTTPRequestHead = HTTPRequestHead(version: .http1_1, method: .GET, uri: "")
     private var fields: [(String, String)] = []
     private var isDecoding: Bool = false
 
-    /// - Parameter switchesProtocol: whether a request without a body is the last one in HTTP.
+    /// - Parameter switchesProtocol: returns whether the connection switches to another protocol after the given
+    ///   request. It is called only for requests without a body.
     init(switchesProtocol: @escaping (HTTPRequestHead) -> Bool) { self.switchesProtocol = switchesProtocol }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -76,6 +77,7 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         context.fireErrorCaught(error)
     }
 
+    /// Decodes the next line or the next piece of the body.
     /// - Returns: false when more bytes are needed.
     private func decodeNext(_ context: ChannelHandlerContext) throws(HTTPParserError) -> Bool {
         switch state {
@@ -98,7 +100,7 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         return true
     }
 
-    /// A line with its carriage return, if it has one.
+    /// Reads the next line, including its carriage return if it has one. Returns nil if the line is incomplete.
     private func nextLine() throws(HTTPParserError) -> ArraySlice<UInt8>? {
         let view: ByteBufferView = buffer.readableBytesView
         let end: Int? = view[(view.startIndex + searched)...].firstIndex(of: UInt8(ascii: "\n"))
@@ -122,7 +124,8 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         case .trailers where line.isEmpty: endRequest(context)
         case .fields, .trailers: try addField(line)
         case .chunkSize:
-            // A proxy in front may end the line elsewhere, and then disagree about where the next request begins.
+            // Be strict about this line. A proxy in front of the server might see its end elsewhere, and then disagree
+            // about where the next request begins.
             let digits: ArraySlice<UInt8> = Self.trimmed(line).prefix { $0 != UInt8(ascii: ";") }
             guard hasReturn, !line.contains(UInt8(ascii: "\r")), line.first.map(Self.isBlank) == false,
                 whole.count < Self.chunkLineLimit, digits.count <= 16, let size = Self.number(digits, radix: 16)
@@ -167,7 +170,7 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         let codings: [String] = head.version == .http1_0 ? [] : head.headers["Transfer-Encoding"]
         let lengths: [String] = head.headers["Content-Length"]
         guard head.headers["Host"].count <= 1 else { throw .invalidHeaderToken }
-        // By bytes: Unicode folds other letters to these.
+        // Compare bytes, not strings: Unicode case folding maps other letters to those of "chunked".
         guard codings.isEmpty || codings.count == 1 && codings[0].utf8.map({ $0 | 0x20 }).elementsEqual("chunked".utf8)
         else { throw .invalidHeaderToken }
         guard lengths.allSatisfy({ $0 == lengths[0] }),
@@ -201,7 +204,7 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         return bytes
     }
 
-    /// RFC 9110 section 5.6.2.
+    /// Returns whether the bytes are a token as RFC 9110 section 5.6.2 defines it.
     private static func isToken(_ bytes: ArraySlice<UInt8>) -> Bool {
         !bytes.isEmpty && bytes.allSatisfy { isTokenByte[Int($0)] }
     }
@@ -210,7 +213,7 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         $0 > 0x20 && $0 < 0x7f && !"\"(),/:;<=>?@[\\]{}".utf8.contains($0)
     }
 
-    /// Digits without a sign.
+    /// Parses an unsigned number. Unlike `Int.init`, it refuses a leading sign.
     private static func number(_ digits: some Collection<UInt8>, radix: Int) -> Int? {
         digits.first.map { $0 >= UInt8(ascii: "0") } == true ? Int(text(digits), radix: radix) : nil
     }

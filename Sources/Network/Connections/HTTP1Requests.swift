@@ -2,12 +2,12 @@ public import NIOCore
 public import NIOHTTP1
 
 extension ChannelPipeline.SynchronousOperations {
-    /// Adds the handlers that decode requests over HTTP/1.1. Handlers behind them get `HTTPServerRequestPart`s, one
-    /// request at a time: the next one comes when the client has read the response to the last. Invalid HTTP is
-    /// answered with 400 and reported as an error, after which the handlers behind must close the connection.
-    /// Pipelined requests take turns, since they would keep the loop from reading anything else.
-    /// - Parameter switchesProtocol: whether a request ends HTTP on its connection. A handler behind then calls
-    ///   ``replaceHTTP1Requests(and:by:)``.
+    /// Adds the handlers that decode HTTP/1.1 requests. Later handlers get `HTTPServerRequestPart`s, one request at a
+    /// time: the next request is passed on when the client has read the previous response. Invalid HTTP is answered
+    /// with 400 and reported as an error, after which the later handlers must close the connection. Pipelined requests
+    /// are paced, because they would otherwise keep the event loop from reading other sockets.
+    /// - Parameter switchesProtocol: returns whether a request ends HTTP on its connection. A later handler must then
+    ///   call ``replaceHTTP1Requests(and:by:)``.
     public func addHTTP1Requests(switchesProtocol: @escaping (HTTPRequestHead) -> Bool = { _ in false }) throws {
         try addHandlers(
             ReadAhead(), HTTPResponseEncoder(), HTTP1RequestDecoder(switchesProtocol: switchesProtocol),
@@ -15,8 +15,8 @@ extension ChannelPipeline.SynchronousOperations {
             HalfClosure(), RequestThrottle())
     }
 
-    /// Removes these handlers and the caller's, once the present read has been handled.
-    /// - Parameter install: adds the handlers of the next protocol, which then get the bytes behind the request.
+    /// Removes the HTTP/1.1 handlers and the caller's handler `last`, once the current read has been handled.
+    /// - Parameter install: adds the handlers of the next protocol, which then get the bytes that follow the request.
     public func replaceHTTP1Requests(
         and last: ChannelHandlerContext, by install: @escaping () -> EventLoopFuture<Void>
     ) -> EventLoopFuture<Void> {

@@ -13,12 +13,13 @@ final class HalfClosure: ChannelDuplexHandler, RemovableChannelHandler {
     typealias OutboundIn = HTTPServerResponsePart
     typealias OutboundOut = HTTPServerResponsePart
 
-    /// Requests received whose responses have not ended.
+    /// The number of received requests whose responses have not ended.
     private var pendingRequests = 0
     private var hasClientEnded = false
 
     func handlerAdded(context: ChannelHandlerContext) {
-        // Not an option of the listener: connections with other protocols close when the client closes its side.
+        // Set the option here and not on the listener, because connections with other protocols must close when the
+        // client closes its side.
         try? context.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
     }
 

@@ -2,11 +2,12 @@ internal import Glibc
 public import NIOCore
 public import NIOPosix
 
-/// A listening socket whose connections go to the event loops of a group, round-robin. They wait in the kernel's queue
-/// while the ``ConnectionLimit`` is reached, the system has no file descriptors left, or a loop is far behind.
+/// Binds listening sockets and distributes their connections round-robin over the event loops of a group. New
+/// connections wait in the kernel's queue while the ``ConnectionLimit`` is reached, the system has no file descriptors
+/// left, or an event loop is far behind.
 public struct Listener: Sendable {
-    /// Connections that may wait to be accepted. The kernel lowers this to `net.core.somaxconn`; old kernels store 16
-    /// bits.
+    /// The number of connections that may wait to be accepted. The kernel lowers it to `net.core.somaxconn`. Old
+    /// kernels store it in 16 bits.
     private static let backlog: Int32 = 65_535
 
     private let group: any EventLoopGroup
@@ -18,8 +19,8 @@ public struct Listener: Sendable {
         self.limit = limit
     }
 
-    /// The address to bind for the host of a URL. As in Go, either wildcard stands for all addresses of both families,
-    /// or of IPv4 where the kernel has no IPv6.
+    /// Returns the address to bind for the host of a URL. As in Go, both `0.0.0.0` and `::` stand for all IPv4 and IPv6
+    /// addresses, or for all IPv4 addresses if the kernel has no IPv6.
     package static func address(of host: String) -> String {
         if host == "localhost" { return "127.0.0.1" }
         guard host == "0.0.0.0" || host == "::" else { return host }
@@ -45,7 +46,7 @@ public struct Listener: Sendable {
             .serverChannelOption(.backlog, value: Self.backlog)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .serverChannelOption(.socketOption(.reusePort), value: reusesPort ? 1 : 0)
-            // One at a time, so that the limit is checked before the next.
+            // Accept one connection at a time, so that the limit is checked before each.
             .serverChannelOption(.maxMessagesPerRead, value: 1)
             .serverChannelInitializer { [limit] channel in
                 channel.closeOnExec()
@@ -62,30 +63,32 @@ public struct Listener: Sendable {
 }
 
 extension ServerBootstrap {
-    /// `bind(host:port:)` resolves even an address, and glibc then refuses a family that no interface but the loopback
-    /// has: `::` in a container with IPv4 alone.
+    /// Binds to an IP address without resolving it, or else to a host name. NIO's `bind(host:port:)` resolves even an
+    /// IP address, and glibc then refuses a family that only the loopback interface has, such as `::` in an IPv4-only
+    /// container.
     package func bind(address: String, port: Int) -> EventLoopFuture<any Channel> {
         (try? SocketAddress(ipAddress: address, port: port)).map { bind(to: $0) } ?? bind(host: address, port: port)
     }
 }
 
-/// Counts the connections of a listener, and pauses it while there is no room for another one.
+/// Counts the connections of a listener, and stops accepting while there is no capacity for another connection.
 private final class AcceptLimiter: ChannelInboundHandler {
     typealias InboundIn = any Channel
 
     /// Delay before a listener that has reached a limit tries to accept again.
     private static let retryDelay = TimeAmount.milliseconds(100)
-    /// Accepted connections that their loops have not looked at. A loop reads from all its connections in each
-    /// iteration, so clients that connect faster than it serves them would delay its others without bound.
+    /// The maximum number of accepted connections that their event loops have not yet picked up. A loop reads from all
+    /// its connections in each iteration, so clients that connect faster than it serves them would delay its other
+    /// connections without bound.
     private static let handOverLimit: Int = 16
-    /// What a listener accepts although others have used up the limit that they share, so that clients cannot keep
-    /// probes from the port for metrics.
+    /// The number of connections that a listener accepts even when other listeners have used up the shared limit. This
+    /// keeps clients from locking health probes out of the metrics port.
     private static let guaranteed: Int = 8
 
     private let limit: ConnectionLimit
     /// Counts the connections of this listener alone.
     private let own: ConnectionLimit
-    /// Set while the listener is paused.
+    /// The timer for the next attempt to accept. It is set only while the listener is paused.
     private var retry: Scheduled<Void>?
     private var handOvers: Int = 0
 
@@ -115,7 +118,8 @@ private final class AcceptLimiter: ChannelInboundHandler {
         context.fireChannelRead(data)
     }
 
-    /// NIO would retry at once and without end, because the connection stays in the queue.
+    /// Pauses the listener when the system is out of descriptors or memory. NIO would retry `accept` at once and
+    /// forever, because the connection stays in the kernel's queue.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if let error = error as? IOError, [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(error.errnoCode) {
             pause(context.channel, because: .system("\(error)"))
@@ -137,7 +141,7 @@ private final class AcceptLimiter: ChannelInboundHandler {
     }
 
     private func update(_ channel: any Channel) {
-        // A closed channel refuses options, and has nothing to accept.
+        // An error is harmless: a closed channel refuses options, but also has nothing to accept.
         try? channel.syncOptions?.setOption(.autoRead, value: retry == nil && handOvers < Self.handOverLimit)
     }
 }

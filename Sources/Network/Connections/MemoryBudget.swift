@@ -2,17 +2,19 @@ public import MartletAdmission
 public import NIOCore
 internal import Synchronization
 
-/// Calls in progress whose responses have rows.
+/// Counts the calls in progress whose responses hold key-value pairs. ``MemoryBudget`` uses the counts to divide its
+/// memory among the readers.
 public struct ReadCounts: Equatable, Sendable {
-    /// Those for single keys.
+    /// The number of reads of single keys.
     public var short: Int = 0
-    /// Those for ranges of keys, and responses in parts.
+    /// The number of reads of key ranges, and of responses that are sent in parts.
     public var long: Int = 0
 
     public init() {}
 }
 
-/// What the clients of all event loops hold together. Usable from any thread.
+/// Counts the memory that the clients of all event loops hold together, against the configured limit. Each event loop
+/// reports its part through a ``MemoryShare``. Usable from any thread.
 public final class MemoryBudget: Sendable {
     public let parts: ClientLimits.Budget
     private let requests: Atomic<Int> = Atomic(0)
@@ -21,18 +23,19 @@ public final class MemoryBudget: Sendable {
     private let oversized: Atomic<Int> = Atomic(0)
     private let shortReads: Atomic<Int> = Atomic(0)
     private let longReads: Atomic<Int> = Atomic(0)
-    /// By ``MemoryShare``, the most stalled bytes of one of its clients.
+    /// For each ``MemoryShare``, the largest number of stalled bytes that one of its clients holds.
     fileprivate let stalled: Mutex<[ObjectIdentifier: Int]> = Mutex([:])
 
     public init(limit: Int) { parts = ClientLimits.Budget(bytes: limit) }
 
-    /// Counts reads in progress; negative ones when they have ended.
+    /// Adds to the number of reads in progress. Pass negative counts for reads that have ended.
     public func add(_ reads: ReadCounts) {
         shortReads.add(reads.short, ordering: .relaxed)
         longReads.add(reads.long, ordering: .relaxed)
     }
 
-    /// See ``MemoryLevel/window(readers:holding:)``. A burst of short reads does not narrow the windows of long ones.
+    /// Returns how many bytes of its response a reader may fetch at a time; ``MemoryLevel`` has the rule. Short reads
+    /// are left out of the count for a long read, so that a burst of them does not shrink its parts.
     /// - Parameter uncounted: the caller's reads that it has not added yet.
     public func window(isLong: Bool = true, uncounted: ReadCounts = ReadCounts(), holding own: Int = 0) -> Int {
         let long: Int = longReads.load(ordering: .relaxed) + uncounted.long
@@ -54,12 +57,13 @@ public final class MemoryBudget: Sendable {
     }
 }
 
-/// The part of a ``MemoryBudget`` that some clients of one event loop hold. To be used on that loop only.
+/// Tracks the part of a ``MemoryBudget`` that some clients of one event loop hold, and evicts stalled clients when
+/// memory runs out. Used on that event loop only.
 public final class MemoryShare {
-    /// A client's stalled bytes in the pools that have run out, and how to free them.
+    /// The bytes that a client's stalled streams hold in exhausted memory pools, and a closure that frees them.
     public typealias Stalled = (bytes: Int, evict: () -> Void)
 
-    /// Called at intervals while anything is held.
+    /// Returns the clients with stalled streams. It is called at intervals while this share holds any memory.
     public var findStalled: (MemoryLevel) -> [Stalled] = { _ in [] }
 
     private let budget: MemoryBudget
@@ -98,7 +102,8 @@ public final class MemoryShare {
         }
     }
 
-    /// The first round only reports, so that the other event loops can name larger holders.
+    /// Evicts the clients that hold the most stalled bytes. The first round that finds any only publishes the largest
+    /// amount, so that the other event loops can report larger holders first.
     private func evictLargest() {
         let found: [Stalled] = findStalled(level).filter { $0.bytes > 0 }.sorted { $0.bytes > $1.bytes }
         let id = ObjectIdentifier(self)

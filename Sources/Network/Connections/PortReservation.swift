@@ -1,19 +1,19 @@
 internal import Glibc
 internal import NIOCore
 
-/// A free TCP port, which the kernel hands to no other socket for as long as this object lives. A ``Listener`` can bind
-/// it all the same: both have `SO_REUSEADDR`, and this socket never listens.
+/// Reserves a free TCP port: the kernel assigns it to no other socket while this object lives. A ``Listener`` can still
+/// bind the port, because both sockets have `SO_REUSEADDR` and the reserving socket never listens.
 package final class PortReservation: Sendable {
     package let port: Int
     private let descriptor: CInt
 
-    /// - Parameter wanted: 0 for any.
+    /// - Parameter wanted: the port to reserve, or 0 for any free port.
     package init(host: String, port wanted: Int = 0) throws {
         let address: SocketAddress = try SocketAddress(ipAddress: Listener.address(of: host), port: wanted)
         let descriptor: CInt = socket(address.protocol.rawValue, CInt(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         guard descriptor >= 0 else { throw IOError(errnoCode: errno, reason: "socket") }
         var isOn: CInt = 1
-        // Room for an address of any family.
+        // The buffer is large enough for a socket address of any family.
         var bound: [UInt16] = Array(repeating: 0, count: 64)
         var length: socklen_t = 128
         // SAFETY: each pointer is used within its call, with the size of what it points to.
@@ -29,11 +29,12 @@ package final class PortReservation: Sendable {
             throw error
         }
         self.descriptor = descriptor
-        // The port follows the family.
+        // In a socket address, the port is the 16-bit field after the family.
         port = Int(UInt16(bigEndian: bound[1]))
     }
 
-    /// Whether somebody listens there. Other obstacles show when a listener is bound.
+    /// Returns whether another socket listens on the port. Other errors are ignored here, and surface when a listener
+    /// is bound.
     package static func isTaken(host: String, port: Int) -> Bool {
         do { _ = try PortReservation(host: host, port: port) } catch {
             return (error as? IOError)?.errnoCode == EADDRINUSE

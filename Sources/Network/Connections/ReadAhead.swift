@@ -1,6 +1,6 @@
 internal import NIOCore
 
-/// Keeps one read ahead of what the handlers behind request.
+/// Reads from the socket once more than the later handlers in the pipeline have requested.
 ///
 /// NIO's `HTTPServerPipelineHandler` requests no reads while a request is being answered. The channel would then remove
 /// its socket from the event loop's selector and add it again for each request: two system calls. A client that
@@ -9,7 +9,7 @@ final class ReadAhead: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
 
-    /// The last or next read of the socket was not requested by the handlers behind.
+    /// True if the last or the next read of the socket was not requested by the later handlers.
     private var isAhead = false
 
     func read(context: ChannelHandlerContext) {
@@ -21,8 +21,8 @@ final class ReadAhead: ChannelDuplexHandler, RemovableChannelHandler {
         context.fireChannelReadComplete()
         if isAhead { return }
         isAhead = true
-        // The channel would do this next. The call comes back to `read(context:)` at once, unless a handler behind
-        // holds it.
+        // Request the next read, as the channel would. The call reaches `read(context:)` at once and clears `isAhead`,
+        // unless a later handler holds it back.
         context.pipeline.syncOperations.read()
         if isAhead { context.read() }
     }

@@ -7,12 +7,12 @@ internal import NIOPosix
 /// NIO runs tasks as long as one is due, and reads no socket meanwhile. Requests whose responses are tasks could
 /// therefore occupy the loop. Used on its loop only.
 final class RequestPacer {
-    /// Requests of all connections together that pass before the next ones wait.
+    /// The number of requests, over all connections, that are passed on before further requests have to wait.
     static let burst = 16
-    /// The shortest wait.
+    /// The minimum time between two bursts of requests.
     static let pause = TimeAmount.milliseconds(1)
     /// A timer that fires later than this may mean that the loop was busy with responses all the time and has not
-    /// polled its sockets. It is set again, at most `maxAttempts` times.
+    /// polled its sockets. Such a timer is set again, at most `maxAttempts` times.
     private static let timerTolerance = TimeAmount.microseconds(250)
     private static let maxAttempts = 50
 
@@ -20,15 +20,15 @@ final class RequestPacer {
 
     private let loop: any EventLoop
     private var passed = 0
-    /// A timer is set for the waiting requests.
+    /// True while a timer is set for the waiting requests.
     private var isTimed = false
-    /// A waiting request is being passed on.
+    /// True while a waiting request is being passed on.
     private var isCalling = false
     private var waiting = CircularBuffer<() -> Void>()
 
     private init(_ loop: any EventLoop) { self.loop = loop }
 
-    /// The instance of the current event loop.
+    /// Returns the pacer of the current event loop, and creates it on first use.
     static func of(_ loop: any EventLoop) -> RequestPacer {
         if let known = current.currentValue, known.eventLoop === loop { return known.value }
         let pacer = RequestPacer(loop)
@@ -36,7 +36,7 @@ final class RequestPacer {
         return pacer
     }
 
-    /// Whether a request may be passed on now; if not, use ``wait(_:)``.
+    /// Returns whether a request may be passed on now, and counts it if so. Otherwise the caller must use ``wait(_:)``.
     func take() -> Bool {
         guard isCalling || waiting.isEmpty && passed < Self.burst else { return false }
         isCalling = false
@@ -44,7 +44,7 @@ final class RequestPacer {
         return true
     }
 
-    /// `proceed` is called once, when one request may be passed on.
+    /// Calls `proceed` once, when the caller may pass on one request.
     func wait(_ proceed: @escaping () -> Void) {
         waiting.append(proceed)
         if !isTimed { schedule(attempt: 0) }

@@ -4,25 +4,25 @@ internal import NIOHTTP1
 /// Holds back the requests of an HTTP/1.1 connection while its client does not read the responses, and shares the event
 /// loop fairly when one client sends many requests at once.
 ///
-/// It directly follows NIO's `HTTPServerPipelineHandler`, which passes the next request on as soon as the response to
-/// the last one is written, whether or not the client reads it, and from within that write: many buffered requests
-/// whose responses are written at once would overflow the stack. While requests are held no more reads are requested,
-/// so what is held comes from two reads at most, one of them ``ReadAhead``'s.
+/// This handler directly follows NIO's `HTTPServerPipelineHandler`. NIO passes the next request on as soon as the
+/// previous response is written, whether or not the client reads it. It does so from within that write, so many
+/// buffered requests whose responses are written at once would overflow the stack. While this handler holds requests it
+/// asks for no more reads, so the held requests come from at most two reads, one of them ``ReadAhead``'s.
 final class RequestThrottle: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias InboundOut = HTTPServerRequestPart
     typealias OutboundIn = HTTPServerResponsePart
 
-    /// Parts that are not passed on yet, in order; the first one is the head of a request.
+    /// The request parts that have not been passed on yet, in order. The first is the head of a request.
     private var held = CircularBuffer<HTTPServerRequestPart>(initialCapacity: 0)
-    /// A part is being passed on. Parts received meanwhile are held, so that the stack does not grow.
+    /// True while a part is being passed on. Parts received meanwhile are held, so that the stack does not grow.
     private var isPassing = false
     private var awaitsSlot = false
     private var hasHeldRead = false
-    /// A response is being written, which may deliver the next request.
+    /// True while a response is being written. That write may deliver the next request.
     private var isResponding = false
-    /// No request has come since the last read of the socket. The next one shows that the loop has polled its sockets,
-    /// so it passes without a slot.
+    /// True if no request has arrived since the last read of the socket. The next request then proves that the loop has
+    /// polled its sockets, so it needs no slot from the ``RequestPacer``.
     private var isFirstOfRead = true
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

@@ -1,18 +1,18 @@
 internal import MartletAdmission
 public import NIOCore
 
-/// Those who wait for what any thread may bring, such as free memory, and therefore ask again at intervals. Used on one
-/// event loop only.
+/// Polls on behalf of callers that wait for a condition which any thread may bring about, such as free memory. Each
+/// caller registers a closure under a key, and the closure is retried at intervals. Used on one event loop only.
 public final class Waiters<Key: Hashable> {
     private let eventLoop: any EventLoop
     private var attempts: [Key: () -> Bool] = [:]
-    /// Oldest first; may still name waiters that were removed.
+    /// The keys of the waiters, oldest first. The list may still hold keys that were removed.
     private var order: [Key] = []
     private var isScheduled: Bool = false
 
     public init(eventLoop: any EventLoop) { self.eventLoop = eventLoop }
 
-    /// Calls `attempt` until it succeeds, or the key is removed or waits anew.
+    /// Calls `attempt` at intervals until it returns true, or until the key is removed or registered again.
     public func wait(_ key: Key, until attempt: @escaping () -> Bool) {
         if attempts.updateValue(attempt, forKey: key) == nil { order.append(key) }
         schedule()
@@ -26,7 +26,8 @@ public final class Waiters<Key: Hashable> {
         eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in self?.retry() }
     }
 
-    /// Whoever succeeds and waits again comes behind those who were passed over.
+    /// Runs each waiter's attempt once. A waiter that succeeds and registers again is queued after the waiters that
+    /// failed.
     private func retry() {
         let passedOver: [Key] = exchange(&order, with: []).filter { key in
             guard let attempt = attempts.removeValue(forKey: key), !attempt() else { return false }

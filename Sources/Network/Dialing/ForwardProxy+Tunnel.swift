@@ -2,11 +2,13 @@ internal import Base
 package import NIOCore
 
 extension ForwardProxy {
-    /// Replaces a dial's own limit, since the proxy has a lookup and a dial to make, too. It is that of Go's gRPC.
+    /// The connect timeout for a dial through the proxy. It replaces the dial's own timeout, because the proxy also has
+    /// to resolve and dial the target. The value is that of grpc-go.
     package static let tunnelTimeout: TimeAmount = .seconds(20)
 
-    /// Lets a channel that is about to connect to the proxy count as connected only once its tunnel is open, so that
-    /// the connect timeout covers both. To be called after all other handlers were added.
+    /// Makes a channel that is about to connect to the proxy open a tunnel to `host`. The channel counts as connected
+    /// only once the tunnel is open, so that the connect timeout covers both steps. Call this after adding all other
+    /// handlers.
     package func tunnel(_ channel: any Channel, to host: String, port: Int) throws {
         let target: String = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
         guard target.utf8.allSatisfy({ $0 > UInt8(ascii: " ") }) else {
@@ -18,8 +20,8 @@ extension ForwardProxy {
     }
 }
 
-/// Exchanges CONNECT (RFC 9110 section 9.3.6), and then removes itself. To the handlers behind it a failure looks like
-/// a refused connection.
+/// Sends a CONNECT request to the proxy (RFC 9110 section 9.3.6), reads the response, and then removes itself from the
+/// pipeline. To the later handlers, a failure looks like a refused connection.
 private final class Tunnel: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -51,7 +53,8 @@ private final class Tunnel: ChannelDuplexHandler, RemovableChannelHandler {
         guard let end, line.hasPrefix("HTTP/1."), line.split(separator: " ").dropFirst().first == "200" else {
             return errorCaught(context: context, error: ValueError("HTTPS_PROXY answers \(line.debugDescription)"))
         }
-        // In the order of a socket's own events, which handlers that are added at the connect rely on.
+        // Complete the connect promise before firing `channelActive`, as a socket does. Handlers that are added when
+        // the promise completes rely on that order.
         let pipeline: ChannelPipeline.SynchronousOperations = context.pipeline.syncOperations
         let channel: any Channel = context.channel
         pipeline.removeHandler(context: context, promise: nil)

@@ -2,21 +2,22 @@ package import Base
 internal import FoundationEssentials
 internal import MartletPOSIX
 
-/// The proxy of `HTTPS_PROXY`, with the exceptions of `NO_PROXY`, as programs in Go read them.
+/// The forward proxy that `HTTPS_PROXY` names, with the exceptions in `NO_PROXY`. Both variables are read as Go
+/// programs read them.
 package struct ForwardProxy: Sendable {
-    /// gRPC takes the proxy with or without TLS.
+    /// The kinds of traffic that use the proxy. gRPC uses it with or without TLS.
     package enum Traffic: Sendable { case https, grpc }
 
     package static let ofProcess: ForwardProxy? = ForwardProxy(ProcessInfo.processInfo.environment)
 
     package let host: String
     package let port: Int
-    /// `user:password` in Base64.
+    /// The proxy's `user:password` in Base64, or nil if its URL has no user.
     package let credentials: String?
     private let scheme: String
     private let exceptions: [String]
 
-    /// Nil if the variable is unset, or is no URL.
+    /// Reads the proxy from environment variables. Returns nil if `HTTPS_PROXY` is unset or is not a URL.
     package init?(_ variables: [String: String]) {
         func value(_ name: String) -> String {
             [name, name.lowercased()].compactMap { variables[$0] }.first { !$0.isEmpty } ?? ""
@@ -35,8 +36,9 @@ package struct ForwardProxy: Sendable {
         exceptions = value("NO_PROXY").lowercased().split(separator: ",").map { String($0).trimmingWhitespace }
     }
 
-    /// Whether a connection has to go through the proxy.
-    /// - Throws: if it has to, but the proxy does not speak plain HTTP. Go's gRPC assumes that it does.
+    /// Returns whether a connection to `host` has to go through the proxy.
+    /// - Throws: if HTTPS traffic needs the proxy, but the proxy's scheme is not `http`. For gRPC the scheme is
+    ///   ignored, as in grpc-go.
     package func carries(_ traffic: Traffic, to host: String, port: Int) throws(ValueError) -> Bool {
         let name = host.lowercased()
         let address: [UInt8]? = SystemLookups.bytes(of: host)
@@ -66,7 +68,8 @@ package struct ForwardProxy: Sendable {
         return domain.hasPrefix(".") ? name.hasSuffix(domain) : !domain.isEmpty && ".\(name)".hasSuffix(".\(domain)")
     }
 
-    /// To bytes, since a password need not be UTF-8. The URL's parser has checked the escapes.
+    /// Decodes percent escapes into bytes, because a password need not be UTF-8. The URL parser has already validated
+    /// the escapes.
     private static func unescaped(_ text: String) -> [UInt8] {
         let parts: [Substring] = text.split(separator: "%", omittingEmptySubsequences: false)
         return parts.dropFirst().reduce(into: Array(parts[0].utf8)) { bytes, part in

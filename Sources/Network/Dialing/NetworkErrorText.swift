@@ -4,7 +4,8 @@ internal import NIOPosix
 
 /// Describes NIO's errors as Go's `net` package does, which operators and tools know from etcd's log.
 package enum NetworkErrorText {
-    /// Such as `dial tcp 127.0.0.1:2380: connect: connection refused`. Errors of other kinds describe themselves.
+    /// Returns the text of an error, such as `dial tcp 127.0.0.1:2380: connect: connection refused`. Errors that are
+    /// not NIO's keep their own description.
     package static func text(_ error: any Error) -> String {
         switch error {
         case let error as NIOConnectionError: return dialing(error)
@@ -17,7 +18,7 @@ package enum NetworkErrorText {
         }
     }
 
-    /// `127.0.0.1:40000`, `[::1]:40000`; empty for a Unix socket.
+    /// Formats an address as `127.0.0.1:40000` or `[::1]:40000`. Returns an empty string for a Unix socket.
     package static func text(_ address: SocketAddress?) -> String {
         guard var host = address?.ipAddress, let port = address?.port else { return "" }
         if host.hasPrefix("::ffff:"), host.contains(".") { host.removeFirst(7) }
@@ -31,7 +32,7 @@ package enum NetworkErrorText {
         if let lookup = error.dnsAError ?? error.dnsAAAAError {
             return "dial tcp: lookup \(error.host): \((lookup as? NameServiceError)?.reason ?? text(lookup))"
         }
-        // One for each address of the host; the reasons are mostly the same.
+        // There is one failed attempt for each address of the host, usually all with the same reason.
         let attempts = error.connectionErrors.map { attempt in
             let address = attempt.target.ipAddress.map { $0.contains(":") ? "[\($0)]" : $0 } ?? error.host
             return "dial tcp \(address):\(attempt.target.port ?? error.port): connect: \(text(attempt.error))"

@@ -3,14 +3,14 @@ package import Tracing
 
 /// A span that goes to the exporter when it ends, if its trace is sampled.
 package final class OTLPSpan: Span {
-    /// The data that a collector gets.
+    /// The data of a span that is sent to the collector.
     package struct Record: Sendable {
         package var trace: TraceContext
-        /// Empty for the first span of a trace.
+        /// The ID of the parent span. It is empty for the root span of a trace.
         package var parentID: [UInt8]
         package var name: String
         package var kind: SpanKind
-        /// Nanoseconds since 1970.
+        /// The start time, in nanoseconds since 1970.
         package var start: UInt64
         package var end: UInt64 = 0
         package var attributes: SpanAttributes = [:]
@@ -56,7 +56,7 @@ package final class OTLPSpan: Span {
         addEvent(SpanEvent(name: "exception", at: instant(), attributes: attributes))
     }
 
-    /// Only the first call counts.
+    /// Ends the span and passes it to the exporter. Later calls are ignored.
     package func end<Instant: TracerInstant>(at instant: @autoclosure () -> Instant) {
         guard isRecording else { return }
         let end = instant().nanosecondsSinceEpoch

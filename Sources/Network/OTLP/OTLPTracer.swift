@@ -1,17 +1,17 @@
 package import Tracing
 
-/// Records traces for an OpenTelemetry collector. A trace that a client has begun is recorded if the client records it;
-/// of the others a configured share is recorded.
+/// Records traces for an OpenTelemetry collector. A trace that a client has begun is recorded if the client samples it.
+/// Of the traces that begin here, a configured share is recorded.
 package final class OTLPTracer: Tracer {
     package typealias Span = OTLPSpan
 
     private static let header = "traceparent"
 
     private let exporter: SpanExporter
-    /// Traces in a million that are recorded.
+    /// How many of every million traces that begin here are recorded.
     private let samplesPerMillion: Int
 
-    /// - Parameter samplesPerMillion: traces that begin here and are recorded, 0 to 1,000,000.
+    /// - Parameter samplesPerMillion: how many of every million traces that begin here are recorded, 0 to 1,000,000.
     package init(_ exporter: SpanExporter, samplesPerMillion: Int) {
         precondition((0...1_000_000).contains(samplesPerMillion), "\(samplesPerMillion) samples in a million")
         self.exporter = exporter
@@ -54,7 +54,7 @@ package final class OTLPTracer: Tracer {
         if let trace = context.trace { injector.inject(trace.header, forKey: Self.header, into: &carrier) }
     }
 
-    /// Never all zero.
+    /// Returns a random ID of `count` bytes. It is never all zeros, which W3C Trace Context forbids.
     private static func randomID(_ count: Int) -> [UInt8] {
         var id = (0..<count).map { _ in UInt8.random(in: 0...255) }
         if id.allSatisfy({ $0 == 0 }) { id[0] = 1 }

@@ -1,9 +1,10 @@
 internal import MartletEtcdProto
 internal import Tracing
 
-/// The messages of OpenTelemetry's protocol (`opentelemetry/proto/trace/v1/trace.proto`, version 1.0), by field number.
+/// Encodes spans as the protobuf messages of OpenTelemetry's protocol. The field numbers are those of
+/// `opentelemetry/proto/trace/v1/trace.proto`, version 1.0.
 package enum SpanEncoding {
-    /// An `ExportTraceServiceRequest`.
+    /// Encodes the spans as an `ExportTraceServiceRequest`.
     package static func request(_ spans: [OTLPSpan.Record], of service: SpanExporter.Service) -> [UInt8] {
         var resource: [UInt8] = []
         append(attribute: "service.name", .string(service.name), to: &resource, field: 1)
@@ -74,7 +75,7 @@ package enum SpanEncoding {
         for (key, value) in all { append(attribute: key, value, to: &out, field: field) }
     }
 
-    /// A `KeyValue`.
+    /// Appends an attribute as a `KeyValue` message.
     private static func append(attribute key: String, _ value: SpanAttribute, to out: inout [UInt8], field: Int) {
         var any: [UInt8] = []
         switch value {
@@ -84,7 +85,7 @@ package enum SpanEncoding {
         case .int64(let number): Wire.appendVarintField(3, UInt64(bitPattern: number), to: &any)
         case .double(let number): append(fixed: number.bitPattern, to: &any, field: 4)
         case .stringConvertible(let value): Wire.appendBytesField(1, "\(value)".utf8, to: &any)
-        // Lists become text.
+        // All other values, such as lists, are sent as text.
         default: Wire.appendBytesField(1, "\(value)".utf8, to: &any)
         }
         var pair: [UInt8] = []
@@ -93,7 +94,7 @@ package enum SpanEncoding {
         Wire.appendBytesField(field, pair, to: &out)
     }
 
-    /// Eight bytes, little-endian.
+    /// Appends a `fixed64` field: eight bytes, little-endian.
     private static func append(fixed value: UInt64, to out: inout [UInt8], field: Int) {
         Wire.appendVarint(UInt64(field) << 3 | 1, to: &out)
         for shift in stride(from: 0, to: 64, by: 8) { out.append(UInt8(truncatingIfNeeded: value >> UInt64(shift))) }

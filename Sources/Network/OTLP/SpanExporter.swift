@@ -12,7 +12,7 @@ package final class SpanExporter: Sendable {
     /// Identifies the process to the collector, as attributes of the resource.
     package struct Service: Sendable {
         package var name: String
-        /// Empty: the attribute is left out.
+        /// The value of `service.instance.id`. If it is empty, the attribute is left out.
         package var instanceID: String
 
         package init(name: String, instanceID: String = "") {
@@ -26,17 +26,18 @@ package final class SpanExporter: Sendable {
     private static let timeout = TimeAmount.seconds(10)
     /// How long ``close()`` waits for the collector.
     private static let closingTimeout = TimeAmount.seconds(1)
-    /// The most spans in the queue, and in one request.
+    /// The maximum number of spans in the queue. Further spans are dropped.
     package static let waitingLimit = 4096
+    /// The maximum number of spans in one request.
     private static let batchLimit = 512
 
     private struct State {
         var waiting: [OTLPSpan.Record] = []
         var dropped = 0
-        /// A request is scheduled or in progress.
+        /// True while a request is scheduled or in flight.
         var isSending = false
         var requestsInFlight = 0
-        /// Succeeds when the queue is empty; nil until ``SpanExporter/close()``.
+        /// The promise that ``SpanExporter/close()`` waits on. It succeeds when all queued spans are sent.
         var closing: EventLoopPromise<Void>?
         var connection: GRPCClientConnection?
     }
@@ -49,8 +50,8 @@ package final class SpanExporter: Sendable {
     private let state = Mutex(State())
 
     /// - Parameters:
-    ///   - host: of the collector.
-    ///   - eventLoop: does the work. It is not shut down.
+    ///   - host: the collector's host.
+    ///   - eventLoop: runs the exporter's work. The exporter does not shut it down.
     package init(host: String, port: Int, service: Service, eventLoop: any EventLoop, logger: Logger) {
         self.host = host
         self.port = port
@@ -83,7 +84,7 @@ package final class SpanExporter: Sendable {
         state.withLock { $0.closing = closing }
         flush()
         let limit = eventLoop.scheduleTask(in: Self.closingTimeout) { self.endClosing() }
-        // It never fails.
+        // The promise never fails, so `try?` hides no error.
         try? await closing.futureResult.get()
         limit.cancel()
     }
@@ -114,7 +115,8 @@ package final class SpanExporter: Sendable {
         }
     }
 
-    /// Spans of a failed request are not sent again: the collector may have received them.
+    /// Handles the result of a request, and schedules the next. The spans of a failed request are not retried, because
+    /// the collector may have received them.
     private func sent(_ count: Int, _ result: Result<[UInt8], any Error>) {
         let (sendsAtOnce, hasMore, dropped) = state.withLock { state in
             state.requestsInFlight -= 1

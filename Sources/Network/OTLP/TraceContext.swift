@@ -1,11 +1,11 @@
 internal import Base
 package import Tracing
 
-/// The trace and the parent of a span, from the header `traceparent` of W3C Trace Context.
+/// Identifies a span and its trace, as the `traceparent` header of W3C Trace Context does.
 package struct TraceContext: Sendable, Equatable {
-    /// 16 bytes, not all zero.
+    /// The ID of the trace: 16 bytes, not all zero.
     package var traceID: [UInt8]
-    /// 8 bytes, not all zero.
+    /// The ID of the span: 8 bytes, not all zero.
     package var spanID: [UInt8]
     /// Whether the caller records its span.
     package var isSampled: Bool
@@ -16,7 +16,8 @@ package struct TraceContext: Sendable, Equatable {
         self.isSampled = isSampled
     }
 
-    /// Reads `00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01`; nil for what is malformed.
+    /// Parses a header such as `00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01`. Returns nil if it is
+    /// malformed.
     package init?(_ header: String) {
         let parts = header.split(separator: "-", omittingEmptySubsequences: false)
         guard parts.count >= 4, let version = Self.bytes(parts[0], 1), version != [0xFF],
@@ -27,12 +28,12 @@ package struct TraceContext: Sendable, Equatable {
         self.init(traceID: traceID, spanID: spanID, isSampled: flags[0] & 1 == 1)
     }
 
-    /// For the header `traceparent`.
+    /// The value of the `traceparent` header for this context.
     package var header: String {
         "00-\(Hexadecimal.text(traceID))-\(Hexadecimal.text(spanID))-\(isSampled ? "01" : "00")"
     }
 
-    /// Upper case is not allowed.
+    /// Decodes exactly `count` bytes from hexadecimal digits. Upper-case digits are not allowed.
     private static func bytes(_ text: Substring, _ count: Int) -> [UInt8]? {
         Hexadecimal.bytes(text.utf8).flatMap { $0.count == count ? $0 : nil }
     }

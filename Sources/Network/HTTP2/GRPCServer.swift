@@ -25,9 +25,9 @@ public final class GRPCServer: Sendable {
 
     /// - Parameters:
     ///   - group: the event loops that serve connections; it is not shut down by the server.
-    ///   - limit: limits the number of accepted connections; nil: as many as the system allows.
-    ///   - http1: completes the pipeline of a connection that does not start with HTTP/2's preface; called on its event
-    ///     loop. Nil: such connections are closed.
+    ///   - limit: limits the number of accepted connections. If it is nil, only the system limits them.
+    ///   - http1: completes the pipeline of a connection that does not start with HTTP/2's preface, and is called on
+    ///     its event loop. If it is nil, such connections are closed.
     ///   - makeService: makes the service of one event loop; called on that loop, before its first connection.
     public init(
         group: any EventLoopGroup, configuration: HTTP2ServerConfiguration = HTTP2ServerConfiguration(),
@@ -43,8 +43,8 @@ public final class GRPCServer: Sendable {
         loops = group.makeIterator().map { NIOLoopBoundBox.makeEmptyBox(eventLoop: $0) }
     }
 
-    /// Whether connections to an address use TLS. The closures add its handlers to an accepted channel, before all
-    /// others; called on the channel's loop.
+    /// Whether connections to an address use TLS. The closures add the TLS handlers to an accepted channel, before all
+    /// other handlers, and are called on the channel's event loop.
     public enum Security: Sendable {
         case plain
         case tls(@Sendable (any Channel) throws -> Void)
@@ -83,7 +83,9 @@ public final class GRPCServer: Sendable {
         try serve(channel, takesHTTP: takesHTTP, http1: http1 ?? installHTTP1)
     }
 
-    /// - Parameter tls: completes the pipeline of a connection that begins with a TLS handshake; nil: it is closed.
+    /// Installs the handler that detects the connection's protocol.
+    /// - Parameter tls: completes the pipeline of a connection that begins with a TLS handshake, or nil if no handshake
+    ///   is expected.
     private func serve(
         _ channel: any Channel, takesHTTP: Bool, isSecure: Bool = false,
         http1: (@Sendable (any Channel) throws -> Void)?,
@@ -119,7 +121,7 @@ public final class GRPCServer: Sendable {
         await onEachLoop { $0.closeAll() }
     }
 
-    /// The results of the loops that still run and have served a connection.
+    /// Runs `body` on each event loop that still runs and has served a connection, and returns the results.
     @discardableResult
     private func onEachLoop<R: Sendable>(_ body: @escaping @Sendable (ServerLoop) -> R) async -> [R] {
         var results: [R] = []

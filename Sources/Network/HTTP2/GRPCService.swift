@@ -1,23 +1,26 @@
 public import MartletAdmission
 
-/// Implements the calls: one instance for each event loop, on which all methods are called.
+/// Implements the calls that a ``GRPCServer`` receives. Each event loop has its own instance, and calls all its methods
+/// on that loop.
 public protocol GRPCService: AnyObject {
     /// Resolves a `:path` such as `/etcdserverpb.KV/Range`. Known methods are cached for each loop; unknown paths are
     /// resolved again each time.
     func resolve(_ path: [UInt8]) -> MethodResolution
 
-    /// Whether it takes requests that are not gRPC: see ``StreamingCall/request``. If not, they are refused.
+    /// Whether the service accepts requests that are not gRPC; see ``StreamingCall/request``. If it does not, the
+    /// server refuses them.
     var takesHTTP: Bool { get }
 
-    /// While it is false, the server does not speak first on a new connection. gRPC's clients wait for the server's
-    /// SETTINGS, and use their other endpoints meanwhile. A client that sends a request without waiting is served.
+    /// Whether the service is ready for clients. While it is not, the server withholds its SETTINGS on new connections.
+    /// gRPC clients wait for those, and use their other endpoints meanwhile. A client that sends a request without
+    /// waiting is still served.
     var isReady: Bool { get }
 
     /// A client has connected. Later responses identify the connection by its ``ServerConnection/id``.
     func connectionOpened(_ connection: ServerConnection)
 
-    /// The connection is closed; responses to its calls are dropped. Every open call has been reported as cancelled
-    /// before.
+    /// Reports that the connection is closed; responses to its calls are dropped. Every open call has already been
+    /// reported as cancelled.
     func connectionClosed(_ connection: ServerConnection)
 
     /// Receives all calls that one read from the socket completed, at least one. Responses given before this returns
@@ -28,11 +31,12 @@ public protocol GRPCService: AnyObject {
     /// unary calls. Messages of a call that the service has already ended may still arrive and must be ignored.
     func receive(_ events: inout [StreamEvent], on connection: ServerConnection)
 
-    /// This loop gets no new calls. The service must end streaming calls that have no end of their own.
+    /// Reports that the server is shutting down and this event loop gets no new calls. The service must end the
+    /// streaming calls that would never end on their own.
     func drain()
 
-    /// The call needs no response: the client reset the stream, the deadline passed (the connection has responded), or
-    /// the connection was lost. A late response is ignored.
+    /// Reports that a call no longer needs a response: the client reset the stream, the deadline passed (and the
+    /// connection has responded), or the connection was lost. A late response is ignored.
     func cancelled(_ stream: StreamID, on connection: ServerConnection)
 
     /// All queued messages of a streamed response have been sent, within the client's flow-control windows: the service
@@ -40,7 +44,8 @@ public protocol GRPCService: AnyObject {
     /// ``ServerConnection/flush()``.
     func drained(_ stream: StreamID, on connection: ServerConnection)
 
-    /// A limit of the server has refused a call. Only for counting: the service must not use the connection here.
+    /// Reports that a limit of the server has refused a call. This is only for metrics: the service must not use the
+    /// connection here.
     func refused(_ reason: RefusalCause)
 }
 

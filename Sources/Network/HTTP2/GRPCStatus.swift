@@ -1,8 +1,8 @@
-/// The outcome of a call that is not success: a gRPC status code and a message for people.
+/// The outcome of a failed call: a gRPC status code and a human-readable message.
 ///
 /// The codes are those of <https://grpc.github.io/grpc/core/md_doc_statuscodes.html>.
 public struct GRPCStatus: Error, Equatable, Sendable, CustomStringConvertible {
-    /// 0…16; other values are passed on as they are.
+    /// The gRPC status code, from 0 to 16. Other values are passed on unchanged.
     public var code: UInt8
     public var message: String
 
@@ -27,7 +27,8 @@ public struct GRPCStatus: Error, Equatable, Sendable, CustomStringConvertible {
     public var description: String { "grpc status \(code): \(message)" }
 }
 
-/// The value of `grpc-message`: UTF-8 with everything but printable ASCII, and `%` itself, percent-encoded.
+/// Encodes and decodes the `grpc-message` header: UTF-8 in which `%` and all bytes but printable ASCII are
+/// percent-encoded.
 package enum PercentEncoding {
     package static func encode(_ message: String) -> [UInt8] {
         let utf8 = message.utf8
@@ -45,7 +46,7 @@ package enum PercentEncoding {
         return result
     }
 
-    /// Invalid escapes stay as they are, as the gRPC specification requires.
+    /// Decodes a header value. Invalid escapes are left unchanged, as the gRPC specification requires.
     package static func decode(_ bytes: [UInt8]) -> String {
         guard bytes.contains(UInt8(ascii: "%")) else { return String(decoding: bytes, as: UTF8.self) }
         var result: [UInt8] = []

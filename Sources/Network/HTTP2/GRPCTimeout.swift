@@ -1,6 +1,6 @@
 package import NIOCore
 
-/// The `grpc-timeout` header: one to eight digits and a unit.
+/// Parses and formats the `grpc-timeout` header, which has one to eight digits and a unit.
 package enum GRPCTimeout {
     package enum Malformed: Error, Equatable {
         case tooShort, tooLong, unknownUnit, notANumber
@@ -11,7 +11,7 @@ package enum GRPCTimeout {
         (UInt8(ascii: "H"), 3_600_000_000_000), (UInt8(ascii: "M"), 60_000_000_000), (UInt8(ascii: "S"), 1_000_000_000),
         (UInt8(ascii: "m"), 1_000_000), (UInt8(ascii: "u"), 1_000), (UInt8(ascii: "n"), 1),
     ]
-    /// Longer timeouts are cut to this, so that a deadline cannot overflow.
+    /// The longest timeout. Longer ones are clamped to it, so that a deadline cannot overflow.
     package static let longest = TimeAmount.hours(24 * 365 * 100)
 
     package static func parse<Value: RandomAccessCollection<UInt8>>(_ value: Value) throws(Malformed) -> TimeAmount {
@@ -27,7 +27,8 @@ package enum GRPCTimeout {
         return overflow ? longest : min(.nanoseconds(nanoseconds), longest)
     }
 
-    /// Uses the finest unit in which eight digits suffice. Rounds up, and gives zero for an amount that has passed.
+    /// Formats a timeout in the finest unit for which eight digits suffice. Rounds up, and gives zero for a negative
+    /// amount.
     package static func encode(_ amount: TimeAmount) -> String {
         let nanoseconds = max(0, amount.nanoseconds)
         for unit in units.reversed() {
@@ -37,7 +38,7 @@ package enum GRPCTimeout {
         return "99999999H"
     }
 
-    /// The status message, worded as in grpc-go.
+    /// Returns the status message for a malformed timeout, worded as in grpc-go.
     package static func message<Value: RandomAccessCollection<UInt8>>(for error: Malformed, value: Value) -> String {
         let text = String(decoding: value, as: UTF8.self)
         let reason =

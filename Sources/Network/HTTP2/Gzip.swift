@@ -1,15 +1,16 @@
 internal import CMartletZlib
 
-/// The gzip format (RFC 1952) by zlib.
+/// Compresses and decompresses the gzip format (RFC 1952) with zlib.
 package enum Gzip {
     package enum Failure: Error {
-        /// The decompressed size according to the trailer, or one more than the limit when the trailer gives less.
+        /// The output exceeds the limit. The value is the size that the gzip trailer states, or the limit plus one if
+        /// the trailer states less.
         case tooLarge(Int)
         case corrupt(String)
     }
 
     private static let chunkBytes = 16 << 10
-    /// zlib's largest window; + 16 selects the gzip wrapper.
+    /// zlib's `windowBits` parameter: 15 selects the largest history buffer, and adding 16 selects the gzip wrapper.
     private static let windowBits: Int32 = 15 + 16
 
     /// - Throws: ``Failure/tooLarge(_:)`` as soon as more than `limit` bytes come out.
@@ -63,7 +64,8 @@ package enum Gzip {
         precondition(started == Z_OK, "zlib: out of memory")
         defer { deflateEnd(&stream) }
         var output = [UInt8](repeating: 0, count: Int(deflateBound(&stream, UInt(input.count))) + 18)
-        // SAFETY: as in `decompress`; `deflateBound` makes room for everything in one call.
+        // SAFETY: both pointers are used only inside the closures, and zlib gets their sizes. `deflateBound` makes the
+        // output large enough for a single call.
         let count = input.withUnsafeBufferPointer { source in
             output.withUnsafeMutableBufferPointer { target in
                 stream.next_in = UnsafeMutablePointer(mutating: source.baseAddress)
@@ -78,7 +80,7 @@ package enum Gzip {
         return Array(output[..<count])
     }
 
-    /// ISIZE: the last four bytes, little-endian, of the last member.
+    /// Returns the uncompressed size that the last gzip member states in its last four bytes (ISIZE, little-endian).
     private static func trailerSize(_ input: [UInt8]) -> Int {
         guard input.count >= 18 else { return 0 }
         return input.suffix(4).reversed().reduce(0) { $0 << 8 | Int($1) }

@@ -1,6 +1,6 @@
 /// Why an HTTP/2 connection has failed.
 public enum HTTP2Error: Error, Equatable, Sendable, CustomStringConvertible {
-    /// nghttp2 refused a call or received data; its error code and description.
+    /// nghttp2 rejected a function call or the received data. The values are its error code and description.
     case nghttp2(code: Int32, reason: String)
     /// The connection was closed by either side.
     case connectionClosed

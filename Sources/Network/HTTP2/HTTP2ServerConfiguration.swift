@@ -2,15 +2,16 @@ internal import MartletAdmission
 public import MartletConnections
 public import NIOCore
 
-/// Limits and times of the server side. The defaults are etcd's where etcd has one.
+/// The limits and timeouts of a ``GRPCServer``. The defaults are etcd's where etcd has one.
 public struct HTTP2ServerConfiguration: Sendable {
-    /// The largest request message, decompressed. etcd: `--max-request-bytes` + 512 KiB.
+    /// The maximum size of a request message after decompression. In etcd it is `--max-request-bytes` + 512 KiB.
     public var maxMessageBytes = 1_572_864 + 524_288
-    /// Announced to clients as SETTINGS_MAX_CONCURRENT_STREAMS. etcd: `--max-concurrent-streams`.
+    /// The limit that is announced to clients as SETTINGS_MAX_CONCURRENT_STREAMS (etcd's `--max-concurrent-streams`).
     public var maxConcurrentStreams = UInt32.max
 
-    /// The streams that the connections of an event loop may actually have open, whatever is announced. A single one
-    /// may have as many as remain for the others. More are refused (REFUSED_STREAM, which clients may retry).
+    /// The maximum number of open streams over all connections of an event loop, whatever is announced. One connection
+    /// may open only as many streams as it leaves free for the others. Further streams are refused with REFUSED_STREAM,
+    /// which clients may retry.
     public var maxOpenStreamsPerLoop = ClientLimits.streamsPerLoop
     /// The budget for unfinished requests and unread responses, for all clients of the process; may be shared with
     /// other servers.
@@ -20,26 +21,27 @@ public struct HTTP2ServerConfiguration: Sendable {
             connectionWindow = Int32(memory.parts.connectionWindow)
         }
     }
-    /// Bytes of one request's headers, counted as RFC 9113 section 10.5.1 does: name, value and 32 for each.
+    /// The maximum size of one request's headers, counted as in RFC 9113 section 10.5.1: name, value and 32 bytes for
+    /// each field.
     public var maxHeaderListBytes = 64 << 10
 
-    /// The flow-control windows of a new stream and of the connection, in bytes. They follow `memory`.
+    /// The flow-control windows of a new stream and of the connection, in bytes. Setting `memory` recomputes both.
     public var streamWindow: Int32 = Int32(ClientLimits.Budget(bytes: ClientLimits.defaultBudget).streamWindow)
     public var connectionWindow: Int32 = Int32(ClientLimits.Budget(bytes: ClientLimits.defaultBudget).connectionWindow)
-    /// Bytes put into one write to the socket.
+    /// The number of bytes that are collected for one write to the socket.
     public var maxWriteBytes = 256 << 10
 
-    /// Streams that a client may reset before their response, or make the server reset, at once and then per second;
-    /// above that the server closes the connection (ENHANCE_YOUR_CALM).
+    /// The rate limit, as a burst and a rate per second, for streams that a client resets before their response or
+    /// makes the server reset. Above it the server closes the connection with ENHANCE_YOUR_CALM.
     public var resetBurst = 10_000
     public var resetsPerSecond = 1_000
-    /// The same limit for frames that serve no call (SETTINGS, PRIORITY, empty DATA, invalid ones, and a PING that
-    /// answers no data).
+    /// The rate limit, as a burst and a rate per second, for frames that serve no call: SETTINGS, PRIORITY, empty DATA,
+    /// invalid frames, and a PING that answers no data. Above it the server closes the connection.
     public var idleFrameBurst = 1_000
     public var idleFramesPerSecond = 100
 
-    /// Client pings: at most one in this time, and none without an open call unless permitted. The third violation ends
-    /// the connection. etcd: `--grpc-keepalive-min-time`.
+    /// The minimum time between two pings of a client (etcd's `--grpc-keepalive-min-time`). Pings without an open call
+    /// also count as violations, unless they are permitted. The third violation ends the connection.
     public var keepaliveMinTime = TimeAmount.seconds(5)
     public var keepalivePermitWithoutStream = false
     /// The server pings after this time without received data. etcd: `--grpc-keepalive-interval`.

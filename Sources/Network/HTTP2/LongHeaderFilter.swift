@@ -2,15 +2,16 @@ internal import NIOCore
 
 /// Shortens header fields that nghttp2 cannot decode, before it reads them.
 ///
-/// nghttp2 ends the connection, with all its calls, at a name or value of more than 64 KiB, and gRPC's C core sends one
-/// whatever limit the server has announced. The shortened field is still above the limit of a header list, so its call
-/// alone is reset. It is also still larger than HPACK's table, which therefore stays in step with the client's.
+/// nghttp2 ends the connection, with all its calls, when a name or value exceeds 64 KiB, and gRPC's C core sends such
+/// fields whatever limit the server has announced. The shortened field still exceeds the limit of a header list, so
+/// only its own call is reset. It is also still larger than the HPACK table, which therefore stays in sync with the
+/// client's.
 struct LongHeaderFilter {
-    /// nghttp2's `NGHTTP2_HD_MAX_NV`.
+    /// The longest header name or value that nghttp2 decodes (`NGHTTP2_HD_MAX_NV`).
     private static let longestString: Int = 64 << 10
-    /// Frames of one header block, 1 MiB. A longer block ends the connection.
+    /// The maximum number of frames in one header block, which makes 1 MiB. A longer block ends the connection.
     static let frameLimit: Int = 64
-    /// The largest payload, as the server leaves SETTINGS_MAX_FRAME_SIZE at its default.
+    /// The largest payload of a frame. The server leaves SETTINGS_MAX_FRAME_SIZE at this default.
     private static let frameBytes: Int = 16 << 10
     private static let headerBytes: Int = 9
     private static let headers: UInt8 = 1
@@ -19,9 +20,10 @@ struct LongHeaderFilter {
     private static let padded: UInt8 = 8
     private static let priority: UInt8 = 0x20
 
-    /// Bytes that are passed on before the next frame begins; at first the client's preface.
+    /// The number of bytes to pass through before the next frame begins. It starts as the length of the client's
+    /// preface.
     private var passing: Int = 24
-    /// The start of a frame's header, or of a long header block.
+    /// Input that is held back until the rest arrives: an incomplete frame header, or the start of a long header block.
     private var held: ByteBuffer?
 
     var heldBytes: Int { held?.readableBytes ?? 0 }
@@ -61,7 +63,8 @@ struct LongHeaderFilter {
         var type: UInt8
         var flags: UInt8
 
-        /// A block in smaller frames is a flood, and left to nghttp2.
+        /// Whether this is a full, unpadded frame of a header block that continues. A block that is split into smaller
+        /// frames is a flood, which is left to nghttp2.
         var continuesBlock: Bool { flags & (endHeaders | padded) == 0 && length == frameBytes }
     }
 
@@ -74,8 +77,8 @@ struct LongHeaderFilter {
             flags: UInt8(truncatingIfNeeded: word >> 24))
     }
 
-    /// The end of the header block that begins at `start`; `start` for an irregular one, and nil while it is
-    /// incomplete.
+    /// Returns the end of the header block that begins at `start`. Returns `start` if the block's frames are irregular,
+    /// and nil while the block is incomplete.
     private static func endOfBlock(at start: Int, in input: ByteBuffer) -> Int? {
         let stream: UInt32? = input.getInteger(at: start + 5)
         for count in 1..<frameLimit {
@@ -91,7 +94,8 @@ struct LongHeaderFilter {
         return start
     }
 
-    /// The frames of a block with its long strings replaced; nil if it has none, or is malformed.
+    /// Returns the frames of a header block with its overlong strings replaced, or nil if the block has none or is
+    /// malformed.
     private static func shortenedBlock(_ frames: Range<Int>, in input: ByteBuffer) -> [UInt8]? {
         guard frames.count > longestString else { return nil }
         let view: ByteBufferView = input.readableBytesView
@@ -114,7 +118,8 @@ struct LongHeaderFilter {
         return output
     }
 
-    /// Walks the representations of RFC 7541 section 6.
+    /// Returns the HPACK fields (RFC 7541 section 6) of a block with overlong strings replaced, or nil if it has none
+    /// or is malformed.
     private static func shortenedFields(_ block: ArraySlice<UInt8>) -> [UInt8]? {
         var rest: ArraySlice<UInt8> = block
         var output: [UInt8] = []
@@ -128,7 +133,7 @@ struct LongHeaderFilter {
                 guard let length = integer(&rest, bits: 7), length <= rest.count else { return nil }
                 rest = rest.dropFirst(length)
                 guard length > longestString else { continue }
-                // The length 65,536, without Huffman's code.
+                // These four bytes are HPACK's prefix for a string of 65,536 bytes without Huffman coding.
                 output += block[copied..<start] + [0x7f, 0x81, 0xff, 0x03]
                 output += repeatElement(UInt8(ascii: "x"), count: longestString)
                 copied = rest.startIndex
@@ -137,7 +142,7 @@ struct LongHeaderFilter {
         return output.isEmpty ? nil : output + block[copied...]
     }
 
-    /// RFC 7541 section 5.1.
+    /// Reads an HPACK integer with a prefix of `bits` bits (RFC 7541 section 5.1).
     private static func integer(_ bytes: inout ArraySlice<UInt8>, bits: Int) -> Int? {
         guard let first = bytes.popFirst() else { return nil }
         let mask: Int = 1 << bits - 1

@@ -4,28 +4,31 @@
 /// see <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
 package struct MessageReader {
     package static let prefixBytes = 5
-    /// The buffer has room for up to so many times what has arrived: each step copies the message so far.
+    /// The buffer grows to at most this multiple of the bytes received. The factor is large because each growth copies
+    /// the message so far.
     private static let growth: Int = 8
 
     private var prefix: UInt64 = 0
     private var prefixCount = 0
-    /// What the prefix names; 0 before that is complete.
+    /// The message length that the prefix announces, or 0 until the prefix is complete.
     private(set) var length = 0
     /// The part of the message received so far.
     package private(set) var bytes: [UInt8] = []
-    /// Bytes were received after the end of the message.
+    /// True if bytes were received after the end of the message.
     package private(set) var hasSurplus = false
-    /// In a server, the size that the buffer may have. Beyond it the buffer keeps little room for the rest.
+    /// The buffer size that the server has granted this message; nil in a client. Beyond that size the buffer grows
+    /// only to a quarter more than has arrived.
     var allowance: Int?
 
     package init() {}
 
-    /// 0: uncompressed, 1: compressed; other values are invalid.
+    /// The first byte of the prefix: 0 for an uncompressed message, 1 for a compressed one. Other values are invalid.
     package var format: UInt8 { UInt8(truncatingIfNeeded: prefix >> 32) }
-    /// Nothing has been received.
+    /// True if no byte has been received.
     package var isEmpty: Bool { prefixCount == 0 }
     package var isComplete: Bool { prefixCount == Self.prefixBytes && bytes.count == length }
-    /// The whole buffer counts against the client's memory: the allocator gives its unwritten part to nobody else.
+    /// The bytes that count against the client's memory. This is the buffer's capacity, because its unwritten part is
+    /// allocated too.
     package var heldBytes: Int { bytes.capacity }
 
     /// Appends the next bytes.
@@ -38,7 +41,7 @@ package struct MessageReader {
         return tooLarge
     }
 
-    /// Appends the bytes from `index` on that belong to this message, and moves `index` behind them.
+    /// Appends the bytes from `index` on that belong to this message, and advances `index` past them.
     /// - Returns: the announced length when it is above `limit`.
     package mutating func append<Chunk: RandomAccessCollection<UInt8>>(
         _ chunk: Chunk, from index: inout Int, limit: Int
@@ -55,7 +58,7 @@ package struct MessageReader {
         }
         let count = min(length - bytes.count, chunk.endIndex - index)
         if count > 0 {
-            // An array would double beyond the message's end.
+            // Reserve the capacity explicitly, because the array's own doubling would overshoot the message's length.
             if bytes.count + count > bytes.capacity {
                 let arrived: Int = bytes.count + count
                 let size: Int = allowance.map { arrived <= $0 ? $0 : arrived + arrived / 4 } ?? Self.growth * arrived

@@ -1,22 +1,23 @@
 package import NIOCore
 
-/// An outgoing message with its 5-byte prefix, split over as many DATA frames as needed.
+/// Writes an outgoing message and its 5-byte prefix, split over as many DATA frames as needed.
 package struct MessageWriter {
-    /// Bytes. Larger messages stay in the shared array: copying them would block the event loop for too long.
+    /// The size in bytes of the largest message that ``detached()`` copies. Larger messages stay in the shared array,
+    /// because copying them would block the event loop for too long.
     private static let largestDetached = 64 << 10
 
     private var message: ArraySlice<UInt8>
     /// The message length in the prefix.
     private let messageBytes: Int
-    /// The initial value of `sent`: behind the prefix when none is sent.
+    /// The initial value of `sent`: 0, or the length of the prefix if no prefix is to be sent.
     private let start: Int
     private var sent: Int
     private let isCompressed: Bool
 
     package init(message: ArraySlice<UInt8>) { self.init(piece: message, ofMessage: message.count) }
 
-    /// - Parameter bytes: the length of the message that the piece begins; nil sends no prefix, for a piece that
-    ///   continues a message or a body that is not gRPC's.
+    /// - Parameter bytes: the length of the whole message that this piece begins. Pass nil to send no prefix, for a
+    ///   piece that continues a message or a body that is not gRPC.
     init(piece: ArraySlice<UInt8>, ofMessage bytes: Int?, isCompressed: Bool = false) {
         self.isCompressed = isCompressed
         message = piece
@@ -25,7 +26,8 @@ package struct MessageWriter {
         sent = start
     }
 
-    /// A copy in its own memory.
+    /// Returns a writer with its own copy of the message, so that the shared array can be freed. A large message is not
+    /// copied.
     func detached() -> MessageWriter {
         guard message.count <= Self.largestDetached else { return self }
         var copy = self
@@ -37,7 +39,7 @@ package struct MessageWriter {
 
     package var remaining: Int { MessageReader.prefixBytes + message.count - sent }
 
-    /// Size of the message or piece with its prefix. All of it stays in memory until the last byte has been sent.
+    /// The size of the message or piece with its prefix. All of it stays in memory until the last byte has been sent.
     var bytes: Int { MessageReader.prefixBytes + message.count - start }
 
     package mutating func write(_ count: Int, to output: inout ByteBuffer) {
@@ -63,10 +65,11 @@ package struct MessageWriter {
     }
 }
 
-/// A response message, in the encoding of its request where that is worth the event loop's time. gRPC lets a server
-/// leave any message uncompressed.
+/// A response message, compressed with its request's encoding if that is worth the event loop's time. gRPC lets a
+/// server leave any message uncompressed.
 struct OutgoingPayload {
-    /// Bytes. Smaller messages gain nothing; a larger one would hold up the loop's other calls for over 100 ms.
+    /// The message sizes, in bytes, that are compressed. Smaller messages gain nothing, and a larger one would delay
+    /// the loop's other calls by over 100 ms.
     private static let compressedSizes: ClosedRange<Int> = 256...(4 << 20)
 
     let bytes: ArraySlice<UInt8>

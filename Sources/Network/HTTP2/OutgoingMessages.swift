@@ -1,30 +1,31 @@
 internal import NIOCore
 
-/// One outgoing direction of a call: the messages that have not been sent, and the final status once it is known. A
-/// client's direction ends with ``GRPCStatus/success``, which is not sent.
+/// The send queue of one call: the messages that have not been sent, and the final status once it is known. A client
+/// ends its queue with ``GRPCStatus/success``, which is not sent.
 struct OutgoingMessages {
-    /// False for the pieces of a body that is not gRPC's: they have no prefixes, and no trailers follow.
+    /// Whether the queue holds gRPC messages. The pieces of any other body have no prefixes, and no trailers follow
+    /// them.
     let isGRPC: Bool
-    /// Queue capacity that a stream keeps while it has no messages: there may be many idle streams.
+    /// The largest capacity that an empty queue keeps. It is small because there may be many idle streams.
     private static let keptCapacity = 16
-    /// Bytes. A smaller message that has to wait is copied out of the array that it shares with responses to other
-    /// clients, so that the array can be freed. Larger ones may be events that several watchers share.
+    /// A message of up to this many bytes that has to wait is copied out of the array that it shares with responses to
+    /// other clients, so that the array can be freed. Larger messages may be events that several watchers share.
     private static let largestCopied = 256
 
     /// Queued messages, oldest first; the ones before `next` have been sent.
     private var writers: [MessageWriter] = []
     private var next = 0
-    /// Unsent bytes, prefixes included.
+    /// The number of unsent bytes, including prefixes.
     private(set) var queued = 0
-    /// Bytes in memory; a partly sent message counts in full.
+    /// The number of bytes in memory. A partly sent message counts in full.
     private(set) var held = 0
-    /// Bytes of the last message that are not queued yet.
+    /// The number of bytes still to be queued of a message that is queued in pieces.
     private(set) var missing = 0
-    /// A message has been queued, or the headers of a response that is not gRPC's.
+    /// True once a message has been queued, or the headers of a response that is not gRPC.
     private(set) var hasBegun = false
-    /// Set when no more messages follow.
+    /// The final status, which is set when no more messages follow.
     private(set) var status: GRPCStatus?
-    /// nghttp2 found nothing to send; the body must be resumed when there is more.
+    /// True if nghttp2 found nothing to send. The body must then be resumed when there is more.
     var isDeferred = false
 
     init(isGRPC: Bool = true) { self.isGRPC = isGRPC }
@@ -48,15 +49,15 @@ struct OutgoingMessages {
 
     /// The payload of a DATA frame.
     enum Frame {
-        /// This many bytes; more follow later.
+        /// The frame carries this many bytes, and more frames follow.
         case bytes(Int)
-        /// This many bytes, which are the last; a server's trailers follow if there is a status.
+        /// The frame carries this many bytes and is the last. A server's trailers follow if there is a status.
         case last(Int, GRPCStatus?)
-        /// Nothing for now.
+        /// There is nothing to send yet.
         case wait
     }
 
-    /// All queued messages have been sent, and the end is not queued.
+    /// True if all queued messages have been sent and the call has not ended.
     var awaitsMore: Bool { queued == 0 && status == nil }
 
     /// The payload of the next DATA frame, which takes at most `limit` bytes.

@@ -2,16 +2,17 @@ package import NIOCore
 
 /// Limits a client's pings by the rules of grpc-go's server, because clients are tuned for it.
 package struct PingPolicy {
-    /// Tolerated violations; the next one ends the connection.
+    /// The number of violations that are tolerated. The next one ends the connection.
     package static let maxStrikes = 2
-    /// Without an open call, and unless permitted, a client may ping this often.
+    /// The minimum time between two pings of a client that has no open call, unless `permitWithoutStream` is set.
     package static let idleInterval = TimeAmount.hours(2)
 
     private let minTime: TimeAmount
     private let permitWithoutStream: Bool
     private var strikes = 0
     private var lastPing: NIODeadline?
-    /// The next ping answers data, as those do with which grpc-go measures its bandwidth.
+    /// True if the server has sent data since the last ping. The next ping then counts as an answer to that data, like
+    /// the pings with which grpc-go measures its bandwidth.
     package private(set) var serverSentData = false
 
     package init(minTime: TimeAmount, permitWithoutStream: Bool) {
@@ -19,7 +20,8 @@ package struct PingPolicy {
         self.permitWithoutStream = permitWithoutStream
     }
 
-    /// The server has sent headers or data: clients measure the round trip then, so the next ping is free.
+    /// Records that the server has sent headers or data. Clients measure the round trip then, so the next ping is not a
+    /// violation.
     package mutating func noteServerSentData() { serverSentData = true }
 
     /// - Returns: false when the client has pinged too often.

@@ -21,8 +21,8 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler {
     private var timer: Scheduled<Void>?
 
     /// - Parameters:
-    ///   - http1: nil when nothing but HTTP/2 is served; other connections are closed then.
-    ///   - tls: nil where TLS is not offered, or has been set up already.
+    ///   - http1: installs the HTTP/1 handlers; nil if only HTTP/2 is served, and other connections are closed.
+    ///   - tls: installs the TLS handlers; nil where TLS is not offered, or has been set up already.
     init(
         timeout: TimeAmount, http2: @escaping (any Channel) throws -> Void, http1: ((any Channel) throws -> Void)?,
         tls: ((any Channel) throws -> Void)? = nil

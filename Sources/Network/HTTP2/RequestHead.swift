@@ -2,10 +2,10 @@ internal import Base
 internal import NIOCore
 internal import NIOHTTP1
 
-/// The headers received so far of the current request. One instance for each connection: header blocks do not
-/// interleave.
+/// Collects the headers of the request that is being received. Each connection needs only one instance, because header
+/// blocks do not interleave.
 ///
-/// A class, because a struct in ``ServerConnection`` would be copied for each property that is computed from it.
+/// This is a class because a struct in ``ServerConnection`` would be copied for each property that is computed from it.
 final class RequestHead {
     /// Why a call is refused before its message is read.
     struct Refusal {
@@ -13,14 +13,16 @@ final class RequestHead {
         var status: GRPCStatus
     }
 
-    /// The counted size of the header list.
+    /// The size of the header list so far, counted as in RFC 9113 section 10.5.1.
     private(set) var listBytes = 0
-    /// Set when the path is known from an earlier call; ``path`` is empty then.
+    /// The number of the method, or -1 until it is resolved. A path that is known from an earlier call sets it at once,
+    /// and leaves ``path`` empty.
     var method = -1
     var path: [UInt8] = []
     var encoding = MessageEncoding.identity
     var timeout: TimeAmount?
-    /// The headers that make ``CallMetadata``: field number, length in four bytes, value; see ``MetadataField``.
+    /// The headers that go into ``CallMetadata``, each encoded as its ``MetadataField`` number, a four-byte length and
+    /// its value.
     var metadata: [UInt8] = []
 
     /// Whether calls are traced. If not, `traceparent` is ignored: it differs for each call and would prevent calls
@@ -95,13 +97,13 @@ final class RequestHead {
         return listBytes
     }
 
-    /// Bytes of the header `traceparent`; version 00 has 55, later ones may have more.
+    /// The maximum length of the `traceparent` header. Version 00 has 55 bytes, and later versions may have more.
     private static let longestTraceParent = 128
 
     private static let grpc = Array("application/grpc".utf8)
 
-    /// Compares byte by byte with the static string: comparing with a string's UTF-8 costs several times as much, and
-    /// an array would be retained for each of the eight fields of a request.
+    /// Compares the bytes with a static string, one by one. Comparing with a `String`'s UTF-8 costs several times as
+    /// much, and an array constant would be retained for each of the eight fields of a request.
     @inline(__always)
     private static func matches(_ bytes: some RandomAccessCollection<UInt8>, _ text: StaticString) -> Bool {
         guard bytes.count == text.utf8CodeUnitCount else { return false }
@@ -119,7 +121,7 @@ final class RequestHead {
         if !isPost { httpMethod = String(decoding: value, as: UTF8.self) }
     }
 
-    /// `application/grpc`, alone or followed by `+` or `;`; upper case counts as lower.
+    /// Records whether the content type is `application/grpc`, alone or followed by `+` or `;`. Case is ignored.
     private func setContentType(_ value: some RandomAccessCollection<UInt8>) {
         if Self.matches(value, "application/grpc") {
             hasContentType = true
@@ -157,10 +159,10 @@ final class RequestHead {
         metadata.append(contentsOf: value)
     }
 
-    /// The content type is gRPC's.
+    /// Whether the request has gRPC's content type.
     var isGRPC: Bool { hasContentType }
 
-    /// For a request that is not gRPC.
+    /// The headers as an HTTP request head, for a request that is not gRPC.
     var request: HTTPRequestHead {
         var headers = HTTPHeaders(fields.filter { $0.0.utf8.allSatisfy { $0 < 0x80 } })
         if !authority.isEmpty { headers.replaceOrAdd(name: "host", value: String(decoding: authority, as: UTF8.self)) }
@@ -169,7 +171,8 @@ final class RequestHead {
             uri: String(decoding: path, as: UTF8.self), headers: headers)
     }
 
-    /// Errors in the headers that do not depend on the method, in grpc-go's order and wording.
+    /// The refusal for an invalid content type, timeout or HTTP method, in grpc-go's order and wording. It is nil if
+    /// all three are valid.
     var protocolRefusal: Refusal? {
         if !hasContentType {
             let message = "invalid gRPC request content-type \"\(contentType ?? "")\""
@@ -185,7 +188,7 @@ final class RequestHead {
         return nil
     }
 
-    /// An unsupported message encoding; checked after the method.
+    /// The refusal for an unsupported message encoding, if any. It is checked after the gRPC method has been resolved.
     var encodingRefusal: Refusal? {
         guard let unknownEncoding else { return nil }
         return Refusal(
@@ -202,7 +205,7 @@ enum MetadataField: UInt8 {
 }
 
 extension CallMetadata {
-    /// Reads what ``RequestHead/addMetadata(_:_:)`` wrote.
+    /// Decodes the headers that ``RequestHead/addMetadata(_:_:)`` has encoded.
     convenience init(encoded: [UInt8]) {
         var token: String?
         var authorization: String?

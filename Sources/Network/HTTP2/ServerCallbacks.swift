@@ -8,17 +8,17 @@ internal import NIOCore
 // alive, and this is its event loop. `frame`, names, values and data are valid during the call with the counts given.
 
 /// Calls `body` with the connection, without retaining it: a request makes a dozen callbacks.
-/// - Returns: nil without a connection, which does not happen.
+/// - Returns: the result of `body`, or nil if `userData` is nil, which does not happen.
 @inline(__always)
 private func withConnection<R>(_ userData: UnsafeMutableRawPointer?, _ body: (ServerConnection) -> R) -> R? {
     guard let userData else { return nil }
-    // SAFETY: see above; alive, because it is calling into the session that calls this.
+    // SAFETY: `userData` is the connection, which is alive because it is calling into the session.
     return Unmanaged<ServerConnection>.fromOpaque(userData)._withUnsafeGuaranteedRef(body)
 }
 
 func registerServerCallbacks(_ callbacks: OpaquePointer?) {
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks) { _, frame, userData in
-        // SAFETY: see the head of the file.
+        // SAFETY: nghttp2's pointers are valid during the callback; see the top of the file.
         guard let frame else { return NGHTTP2_ERR_CALLBACK_FAILURE.rawValue }
         return withConnection(userData) { server in
             if frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST {
@@ -29,7 +29,7 @@ func registerServerCallbacks(_ callbacks: OpaquePointer?) {
     }
     nghttp2_session_callbacks_set_on_header_callback(callbacks) {
         _, frame, name, nameCount, value, valueCount, _, userData in
-        // SAFETY: see the head of the file.
+        // SAFETY: nghttp2's pointers are valid during the callback; see the top of the file.
         guard let frame else { return NGHTTP2_ERR_CALLBACK_FAILURE.rawValue }
         guard frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST else { return 0 }
         return withConnection(userData) { server in
@@ -40,14 +40,14 @@ func registerServerCallbacks(_ callbacks: OpaquePointer?) {
         } ?? NGHTTP2_ERR_CALLBACK_FAILURE.rawValue
     }
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks) { _, _, stream, data, count, userData in
-        // SAFETY: see the head of the file.
+        // SAFETY: nghttp2's pointers are valid during the callback; see the top of the file.
         withConnection(userData) { server in
             server.didReceiveData(stream, UnsafeBufferPointer(start: data, count: count))
             return 0
         } ?? NGHTTP2_ERR_CALLBACK_FAILURE.rawValue
     }
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks) { _, frame, userData in
-        // SAFETY: see the head of the file.
+        // SAFETY: nghttp2's pointers are valid during the callback; see the top of the file.
         guard let frame else { return NGHTTP2_ERR_CALLBACK_FAILURE.rawValue }
         return withConnection(userData) { server in
             didReceive(frame, on: server)
@@ -63,7 +63,7 @@ func registerServerCallbacks(_ callbacks: OpaquePointer?) {
         return 0
     }
     nghttp2_session_callbacks_set_send_data_callback(callbacks) { _, _, frameHeader, count, source, userData in
-        // SAFETY: see the head of the file; a frame header is nine bytes.
+        // SAFETY: nghttp2's pointers are valid during the callback, and a frame header is nine bytes.
         guard let source else { return NGHTTP2_ERR_CALLBACK_FAILURE.rawValue }
         return withConnection(userData) { server in
             server.writeBody(
@@ -75,7 +75,7 @@ func registerServerCallbacks(_ callbacks: OpaquePointer?) {
 }
 
 private func didReceive(_ frame: UnsafePointer<nghttp2_frame>, on server: ServerConnection) {
-    // SAFETY: see the head of the file.
+    // SAFETY: nghttp2's pointers are valid during the callback; see the top of the file.
     let header = frame.pointee.hd
     let endsStream = header.flags & UInt8(NGHTTP2_FLAG_END_STREAM.rawValue) != 0
     switch UInt32(header.type) {
@@ -91,13 +91,13 @@ private func didReceive(_ frame: UnsafePointer<nghttp2_frame>, on server: Server
             server.didReceivePadding(frame.pointee.data.padlen, on: header.stream_id)
         }
     case NGHTTP2_PING.rawValue:
-        // SAFETY: see the head of the file; the payload is an array of eight bytes.
+        // SAFETY: `frame` is valid during the callback, and a ping's payload is an array of eight bytes.
         let payload = withUnsafeBytes(of: frame.pointee.ping.opaque_data) { $0.loadUnaligned(as: UInt64.self) }
         let isAcknowledgement = header.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0
         server.didReceivePing(UInt64(bigEndian: payload), isAcknowledgement: isAcknowledgement)
     case NGHTTP2_RST_STREAM.rawValue, NGHTTP2_WINDOW_UPDATE.rawValue, NGHTTP2_GOAWAY.rawValue:
         break
-    // nghttp2 takes no more acknowledgements than the server has sent settings.
+    // SETTINGS acknowledgements need no rate limit: nghttp2 accepts only as many as the server has sent SETTINGS.
     case NGHTTP2_SETTINGS.rawValue where header.flags & UInt8(NGHTTP2_FLAG_ACK.rawValue) != 0:
         break
     default:
@@ -107,7 +107,7 @@ private func didReceive(_ frame: UnsafePointer<nghttp2_frame>, on server: Server
 
 /// Returns how much of the response goes into the next DATA frame; ``ServerConnection/writeBody`` writes it.
 let readServerBody: nghttp2_data_source_read_callback = { session, stream, _, limit, flags, source, userData in
-    // SAFETY: see the head of the file.
+    // SAFETY: nghttp2's pointers are valid during the callback; see the top of the file.
     guard let source, let flags else { return Int(NGHTTP2_ERR_CALLBACK_FAILURE.rawValue) }
     return withConnection(userData) { server in
         flags.pointee |= NGHTTP2_DATA_FLAG_NO_COPY.rawValue

@@ -2,31 +2,32 @@ internal import MartletAdmission
 internal import MartletConnections
 public import NIOCore
 
-// Carries out what the connection's `ClientAccount` decides. The brake is the window of each stream. The connection's
-// own window stays open: a client spreads that credit over all its requests, and renewals of leases need it, too.
+// Admission control: carries out the decisions of the connection's `ClientAccount`. Backpressure is applied through the
+// window of each stream. The connection's own window stays open, because a client spreads that window over all its
+// requests, and lease renewals need it too.
 extension ServerConnection {
-    /// Counts a call that the service works on, until ``endWork(requestBytes:)``. The client's further calls wait while
-    /// too many are counted. So a service must not count a call that can wait for a later one, such as a lock.
+    /// Counts a call as in progress until ``endWork(requestBytes:)``. The client's further calls wait while too many
+    /// are in progress, so a service must not count a call that can wait for a later call, such as a lock.
     public func beginWork(requestBytes: Int) { account.count(work: requestBytes, times: 1) }
 
     public func endWork(requestBytes: Int) { account.count(work: requestBytes, times: -1) }
 
-    /// Keeps room for the call's next messages, in place of what was kept before. A service asks before it produces
-    /// output that can wait. Queuing a message ends the reservation.
-    /// - Returns: false when there is no room now; nothing has changed then.
+    /// Reserves memory for the call's next messages, replacing any earlier reservation. A service calls this before it
+    /// produces output that can wait. Queuing a message ends the reservation.
+    /// - Returns: false if the memory is not available now. Nothing has changed then.
     public func reserve(_ bytes: Int, for stream: StreamID) -> Bool {
         streamingSlot(stream).map { account.reserve(bytes, for: $0, level) } ?? true
     }
 
-    /// Like ``reserve(_:for:)``, for bytes that the service has in memory already.
+    /// Reserves memory unconditionally, for output that the service already holds. See ``reserve(_:for:)``.
     public func hold(_ bytes: Int, for stream: StreamID) {
         if let slot = streamingSlot(stream) { account.hold(bytes, for: slot) }
     }
 
-    /// The bytes of its responses that are in memory, or have room there.
+    /// The bytes of this connection's responses that are in memory or have memory reserved.
     public var heldResponses: Int { account.held.responses }
 
-    /// When the client last took a frame of a response that waits for it; nil if the call has ended.
+    /// Returns when the client last read a frame of the stream's pending response, or nil if the call has ended.
     public func lastProgress(of stream: StreamID) -> NIODeadline? {
         streamingSlot(stream).map { .uptimeNanoseconds(UInt64(account.lastProgress(of: $0))) }
     }
@@ -34,12 +35,12 @@ extension ServerConnection {
     var level: MemoryLevel { loop.memory.level }
     var time: Int64 { Int64(now.uptimeNanoseconds) }
 
-    /// Follows each change of what a stream has in memory.
+    /// Updates the account with a stream's buffered bytes. It must be called after each change of them.
     func count(_ slot: Int, moved: Int = 0) {
         account.update(slot, input: streams[slot].input, output: streams[slot].output, moved: moved, at: time)
     }
 
-    /// Whether there is room for a message that is about to be queued.
+    /// Accounts for a message that is about to be queued. Returns false if there is no memory for it.
     func queue(_ message: ArraySlice<UInt8>, in slot: Int, hasPrefix: Bool = true) -> Bool {
         readClock()
         let bytes: Int = message.count + (hasPrefix ? MessageReader.prefixBytes : 0)
@@ -48,8 +49,9 @@ extension ServerConnection {
         return false
     }
 
-    /// Passes the complete requests that there is room for to the service, and opens the windows of the others.
-    /// - Returns: whether any request went on.
+    /// Admits the requests for which there is memory: passes the complete ones to the service, and opens the windows of
+    /// those that are still arriving.
+    /// - Returns: whether any request was admitted.
     @discardableResult func admitRequests() -> Bool {
         readClock()
         admitted.removeAll(keepingCapacity: true)
@@ -62,7 +64,7 @@ extension ServerConnection {
             }
             count(slot)
         }
-        // The caller writes responses that are given during the hand-over, so they need no flush.
+        // The caller writes any responses that the service gives during `receive`, so they need no flush.
         isReading = true
         if !calls.isEmpty { loop.service.receive(&calls, on: self) }
         isReading = false
@@ -70,9 +72,11 @@ extension ServerConnection {
         return !admitted.isEmpty
     }
 
-    /// Lets the requests that were not admitted wait. The newest are refused while they hold too much.
+    /// Schedules a retry for the requests that were not admitted. While the connection holds too many bytes without
+    /// credit, the newest requests are refused.
     func holdBackRequests() {
-        // The admitted calls may hold less than was kept for them: a lock, or one that was compressed.
+        // Admit again, because admitted calls may need less memory than was set aside for them, as a lock or a
+        // compressed request does.
         while account.isWaiting, admitRequests() {}
         guard context != nil else { return }
         while let slot = slotsOverLimit.popLast() {
@@ -90,7 +94,8 @@ extension ServerConnection {
 
     private var initialWindow: Int { hasNarrowWindows ? ClientLimits.narrowWindow : Int(configuration.streamWindow) }
 
-    /// Gives a unary call the window for its credit, and a streaming call what narrow windows take from it.
+    /// Widens a stream's window: for a unary call to match its credit, and for a streaming call to the configured size,
+    /// which a lowered initial window has reduced.
     func openWindow(_ slot: Int) {
         let wanted: Int = streams[slot].isExchange ? Int(configuration.streamWindow) : account.window(of: slot)
         let more: Int =
@@ -109,7 +114,8 @@ extension ServerConnection {
 
     // MARK: Stalled streams
 
-    /// Ends the streams that block their own connection, and offers those that hold scarce memory.
+    /// Ends the stalled streams that block their own connection. Returns the stalled streams that hold scarce memory,
+    /// as candidates for eviction.
     func findStalled(_ level: MemoryLevel) -> MemoryShare.Stalled? {
         guard account.held != Holdings() || blocked != nil else { return nil }
         readClock()
@@ -132,7 +138,7 @@ extension ServerConnection {
         guard let blocked, now - blocked.since >= .nanoseconds(ClientLimits.patience) else {
             return (bytes, { self.evict(slots) })
         }
-        // No error would reach a client whose socket takes nothing.
+        // Evict by closing the connection: no error would reach a client whose socket accepts no data.
         return (bytes + level.scarce(of: Holdings(responses: blocked.bytes)), { self.close() })
     }
 
@@ -151,7 +157,7 @@ extension ServerConnection {
             } else if streams[slot].isHandedOver {
                 respond(to: slot, with: .stalled)
             } else {
-                // Trailers need no window, so they pass the unsent body.
+                // Trailers are not subject to flow control, so they overtake the unsent body.
                 session.submitTrailers(stream, .stalled)
                 refusedEarly.append(stream)
             }

@@ -3,8 +3,8 @@ internal import MartletAdmission
 internal import MartletConnections
 internal import NIOCore
 
-// Events from nghttp2, and the path of a call from its headers to the service. All of it runs inside the session, so it
-// only queues.
+// Handles the events from nghttp2, which take a call from its headers to the service. The handlers run inside the
+// session's callbacks, so they only queue work.
 extension ServerConnection {
     func didBeginRequest(_ stream: StreamID) {
         isSilent = false
@@ -74,7 +74,8 @@ extension ServerConnection {
         if hasNarrowWindows { openWindow(slot) }
     }
 
-    /// Whether the path is that of a gRPC method, called before or not. All have a dot, as in `/etcdserverpb.KV/Range`.
+    /// Whether the request's path names a gRPC method, cached or not. All such paths have a dot, as in
+    /// `/etcdserverpb.KV/Range`.
     private var namesMethod: Bool {
         head.method >= 0
             || head.path.contains(UInt8(ascii: ".")) && (try? loop.paths.resolve(head.path)) != nil
@@ -89,8 +90,8 @@ extension ServerConnection {
         if hasNarrowWindows { openWindow(slot) }
     }
 
-    /// The metadata of the request whose headers have just ended; usually equal to that of the previous request, and
-    /// shared then.
+    /// Returns the metadata of the request whose headers have just ended. It usually equals that of the previous
+    /// request, whose object is then reused.
     private func metadata() -> CallMetadata? {
         if head.metadata.isEmpty { return nil }
         if let lastMetadata, lastMetadata.encoded == head.metadata { return lastMetadata.value }
@@ -103,7 +104,7 @@ extension ServerConnection {
     where Bytes.Index == Int {
         let slot = hasErrorGoAway ? nil : session.slot(of: stream)
         if let slot, streams[slot].isExchange { return receiveMessages(slot, bytes) }
-        // The stream's window opens with the call's admission.
+        // Reopen only the connection's window. The stream's window opens when the call is admitted.
         session.consume(bytes.count, of: nil)
         guard let slot, streams[slot].isReceivingMessage else { return }
         switch streams[slot].receive(bytes, limit: configuration.maxMessageBytes, allowance: account.buffer(of: slot)) {
@@ -116,13 +117,14 @@ extension ServerConnection {
         if holdsTooMuch { slotsOverLimit.append(slot) }
     }
 
-    /// Padding must not use up a request's credit. nghttp2 would return it only when it makes half of the window.
+    /// Reopens a stream's window by the padding of a frame, so that padding does not use up a request's credit. nghttp2
+    /// would return those bytes only once they add up to half of the window.
     func didReceivePadding(_ count: Int, on stream: StreamID) {
         guard let slot = session.slot(of: stream), streams[slot].isReceivingMessage else { return }
         session.widenWindow(of: stream, by: Int32(count))
     }
 
-    /// Whether too much has arrived unasked, although the client is slowed down.
+    /// Whether the connection holds more than its share of bytes that arrived without credit, despite backpressure.
     var holdsTooMuch: Bool { account.held.unasked > level.unaskedShare }
 
     private func takesHeaders(of slot: Int) -> Bool {
@@ -148,7 +150,7 @@ extension ServerConnection {
         let stream = streams[slot].id
         defer { count(slot) }
         guard streams[slot].isGRPC else {
-            // This client expects no status after the body.
+            // A plain HTTP client expects no gRPC status after the body, so reset the stream instead.
             streams[slot].endStreaming(status)
             return session.submitReset(stream, error: ErrorCode.enhanceYourCalm)
         }
@@ -168,8 +170,8 @@ extension ServerConnection {
         }
     }
 
-    /// Resets the streams that were refused while their clients were still sending. nghttp2 drops queued headers when
-    /// their stream is reset, so this comes after they have been sent.
+    /// Resets the streams that were refused while their clients were still sending. Call this after the refusals have
+    /// been sent, because nghttp2 drops queued headers when their stream is reset.
     /// - Returns: true when there is something to send now.
     func resetRefusedStreams() -> Bool {
         if refusedEarly.isEmpty { return false }
@@ -182,7 +184,8 @@ extension ServerConnection {
 
     func didCloseStream(_ stream: StreamID, error: UInt32) {
         let slot = session.slot(of: stream)
-        // A client that waits for a response before it cancels costs no more than any other: Go's KeepAliveOnce does.
+        // A reset after a response does not count against the rate limit: it costs no more than a normal call, and the
+        // Go client's KeepAliveOnce cancels that way.
         let isAnswered = slot.map { streams[$0].hasSentData } ?? false
         if error != ErrorCode.noError, !isAnswered, !resets.take(now: now) { goAway("too_many_resets") }
         guard let slot else { return }
@@ -194,7 +197,7 @@ extension ServerConnection {
         freeSlots.append(slot)
     }
 
-    /// Counts a frame that belongs to no call.
+    /// Counts a frame that belongs to no call, and ends the connection if such frames exceed their rate limit.
     func didReceiveIdleFrame() {
         if !idleFrames.take(now: now) { goAway("too_many_idle_frames") }
     }
@@ -261,8 +264,8 @@ extension ServerConnection {
     }
 }
 
-/// One timer for the nearest deadline of a connection. Most calls end long before their deadline and cost nothing here.
-/// When the timer fires, all streams are checked, but not more often than its granularity.
+/// A single timer for the nearest call deadline of a connection. Most calls end long before their deadline, and so cost
+/// no timer operation. When the timer fires, all streams are checked, at most once per `granularity`.
 struct DeadlineTimer {
     static let granularity = TimeAmount.milliseconds(5)
 
@@ -294,7 +297,8 @@ extension GRPCStatus {
     package static let tooManyQueuedBytes = GRPCStatus(
         code: resourceExhausted,
         message: "martlet: no room for the response within --client-memory-bytes; a change may have been applied")
-    /// Its code lets etcd's clients resume a watch.
+    /// The status of a stream that is ended because it has stalled. The code is UNAVAILABLE, so that etcd's clients
+    /// resume a watch.
     static let stalled: GRPCStatus = GRPCStatus(
         code: unavailable, message: "martlet: no room for this stalled stream within --client-memory-bytes"
     )

@@ -2,7 +2,7 @@ internal import MartletAdmission
 internal import NIOCore
 public import NIOHTTP1
 
-// Streamed responses.
+// The methods with which a service sends a response as a stream of messages.
 extension ServerConnection {
     /// Begins the response to a request that is not gRPC. Data passed to ``send(_:message:)`` then becomes its body
     /// unchanged, and ``end(_:)`` ends it.
@@ -28,7 +28,7 @@ extension ServerConnection {
     public func send(_ stream: StreamID, piece: ArraySlice<UInt8>, left: Int) {
         guard let slot = streamingSlot(stream) else { return }
         let hasPrefix = streams[slot].isGRPC && !streams[slot].isInsideMessage
-        // The prefix has the length of the whole message, so one in pieces cannot be compressed.
+        // A message that is sent in pieces cannot be compressed, because its prefix must state the final length.
         let piece = OutgoingPayload(piece, encoding: hasPrefix && left == 0 ? streams[slot].encoding : .identity)
         guard queue(piece.bytes, in: slot, hasPrefix: hasPrefix) else {
             cancellations.append(stream)
@@ -63,7 +63,7 @@ extension ServerConnection {
     }
 }
 
-// Calls whose clients send many messages.
+// The handling of calls whose clients send a stream of messages.
 extension ServerConnection {
     /// Holds back the messages of a streaming call until ``resumeReading(_:)``, except those in the current batch of
     /// events. The client's window closes, which limits how much it can send.
@@ -104,7 +104,8 @@ extension ServerConnection {
                 bytes, on: stream, encoding: encoding, limit: configuration.maxMessageBytes, into: &streamEvents)
             return exchange.isPaused
         }
-        // Requests do not excuse a client that leaves the responses unread.
+        // Received bytes count as progress only while the stream holds more input than output. A client that keeps
+        // sending but leaves its responses unread is still stalled.
         if streams[slot].input > streams[slot].output { count(slot, moved: bytes.count) }
         session.consume(bytes.count, of: isPaused == true ? nil : stream)
     }
@@ -115,7 +116,7 @@ extension ServerConnection {
         changeRequest(slot) { (exchange) throws(GRPCStatus) in try exchange.endRequest(stream, into: &streamEvents) }
     }
 
-    /// Passes new events to the service, and those held back until ``resumeReading(_:)``.
+    /// Passes the pending stream events to the service, including those that ``resumeReading(_:)`` has released.
     func handOverStreamEvents() {
         if streamEvents.isEmpty { return }
         // The caller writes responses that are given during this call, so they need no flush.
@@ -128,8 +129,8 @@ extension ServerConnection {
         }
     }
 
-    /// Calls that were reset in the same read that opened them never reach the service; for the others it only gets the
-    /// cancellation.
+    /// Drops the pending events of cancelled calls. A call that was reset in the same read that opened it never reaches
+    /// the service; for any other call the service gets only the cancellation.
     func withdrawStreamEvents() {
         if cancellations.isEmpty || streamEvents.isEmpty { return }
         let gone = Set(cancellations)
@@ -142,7 +143,7 @@ extension ServerConnection {
         if !unopened.isEmpty { cancellations.removeAll { unopened.contains($0) } }
     }
 
-    /// The connection is lost: drops events that have not reached the service.
+    /// Drops the events that have not reached the service. Called when the connection is lost.
     func withdrawUnopenedStreams() {
         for case .opened(let call) in streamEvents {
             if let slot = session.slot(of: call.stream) { streams[slot].finish() }

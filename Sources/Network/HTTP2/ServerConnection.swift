@@ -10,17 +10,18 @@ public import NIOCore
 ///
 /// Invariants:
 /// 1. A slot in `streams` is open exactly while nghttp2 knows its stream (from `didBeginRequest` to `didCloseStream`).
-/// 2. `account` has the bytes of all open slots and the service's work; so has the loop's memory.
+/// 2. `account` counts the bytes of all open slots and of the service's work, and so does `loop.memory`.
 /// 3. The service receives a call once, and its cancellation at most once and only before it has responded.
 public final class ServerConnection {
-    /// Identifies the connection on its event loop; not reused for the next 2^32 connections.
+    /// Identifies the connection on its event loop. The ID is not reused for the next 2^32 connections.
     public let id: UInt32
 
     let loop: ServerLoop
     /// Whether the service gets requests that are not gRPC.
     let takesHTTP: Bool
-    /// etcd applies grpc-go's rules for pings only where that library has the connection: not over TLS on a port that
-    /// also serves HTTP. Clients and proxies are set up for that; a flood is ended as one of idle frames.
+    /// Whether grpc-go's rules for pings are enforced. etcd applies them only where grpc-go owns the connection, which
+    /// it does not over TLS on a port that also serves HTTP. Clients and proxies are configured for that behaviour.
+    /// Without the rules, the limit on idle frames still ends a ping flood.
     private let limitsPings: Bool
     let session: Session
     private var longHeaders = LongHeaderFilter()
@@ -33,23 +34,26 @@ public final class ServerConnection {
         didSet { if account.held != counted { loop.memory.add(account.held - exchange(&counted, with: account.held)) } }
     }
     private var counted: Holdings = Holdings()
-    /// Slots in which too much has arrived in this read, unless they get credit at its end.
+    /// The slots that received data in this read while the connection was over its memory share. They are refused at
+    /// the end of the read, unless they get credit then.
     var slotsOverLimit: [Int] = []
     var hasNarrowWindows: Bool = false
-    /// A client whose streams block each other answers a ping, and one that only pauses does not. Nil before the ping.
+    /// Whether the client has answered the ping that probes a stalled connection; nil before that ping is sent. A
+    /// client whose streams block each other answers it, and a client that has merely paused does not.
     var hasAnsweredProbe: Bool?
-    /// While the channel is full: the bytes that its socket has not accepted, and when it last took output.
+    /// The bytes that the socket has not accepted, and when it last accepted any. It is nil unless the channel is full.
     private(set) var blocked: (bytes: Int, since: NIODeadline)? {
         didSet { loop.memory.add(Holdings(responses: (blocked?.bytes ?? 0) - (oldValue?.bytes ?? 0))) }
     }
     private var hasBeenBlocked: Bool = false
-    /// Slots of responses that were queued since the last write.
+    /// The slots whose responses were queued since the last write.
     private var unsentResponses: [Int] = []
-    /// The headers being received, and the slot of their stream; -1 when they are ignored.
+    /// The headers of the request that is being received.
     let head = RequestHead()
+    /// The slot of the stream that `head` belongs to, or -1 if its headers are ignored.
     var headSlot = -1
     var lastMetadata: (encoded: [UInt8], value: CallMetadata)?
-    /// The buffers of ``admitRequests()``.
+    /// Scratch arrays that ``admitRequests()`` reuses, to avoid allocations.
     var admitted: [Int] = []
     var calls: [UnaryCall] = []
     /// Events of streaming calls since the last hand-over to the service.
@@ -59,7 +63,7 @@ public final class ServerConnection {
     var drained: [StreamID] = []
     /// Streams whose responses were complete before their requests had ended.
     var refusedEarly: [StreamID] = []
-    /// When the event that is being processed began.
+    /// The time at which processing of the current event began.
     var now: NIODeadline
     var deadlineTimer = DeadlineTimer()
     var pings: PingPolicy
@@ -67,23 +71,23 @@ public final class ServerConnection {
     var idleFrames: TokenBucket
 
     private(set) var context: ChannelHandlerContext?
-    /// Nothing is written, not even the SETTINGS: see ``GRPCService/isReady``.
+    /// True while the connection writes nothing, not even its SETTINGS; see ``GRPCService/isReady``.
     var isSilent: Bool = false
     private var isWriting = false
     var isReading = false
     private var flushIsScheduled = false
-    /// The last bytes have been written; the connection closes after them.
+    /// True once the last bytes have been written. The connection closes when they are sent.
     private var isClosing = false
     private var lastRead: NIODeadline
     private var keepaliveTask: Scheduled<Void>?
-    /// When the ping was sent whose acknowledgement is missing.
+    /// When the unacknowledged keepalive ping was sent, or nil if there is none.
     private var keepalivePingSent: NIODeadline?
     private var awaitsDrainAcknowledgement = false
     private var isDraining = false
-    /// A GOAWAY that names the last stream is queued. nghttp2 takes later streams until it has been sent, but their
-    /// clients will repeat them.
+    /// True once a GOAWAY that names the last stream is queued. nghttp2 accepts later streams until the frame is sent,
+    /// but they must be ignored, because their clients will retry them.
     private(set) var hasNamedLastStream: Bool = false
-    /// GOAWAY with an error is queued; further input is ignored.
+    /// True once a GOAWAY with an error is queued. Further input is ignored.
     private(set) var hasErrorGoAway = false
 
     var configuration: HTTP2ServerConfiguration { loop.configuration }
@@ -110,11 +114,11 @@ public final class ServerConnection {
         session.report(to: self)
         try session.submitSettings(
             [
-                // OkHttp reads the value as a signed integer.
+                // Clamp the value, because OkHttp reads it as a signed integer.
                 (Setting.maxConcurrentStreams, min(configuration.maxConcurrentStreams, UInt32(Int32.max))),
                 (Setting.initialWindowSize, UInt32(configuration.streamWindow)),
                 (Setting.maxHeaderListSize, UInt32(configuration.maxHeaderListBytes)),
-                // Without it nghttp2 ignores `interleave(_:)`.
+                // Without this setting, nghttp2 ignores the priority that `Session.interleave(_:)` sets.
                 (Setting.noRFC7540Priorities, 1),
             ], window: configuration.connectionWindow)
     }
@@ -139,7 +143,8 @@ public final class ServerConnection {
         beginBody(slot, isLong: message.bytes.count > ClientLimits.frameBytes)
     }
 
-    /// - Parameter isLong: a short response is sent before the long ones, which take turns.
+    /// Submits the headers of a response and starts its body.
+    /// - Parameter isLong: whether the body is interleaved with other long bodies. Short responses are sent first.
     func beginBody(_ slot: Int, isLong: Bool) {
         let stream = streams[slot].id
         if isLong { session.interleave(stream) }
@@ -172,7 +177,8 @@ public final class ServerConnection {
         return slot
     }
 
-    /// The slot of a call that awaits its response or the next part of a streamed one.
+    /// Returns the slot of a call that awaits its response or the next part of a streamed response, and nil for any
+    /// other call.
     func streamingSlot(_ stream: StreamID) -> Int? {
         guard context != nil, let slot = session.slot(of: stream) else { return nil }
         return streams[slot].isHandedOver || streams[slot].isStreaming ? slot : nil
@@ -209,7 +215,7 @@ public final class ServerConnection {
         if longHeaders.holdsBlock, holdsTooMuch { goAway("too_many_header_bytes") }
     }
 
-    /// A read has taken the time at its beginning.
+    /// Updates `now`, except during a read, which has read the clock at its start.
     func readClock() { if !isReading, let context { now = context.eventLoop.now } }
 
     func endOfRead() {
@@ -246,7 +252,7 @@ public final class ServerConnection {
             if session.isFinished || (hasErrorGoAway && unsent != .anyFrames) {
                 closeAfterOutput()
             } else if hasErrorGoAway {
-                // The client does not read either, so the GOAWAY cannot be delivered.
+                // The client is not reading, so the GOAWAY cannot be delivered.
                 close()
             }
         } catch {
@@ -258,7 +264,8 @@ public final class ServerConnection {
     }
 
     private func writeFrames(to context: ChannelHandlerContext) throws(HTTP2Error) -> Session.Unsent {
-        // The channel of a slow client would keep the loop's large buffer for a short part.
+        // Use a small buffer of its own for a short write to a slow client. Otherwise the client's channel would retain
+        // the loop's large shared buffer.
         let isShort: Bool = hasBeenBlocked && account.held.responses < configuration.maxWriteBytes / 2
         let shared: ByteBuffer? =
             isShort
@@ -273,13 +280,14 @@ public final class ServerConnection {
     /// Records how much data waits for the client, and since when.
     private func updateBacklog() {
         measureChannel()
-        // Queued responses are slices of arrays shared with other clients, which could not be freed.
+        // Copy the unsent responses: they are slices of arrays shared with other clients, and would keep those arrays
+        // in memory.
         for slot in unsentResponses where streams[slot].output > 0 { streams[slot].detachResponse() }
-        // There may be many idle connections.
+        // Keep only a small capacity, because there may be many idle connections.
         unsentResponses.removeAll(keepingCapacity: unsentResponses.capacity <= 256)
     }
 
-    /// The channel's own buffer matters only when it is full.
+    /// Records in `blocked` how many bytes the channel buffers. Those bytes are counted only while the channel is full.
     func measureChannel() {
         guard let channel = context?.channel, !channel.isWritable else { return }
         let bytes: Int = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
@@ -287,7 +295,7 @@ public final class ServerConnection {
         blocked = (bytes, blocked.flatMap { bytes < $0.bytes ? nil : $0.since } ?? now)
     }
 
-    /// The channel is closed: cancels open calls and releases everything.
+    /// Cancels the open calls and releases their memory. Called when the channel has closed.
     func closed() {
         guard context != nil else { return }
         context = nil
@@ -345,11 +353,11 @@ public final class ServerConnection {
 
     // MARK: Shutdown
 
-    /// The payloads of our own pings.
+    /// The payloads that tell the server's own pings apart: for draining, for probing a stall, and for keepalive.
     private static let drainPing: UInt64 = 0x6d61_7274_6472_6169
     static let probePing: UInt64 = 0x6d61_7274_7072_6f62
     private static let keepalivePing: UInt64 = 0x6d61_7274_6b65_6570
-    /// How long a client may take to show that it has seen the first notice.
+    /// How long the server waits for a client to acknowledge the ping that follows the first GOAWAY of a drain.
     private static let drainNotice = TimeAmount.seconds(1)
 
     /// Stops accepting calls once the client has been notified, lets open ones finish, then closes.
@@ -415,7 +423,7 @@ public final class ServerConnection {
         }
     }
 
-    /// The timer of the nearest deadline; see `ServerConnection+Calls.swift`.
+    /// Schedules the task that fails the calls whose deadlines have passed; see ``DeadlineTimer``.
     func scheduleDeadline(at deadline: NIODeadline) -> Scheduled<Void>? {
         context?.eventLoop.assumeIsolated().scheduleTask(deadline: deadline) {
             guard let context = self.context else { return }

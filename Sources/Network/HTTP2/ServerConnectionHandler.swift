@@ -3,9 +3,9 @@ internal import NIOCore
 
 /// Connects a channel that speaks HTTP/2 to its ``ServerConnection``.
 ///
-/// While the socket's send buffer is full, reading goes on for a limited number of bytes. A download over a slow link
-/// must not hold up the renewals of leases beside it, but a client that sends frames and never reads must not make the
-/// server buffer a response to each.
+/// While the socket's send buffer is full, reading continues for a limited number of bytes. A download over a slow link
+/// must not delay the lease renewals on the same connection, but a client that sends frames and never reads must not
+/// make the server buffer a response to each.
 final class ServerConnectionHandler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -16,7 +16,7 @@ final class ServerConnectionHandler: ChannelDuplexHandler {
     private let isSecure: Bool
     private var connection: ServerConnection?
     private var hasHeldRead = false
-    /// Bytes that were read since the socket last took the channel's output.
+    /// The number of bytes that were read since the channel became unwritable.
     private var bytesWhileBlocked = 0
 
     private static let readLimitWhileBlocked = 64 << 10

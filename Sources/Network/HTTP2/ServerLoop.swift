@@ -6,12 +6,12 @@ final class ServerLoop {
     let service: any GRPCService
     let configuration: HTTP2ServerConfiguration
     let paths: PathTable
-    /// Collects the next write. Its memory is reused once NIO has written it.
+    /// The buffer in which a connection assembles its next write. Its memory is reused once NIO has written it.
     var output = ByteBuffer()
 
     /// The connections' share of the memory for all clients.
     let memory: MemoryShare
-    /// Open streams of all connections.
+    /// The number of open streams over all connections of this event loop.
     var openStreams = 0
     /// The connections that wait for admission, or for the service to be ready.
     let waiters: Waiters<UInt32>
@@ -21,7 +21,7 @@ final class ServerLoop {
     private var nextID: UInt32 = 0
     private var dirty: [ServerConnection] = []
     private var flushing: [ServerConnection] = []
-    /// New connections are refused.
+    /// True once the server is shutting down. New connections are then refused.
     private(set) var isDraining = false
 
     init(eventLoop: any EventLoop, service: any GRPCService, configuration: HTTP2ServerConfiguration) {
@@ -36,7 +36,7 @@ final class ServerLoop {
     }
 
     /// Registers a connection under an ID that the last 2^32 connections of this loop did not have.
-    /// - Returns: false when it must not be served.
+    /// - Returns: the connection, or nil if the server is shutting down.
     func register(_ make: (UInt32) throws -> ServerConnection) rethrows -> ServerConnection? {
         guard !isDraining else { return nil }
         while connections[nextID] != nil { nextID &+= 1 }
@@ -76,7 +76,8 @@ final class ServerLoop {
 
 /// Caches how the service has resolved the paths that clients call.
 final class PathTable {
-    /// Far more than the methods of etcd's services; paths that do not fit are resolved each time.
+    /// The maximum number of cached paths, far more than etcd's services have methods. Further paths are resolved on
+    /// each call.
     static let limit = 256
 
     private let service: any GRPCService
@@ -90,7 +91,7 @@ final class PathTable {
     /// Whether the clients of a method that was resolved before may send many messages.
     func isStreaming(_ method: Int) -> Bool { !streaming.isEmpty && streaming.contains(method) }
 
-    /// The method of a path that was resolved before.
+    /// Returns the cached method of a path, or nil if the path has not been resolved before.
     func method<Path: RandomAccessCollection<UInt8>>(of path: Path) -> Int? {
         if last < known.count, Self.equal(known[last].path, path) { return known[last].method }
         for (index, entry) in known.enumerated() where Self.equal(entry.path, path) {

@@ -2,7 +2,8 @@ internal import MartletAdmission
 internal import NIOCore
 internal import NIOHTTP1
 
-/// One call on the server's side of a connection.
+/// The state of one call on the server's side of a connection. The connection keeps these in an array of slots, and
+/// reuses a slot when its stream has closed.
 struct ServerStream {
     /// The state of the call. A reset, a deadline or the loss of the connection ends it in any state.
     enum State {
@@ -14,7 +15,7 @@ struct ServerStream {
         case handedOver
         /// The response is being sent as the client's windows allow.
         case responding(MessageWriter)
-        /// A streamed response has begun, and is sent likewise.
+        /// A streamed response has begun, and is being sent as the client's windows allow.
         case streaming(OutgoingMessages)
         /// The client may send many messages while it receives the response.
         case exchanging(Exchange)
@@ -28,16 +29,16 @@ struct ServerStream {
     var encoding = MessageEncoding.identity
     var deadline: NIODeadline?
     var metadata: CallMetadata?
-    /// Counted on the connection as long as the stream is open.
+    /// The size of the call's metadata, which counts against the connection's memory while the stream is open.
     private(set) var metadataBytes = 0
-    /// Bytes of messages in memory, in each direction.
+    /// The bytes of request messages (`input`) and of response messages (`output`) that are in memory.
     private(set) var input: Int = 0
     private(set) var output: Int = 0
     private(set) var request: ClientAccount.Request = ClientAccount.Request()
-    /// What has been added to the client's initial window.
+    /// The bytes by which the stream's window has been widened beyond the initial window.
     var addedWindow: Int = 0
 
-    /// Set with the client's END_STREAM.
+    /// Whether the client has sent END_STREAM.
     var requestEnded: Bool {
         get { request.isComplete }
         set { request.isComplete = newValue }
@@ -56,7 +57,7 @@ struct ServerStream {
         default: false
         }
     }
-    /// The service is sending a streamed response.
+    /// Whether the service is sending a streamed response.
     var isStreaming: Bool {
         switch state {
         case .streaming(let response): response.status == nil
@@ -64,21 +65,21 @@ struct ServerStream {
         default: false
         }
     }
-    /// A part of the response's body has been written.
+    /// Whether any of the response's body has been written.
     var hasSentData = false
-    /// The client may send many messages.
+    /// Whether this is a streaming call, in which the client may send many messages.
     var isExchange: Bool {
         if case .exchanging = state { true } else { false }
     }
-    /// False for a request that is passed on unchanged.
+    /// Whether this is a gRPC call, and not a plain HTTP request whose body is passed on unchanged.
     var isGRPC: Bool {
         if case .exchanging(let exchange) = state { exchange.response.isGRPC } else { true }
     }
-    /// The last message that was begun is not completely queued.
+    /// Whether a response message that is sent in pieces has been queued only in part.
     var isInsideMessage: Bool {
         if case .streaming(let response) = state { response.missing > 0 } else { false }
     }
-    /// The response is not complete, and the call was not refused.
+    /// Whether the call still needs its response, or the rest of it.
     var awaitsResponse: Bool {
         switch state {
         case .receivingMessage, .handedOver: true
@@ -97,7 +98,7 @@ struct ServerStream {
         state = .receivingHeaders
     }
 
-    /// The headers are complete and valid.
+    /// Records the request's headers, once they are complete and valid.
     /// - Parameter metadataBytes: how much memory `metadata` takes.
     mutating func endHeaders(
         method: Int, encoding: MessageEncoding, deadline: NIODeadline?, metadata: CallMetadata?, metadataBytes: Int
@@ -112,12 +113,13 @@ struct ServerStream {
         state = .receivingMessage(MessageReader())
     }
 
-    /// - Parameter room: the size that the buffer may have.
-    /// - Returns: whether there are bytes behind the message, which are dropped.
+    /// Appends received bytes to the request message.
+    /// - Parameter allowance: the buffer size that the message has been granted.
+    /// - Returns: whether bytes follow the end of the message. They are dropped.
     mutating func receive<Chunk: RandomAccessCollection<UInt8>>(
         _ chunk: Chunk, limit: Int, allowance: Int
     ) -> Result<Bool, GRPCStatus> where Chunk.Index == Int {
-        // Taken out of the enum and put back, so that the message buffer is not copied.
+        // Move the reader out of the enum and back, so that its buffer is not copied.
         switch replaceState(with: .finished) {
         case .receivingMessage(var reader):
             reader.allowance = allowance
@@ -132,7 +134,7 @@ struct ServerStream {
         }
     }
 
-    /// Takes the call for the service, after the client's END_STREAM.
+    /// Completes the request after the client's END_STREAM, and returns the call to pass to the service.
     mutating func endRequest(limit: Int) -> Result<UnaryCall, GRPCStatus> {
         guard case .receivingMessage(let reader) = replaceState(with: .finished) else {
             preconditionFailure("a call is admitted that has ended")
@@ -155,7 +157,7 @@ struct ServerStream {
         }
     }
 
-    /// The service's response.
+    /// Stores the service's response to a unary call, for sending.
     mutating func respond(_ message: OutgoingPayload) {
         guard case .handedOver = state else { preconditionFailure("a response in \(state)") }
         metadata = nil
@@ -171,7 +173,7 @@ struct ServerStream {
     }
 
     /// Queues the next message of a streamed response, or a piece of a message of which `left` bytes follow.
-    /// - Returns: true when it is the first.
+    /// - Returns: true if this is the first message of the response.
     mutating func send(_ piece: OutgoingPayload, left: Int) -> Bool {
         metadata = nil
         if case .handedOver = state { state = .streaming(OutgoingMessages()) }
@@ -190,7 +192,7 @@ struct ServerStream {
         }
     }
 
-    /// Whether nghttp2 must be notified that there is more to send. Resets the flag.
+    /// Returns whether nghttp2 has deferred the body and must be told that there is more to send. Clears that flag.
     mutating func takeDeferral() -> Bool {
         withStreamedResponse { response in
             defer { response.isDeferred = false }
@@ -200,7 +202,7 @@ struct ServerStream {
 
     /// Modifies the streamed response, which must exist.
     private mutating func withStreamedResponse<R>(_ body: (inout OutgoingMessages) -> R) -> R {
-        // Taken out of the enum and put back, so that the queue is not copied.
+        // Move the response out of the enum and back, so that its queue is not copied.
         switch replaceState(with: .finished) {
         case .streaming(var response):
             defer {
@@ -220,14 +222,14 @@ struct ServerStream {
     // MARK: Streaming calls
 
     /// Passes the call to the service with its headers only; the client may send any number of messages.
-    /// - Parameter request: nil for gRPC.
+    /// - Parameter request: the head of a request that is not gRPC, or nil for a gRPC call.
     mutating func beginExchange(_ request: HTTPRequestHead? = nil) -> StreamingCall {
         guard case .receivingMessage = state else { preconditionFailure("an exchange begins in \(state)") }
         state = .exchanging(Exchange(isGRPC: request == nil))
         return StreamingCall(stream: id, method: method, deadline: deadline, metadata: metadata, request: request)
     }
 
-    /// The response's headers are queued, its first message is not.
+    /// Records that the response's headers are queued, although its first message is not.
     mutating func beginResponse() { withStreamedResponse { $0.begin() } }
 
     /// Modifies the request side of an open streaming call. Input after the call's end is dropped.
@@ -272,7 +274,7 @@ struct ServerStream {
         }
     }
 
-    /// Drops all messages: only trailers follow.
+    /// Ends the call and drops its messages. Only trailers may be sent afterwards.
     mutating func finish() {
         state = .finished
         metadata = nil
@@ -280,7 +282,7 @@ struct ServerStream {
         output = 0
     }
 
-    /// The stream is closed.
+    /// Frees the slot when its stream has closed.
     /// - Returns: true when the service has the call and must be notified.
     mutating func close() -> Bool {
         let isServed: Bool = awaitsResponse && !isReceivingMessage

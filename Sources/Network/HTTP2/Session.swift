@@ -3,8 +3,8 @@ internal import CMartletNGHTTP2
 internal import NIOCore
 internal import NIOHTTP1
 
-/// The C boundary: one nghttp2 session, server or client. Its events arrive through the callbacks that it was created
-/// with (`ServerCallbacks.swift`, `ClientCallbacks.swift`).
+/// Wraps one nghttp2 session, server or client, and the C calls into it. Its events arrive through the callbacks in
+/// `ServerCallbacks.swift` and `ClientCallbacks.swift`.
 ///
 /// Owned by one connection, used on its event loop only. Nothing here may be called from within a callback except the
 /// `submit…` and `slot` functions.
@@ -20,33 +20,36 @@ final class Session {
     var output = ByteBuffer()
     private var outputLimit: Int = 0
 
-    /// What that callback returns. Unless it is paused, nghttp2 goes on with bodies until the windows are used up.
+    /// The value that the callback for bodies must return: a pause once `output` is full. Without the pause, nghttp2
+    /// would send bodies until the windows are used up.
     var resultOfBody: Int32 { output.readableBytes < outputLimit ? 0 : NGHTTP2_ERR_PAUSE.rawValue }
 
-    /// A session whose callbacks have no receiver until ``report(to:)``.
-    /// - Throws: when nghttp2 finds no memory.
+    /// Creates a session. Its callbacks have no receiver until ``report(to:)`` is called.
+    /// - Throws: when nghttp2 runs out of memory.
     init(role: Role) throws(HTTP2Error) {
-        // SAFETY: what is made here is freed here, but for the session itself.
+        // SAFETY: the callbacks and options are freed before `init` returns, and the session in `deinit`.
         var callbacks: OpaquePointer?
         try Self.check(nghttp2_session_callbacks_new(&callbacks))
         defer { nghttp2_session_callbacks_del(callbacks) }
         var option: OpaquePointer?
         try Self.check(nghttp2_option_new(&option))
         defer { nghttp2_option_del(option) }
-        // Closed streams would be kept for the priority tree, as many as may be open: 2^32 − 1.
+        // Otherwise nghttp2 would keep closed streams for its priority tree, as many as may be open: 2^32 − 1.
         nghttp2_option_set_no_closed_streams(option, 1)
-        // A streaming call that wants no more messages keeps the other side's window closed.
+        // Update windows by hand, so that a paused streaming call can keep its window closed.
         nghttp2_option_set_no_auto_window_update(option, 1)
         var session: OpaquePointer?
         let result: Int32
         switch role {
         case .server:
-            // It would reset calls that Go's servers accept: without a host, or with the path of a Unix socket as the
-            // host, which etcd's clients send. The connection validates the headers instead.
+            // nghttp2's HTTP validation would reset calls that Go's servers accept: those without a host, or with the
+            // path of a Unix socket as the host, which etcd's clients send. The connection validates the headers
+            // instead.
             nghttp2_option_set_no_http_messaging(option, 1)
-            // Resets are counted by the connection, which names the reason when it ends.
+            // Lift nghttp2's rate limit on resets. The connection counts them, and names the reason in its GOAWAY.
             nghttp2_option_set_stream_reset_rate_limit(option, 1 << 40, 1 << 30)
-            // Likewise. nghttp2 1.67 also counts the DATA frames that are in flight for a refused request.
+            // Lift nghttp2's rate limit on glitches; the connection counts such frames itself. nghttp2 1.67 would also
+            // count the DATA frames that are in flight for a refused request.
             martlet_nghttp2_set_glitch_rate_limit(option, 1 << 40, 1 << 30)
             martlet_nghttp2_set_max_continuations(option, LongHeaderFilter.frameLimit)
             registerServerCallbacks(callbacks)
@@ -62,10 +65,11 @@ final class Session {
 
     deinit { nghttp2_session_del(pointer) }
 
-    /// Which connection the callbacks report to: a `ServerConnection` or a `ClientConnection`, as the role says.
+    /// Sets the connection that the callbacks report to: a `ServerConnection` or a `ClientConnection`, to match the
+    /// session's role.
     func report(to connection: AnyObject) {
-        // SAFETY: not retained: the connection owns the session, so it outlives it. Only the callbacks follow the
-        // pointer, and they run inside calls of the connection.
+        // SAFETY: the connection is not retained, but it owns the session and so outlives it. Only the callbacks
+        // dereference the pointer, and they run inside calls that the connection makes.
         nghttp2_session_set_user_data(pointer, Unmanaged.passUnretained(connection).toOpaque())
     }
 
@@ -81,7 +85,8 @@ final class Session {
         if result < 0 { try Self.check(Int32(result)) }
     }
 
-    /// What may still wait to be sent. nghttp2 sends bodies only when no other frame waits.
+    /// The kinds of frames that may still be unsent after ``fill(_:limit:)``. nghttp2 sends bodies only when no other
+    /// frame waits.
     enum Unsent { case nothing, bodies, anyFrames }
 
     /// Appends pending output to `buffer`, until it holds `limit` bytes or a little more.
@@ -101,20 +106,20 @@ final class Session {
         return .anyFrames
     }
 
-    /// The session is over: a GOAWAY was sent or received, and no stream is open.
+    /// Whether the session is over: a GOAWAY was sent or received, and no stream is open.
     var isFinished: Bool { nghttp2_session_want_read(pointer) == 0 && nghttp2_session_want_write(pointer) == 0 }
 
     // MARK: Streams
 
-    /// The number that ``setSlot(_:of:)`` gave the stream; nil when the stream is closed or never got one.
+    /// Returns the slot that ``setSlot(_:of:)`` gave the stream, or nil if the stream is closed or has no slot.
     func slot(of stream: StreamID) -> Int? {
-        // SAFETY: the number itself, plus one, stands in the pointer; it is never followed.
+        // SAFETY: the pointer only stores the slot number plus one, and is never dereferenced.
         guard let mark = nghttp2_session_get_stream_user_data(pointer, stream) else { return nil }
         return Int(bitPattern: mark) - 1
     }
 
     func setSlot(_ slot: Int, of stream: StreamID) {
-        // SAFETY: see `slot(of:)`.
+        // SAFETY: the pointer only stores the slot number plus one, and is never dereferenced.
         nghttp2_session_set_stream_user_data(pointer, stream, UnsafeMutableRawPointer(bitPattern: slot + 1))
     }
 
@@ -123,7 +128,7 @@ final class Session {
         Int(nghttp2_session_get_remote_settings(pointer, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS))
     }
 
-    /// The highest stream that a callback has reported.
+    /// The highest stream ID that a callback has reported.
     var lastProcessedStream: StreamID { nghttp2_session_get_last_proc_stream_id(pointer) }
 
     /// Submits the headers of a successful response, the body in `slot`, and the trailers.
@@ -182,7 +187,7 @@ final class Session {
     var hasSendWindow: Bool { nghttp2_session_get_remote_window_size(pointer) > 0 }
 
     private static func submitSuccessTrailers(_ session: OpaquePointer?, _ stream: StreamID) -> Bool {
-        // SAFETY: see `submitTrailers`.
+        // SAFETY: the caller passes a live session; nghttp2 copies the field, whose name and value are static.
         var trailer = field("grpc-status", "0")
         return nghttp2_submit_trailer(session, stream, &trailer, 1) == 0
     }
@@ -206,7 +211,7 @@ final class Session {
         var provider = nghttp2_data_provider()
         provider.source.fd = Int32(truncatingIfNeeded: slot)
         provider.read_callback = readClientBody
-        // SAFETY: see `slot(of:)`.
+        // SAFETY: the pointer only stores the slot number plus one, and is never dereferenced.
         let mark = UnsafeMutableRawPointer(bitPattern: slot + 1)
         let stream = Self.withFields(fields) { nghttp2_submit_request(pointer, nil, $0, $1, &provider, mark) }
         return stream > 0 ? stream : nil
@@ -228,19 +233,20 @@ final class Session {
         _ = nghttp2_session_consume_stream(pointer, stream, count)
     }
 
-    /// Lets the other side send `count` bytes more on a stream.
+    /// Sends a WINDOW_UPDATE that lets the other side send `count` more bytes on a stream.
     func widenWindow(of stream: StreamID, by count: Int32) {
         _ = nghttp2_submit_window_update(pointer, UInt8(NGHTTP2_FLAG_NONE.rawValue), stream, count)
     }
 
-    /// `error` is a code of RFC 9113 section 7.
+    /// Submits a RST_STREAM frame. `error` is a code of RFC 9113 section 7.
     func submitReset(_ stream: StreamID, error: UInt32) {
         nghttp2_submit_rst_stream(pointer, UInt8(NGHTTP2_FLAG_NONE.rawValue), stream, error)
     }
 
     // MARK: The connection
 
-    /// `settings` are pairs of identifier and value; `window` is the connection's, if it is to change.
+    /// Submits a SETTINGS frame with pairs of identifier and value. `window` is the new size of the connection's
+    /// window, or nil to leave it unchanged.
     func submitSettings(_ settings: [(UInt32, UInt32)], window: Int32? = nil) throws(HTTP2Error) {
         let entries = settings.map { nghttp2_settings_entry(settings_id: Int32($0.0), value: $0.1) }
         try Self.check(nghttp2_submit_settings(pointer, UInt8(NGHTTP2_FLAG_NONE.rawValue), entries, entries.count))
@@ -254,10 +260,10 @@ final class Session {
         nghttp2_submit_ping(pointer, UInt8(NGHTTP2_FLAG_NONE.rawValue), bytes)
     }
 
-    /// Announces that the connection will end: streams up to 2^31 − 1 are still taken.
+    /// Submits a GOAWAY that announces the shutdown, but still accepts streams up to 2^31 − 1.
     func submitShutdownNotice() { nghttp2_submit_shutdown_notice(pointer) }
 
-    /// Streams above the last one reported are no longer taken.
+    /// Submits a GOAWAY that refuses all streams above ``lastProcessedStream``.
     func submitGoAway(error: UInt32, debug: String) {
         let text = Array(debug.utf8)
         nghttp2_submit_goaway(
@@ -279,7 +285,7 @@ final class Session {
     private static func withFields<R>(
         _ fields: [([UInt8], [UInt8])], _ body: (UnsafePointer<nghttp2_nv>?, Int) -> R
     ) -> R {
-        // One buffer for all names and values, because nghttp2 takes them all at once.
+        // Copy all names and values into one buffer, because nghttp2 needs pointers to all of them at once.
         var bytes: [UInt8] = []
         for (name, value) in fields {
             bytes += name
@@ -317,12 +323,12 @@ enum ErrorCode {
     static let enhanceYourCalm: UInt32 = 11
 }
 
-/// Identifiers of RFC 9113 section 6.5.2.
+/// The identifiers of HTTP/2 settings, from RFC 9113 section 6.5.2.
 enum Setting {
     static let enablePush: UInt32 = 2
     static let maxConcurrentStreams: UInt32 = 3
     static let initialWindowSize: UInt32 = 4
     static let maxHeaderListSize: UInt32 = 6
-    /// RFC 9218 section 2.1.
+    /// SETTINGS_NO_RFC7540_PRIORITIES, from RFC 9218 section 2.1.
     static let noRFC7540Priorities: UInt32 = 9
 }

@@ -9,11 +9,11 @@ public import NIOHTTP1
 public struct StreamingCall: Sendable {
     /// The stream of the messages and the response.
     public let stream: StreamID
-    /// What ``GRPCService/resolve(_:)`` returned for the call's path.
+    /// The method number that ``GRPCService/resolve(_:)`` returned for the call's path.
     public let method: Int
     /// The client's deadline, from `grpc-timeout`. The connection responds when it passes.
     public let deadline: NIODeadline?
-    /// Nil when the client sent none of the headers of ``CallMetadata``.
+    /// The headers that a service may read, or nil if the client sent none of them.
     public let metadata: CallMetadata?
     /// The head of a request that is not gRPC; the other properties except `stream` have no meaning then.
     public let request: HTTPRequestHead?
@@ -37,7 +37,7 @@ public enum StreamEvent: Sendable {
     /// The client sends no more messages; it still reads responses.
     case halfClosed(StreamID)
 
-    /// The stream of the event.
+    /// The HTTP/2 stream that the event belongs to.
     public var stream: StreamID {
         switch self {
         case .opened(let call): call.stream
@@ -46,9 +46,11 @@ public enum StreamEvent: Sendable {
     }
 }
 
-/// Both directions of a streaming call.
+/// The state of both directions of a streaming call: the request messages that are arriving or held back, and the
+/// queued response.
 ///
-/// A class, because `ServerStream.State` is copied for each frame of a unary call, too, and would be twice as large.
+/// This is a class because `ServerStream.State` is also copied for each frame of a unary call, and a struct would
+/// double its size.
 ///
 /// Invariant: `waiting` holds events only while reading is paused.
 final class Exchange {
@@ -59,12 +61,13 @@ final class Exchange {
     private var reader = MessageReader()
     private var waiting: [StreamEvent] = []
     private var waitingBytes = 0
-    /// Memory of an event besides its message: five bytes on the wire make an empty one.
+    /// The memory that an event takes besides its message. It is counted because a client can create an empty message
+    /// with only five bytes on the wire.
     private static let eventBytes = 96
 
-    /// Bytes held for the client: an incomplete message, and those that wait.
+    /// The bytes held for the client: its incomplete message, and the messages that wait while reading is paused.
     var heldBytes: Int { reader.heldBytes + waitingBytes }
-    /// The service has not ended the call.
+    /// Whether the service has not yet ended the call.
     var isOpen: Bool { response.status == nil }
 
     /// - Parameter isGRPC: false for a request whose body is passed on unchanged.
@@ -72,7 +75,7 @@ final class Exchange {
 
     /// Processes the next bytes of the request.
     /// - Parameter events: complete messages are appended, unless reading is paused.
-    /// - Throws: why the call is to be refused.
+    /// - Throws: the status with which the call is to be refused.
     func receive<Chunk: RandomAccessCollection<UInt8>>(
         _ chunk: Chunk, on stream: StreamID, encoding: MessageEncoding, limit: Int, into events: inout [StreamEvent]
     ) throws(GRPCStatus) where Chunk.Index == Int {
@@ -92,7 +95,7 @@ final class Exchange {
         }
     }
 
-    /// The client's END_STREAM.
+    /// Handles the client's END_STREAM. Throws if it arrives in the middle of a message.
     func endRequest(_ stream: StreamID, into events: inout [StreamEvent]) throws(GRPCStatus) {
         guard reader.isEmpty else { throw GRPCStatus(code: GRPCStatus.unknown, message: "unexpected EOF") }
         emit(.halfClosed(stream), bytes: 0, into: &events)
@@ -106,7 +109,8 @@ final class Exchange {
 
     func pause() { isPaused = true }
 
-    /// - Returns: by how many bytes to reopen the client's window.
+    /// Resumes reading, and appends the held-back events to `events`.
+    /// - Returns: the number of bytes by which to reopen the client's window.
     func resume(into events: inout [StreamEvent]) -> Int {
         isPaused = false
         events.append(contentsOf: waiting)

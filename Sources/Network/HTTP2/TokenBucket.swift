@@ -1,6 +1,6 @@
 package import NIOCore
 
-/// Allows `burst` events at once and `perSecond` in the long run.
+/// A rate limiter that allows `burst` events at once and `perSecond` events in the long run.
 package struct TokenBucket {
     private let burst: Int64
     private let perSecond: Int64
@@ -15,9 +15,10 @@ package struct TokenBucket {
         filledAt = now
     }
 
-    /// - Returns: false when there were more events than are allowed.
+    /// Takes a token for one event.
+    /// - Returns: false if the event exceeds the limit.
     package mutating func take(now: NIODeadline) -> Bool {
-        // Whole seconds only: the remainder counts the next time.
+        // Refill for whole seconds only. The remaining fraction counts towards the next refill.
         let seconds = max(0, (now - filledAt).nanoseconds / 1_000_000_000)
         if seconds > 0 {
             let (refill, overflow) = seconds.multipliedReportingOverflow(by: perSecond)

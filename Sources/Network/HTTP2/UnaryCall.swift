@@ -5,15 +5,15 @@ public typealias StreamID = Int32
 
 /// One complete unary call. All calls that one read from the socket completed are handed over together.
 public struct UnaryCall: Sendable {
-    /// The stream of the response.
+    /// The HTTP/2 stream on which to respond.
     public let stream: StreamID
-    /// What ``GRPCService/resolve(_:)`` returned for the call's path.
+    /// The method number that ``GRPCService/resolve(_:)`` returned for the call's path.
     public let method: Int
     /// The request message, without gRPC's 5-byte prefix, decompressed.
     public var message: [UInt8]
     /// The client's deadline, from `grpc-timeout`. The connection responds when it passes.
     public let deadline: NIODeadline?
-    /// Nil when the client sent none of the headers of ``CallMetadata``.
+    /// The headers that a service may read, or nil if the client sent none of them.
     public let metadata: CallMetadata?
 
     public init(stream: StreamID, method: Int, message: [UInt8], deadline: NIODeadline?, metadata: CallMetadata?) {
@@ -25,8 +25,8 @@ public struct UnaryCall: Sendable {
     }
 }
 
-/// The request headers that the services use; of repeated ones the first counts. Shared by all calls of a connection
-/// that sent the same headers.
+/// The request headers that the services use. If a header occurs twice, the first value counts. Calls of a connection
+/// that sent the same headers share one instance.
 public final class CallMetadata: Sendable {
     /// `token`: the auth token as gRPC clients send it.
     public let token: String?
@@ -34,13 +34,14 @@ public final class CallMetadata: Sendable {
     public let authorization: String?
     /// `hasleader` was `true`: the call must fail while the member has no leader.
     public let requiresLeader: Bool
-    /// `client-api-version`, as sent; etcd refuses what is not UTF-8.
+    /// The unparsed value of the `client-api-version` header. etcd refuses a value that is not UTF-8.
     public let clientAPIVersion: [UInt8]?
     /// `grpcgateway-accept` was present: the call came through a JSON gateway.
     public let throughGateway: Bool
-    /// `martlet-max-staleness-ms`, as sent.
+    /// The unparsed value of the `martlet-max-staleness-ms` header.
     public let maxStaleness: [UInt8]?
-    /// `traceparent`, as sent: the client's span (W3C Trace Context). nil unless the server traces calls.
+    /// The unparsed `traceparent` header, which names the client's span (W3C Trace Context). It is nil unless the
+    /// server traces calls.
     public let traceParent: String?
 
     public init(
@@ -62,7 +63,7 @@ public final class CallMetadata: Sendable {
 public enum MethodResolution: Sendable, Equatable {
     /// A unary method, with a number that the service chooses.
     case unary(Int)
-    /// A method whose client may send many messages, likewise; see ``StreamEvent``.
+    /// A method whose client may send many messages, with a number that the service chooses; see ``StreamEvent``.
     case streaming(Int)
     /// The service exists, the method does not.
     case unknownMethod

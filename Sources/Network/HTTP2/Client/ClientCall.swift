@@ -1,12 +1,13 @@
 internal import NIOCore
 
-/// One call on the client's side of a connection.
+/// The state of one call on the client's side of a connection: its unsent request, and what has arrived of its
+/// response.
 struct ClientCall {
     /// The receiver of the server's response.
     enum Caller {
-        /// One message, or an error.
+        /// A unary caller gets one message, or an error.
         case unary(EventLoopPromise<[UInt8]>)
-        /// Every message as it comes, then the status.
+        /// A streaming caller gets every message as it arrives, and then the status.
         case streaming(@Sendable (GRPCClientStream.Event) -> Void)
     }
 
@@ -14,12 +15,13 @@ struct ClientCall {
     var stream: StreamID = 0
     var request = OutgoingMessages()
     var response = MessageReader()
-    /// Set when the call has ended for its caller while the stream is still being closed.
+    /// True once the call has ended for its caller, although the stream is still being closed.
     var isFinished = false
-    /// Received while the call is paused; nil while it is not.
+    /// The bytes received while the call is paused, for which the stream's window has not been reopened. It is nil
+    /// while the call is not paused.
     var withheldBytes: Int?
     var deadline: Scheduled<Void>?
-    /// Counted as the server does; starts again with the trailers.
+    /// The size of the response's header list, counted as the server counts it. The count restarts for the trailers.
     var headerListBytes = 0
 
     private var httpStatus: UInt16?
@@ -29,7 +31,8 @@ struct ClientCall {
     private var statusCode: UInt8?
     private var statusMessage: [UInt8] = []
 
-    /// - Parameter message: the only message of a unary call; a streaming one sends its messages later.
+    /// - Parameter message: the only message of a unary call, or nil for a streaming call, which sends its messages
+    ///   later.
     init(_ caller: Caller, message: [UInt8]?) {
         self.caller = caller
         guard let message else { return }
@@ -59,8 +62,8 @@ struct ClientCall {
         }
     }
 
-    /// The server's status, or one that follows from how the stream was closed.
-    /// - Parameter error: the code of the reset, 0 for an orderly end.
+    /// Returns the server's status, or, if it sent none, a status derived from how the stream was closed.
+    /// - Parameter error: the HTTP/2 error code with which the stream was reset, or 0 if it ended normally.
     func status(error: UInt32) -> GRPCStatus {
         guard let code = statusCode else { return statusOfFailedTransport(error) }
         if code == GRPCStatus.ok { return .success }
@@ -87,7 +90,7 @@ struct ClientCall {
     }
 
     /// The result of a unary call once the stream is closed.
-    /// - Parameter error: the code of the reset, 0 for an orderly end.
+    /// - Parameter error: the HTTP/2 error code with which the stream was reset, or 0 if it ended normally.
     consuming func outcome(error: UInt32, limit: Int) -> Result<[UInt8], GRPCStatus> {
         let status = status(error: error)
         guard status.code == GRPCStatus.ok else { return .failure(status) }
@@ -107,8 +110,8 @@ struct ClientCall {
         }
     }
 
-    /// The table of <https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md>, and that of reset codes
-    /// in gRPC's description of HTTP/2.
+    /// Derives a gRPC status from the HTTP status or the reset code. The mappings are those of
+    /// <https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md> and of gRPC's description of HTTP/2.
     private func statusOfFailedTransport(_ error: UInt32) -> GRPCStatus {
         if let httpStatus, httpStatus != 200 || !isGRPC {
             let code =

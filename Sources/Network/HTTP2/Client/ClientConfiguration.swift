@@ -1,35 +1,36 @@
 public import NIOCore
 
-/// Limits and times of the client side.
+/// The limits and timeouts of a ``GRPCClientConnection``.
 public struct ClientConfiguration: Sendable {
-    /// The largest response message, decompressed. etcd's client takes 2 GiB − 1.
+    /// The maximum size of a response message after decompression. etcd's client accepts 2 GiB − 1.
     public var maxMessageBytes = Int(Int32.max)
-    /// Bytes of the other responses that are arriving, above which a call that receives more fails.
+    /// The limit on the bytes of partly received responses on a connection. A call that receives data fails if the
+    /// responses of the other calls exceed this limit.
     package var maxIncompleteBytes: Int = .max
-    /// Calls that may be open at once on one connection; more fail at once.
+    /// The maximum number of open calls on one connection. Further calls fail at once.
     public var maxOpenCalls = 100_000
-    /// Bytes of request messages that may wait to be sent; a call that exceeds it fails at once.
+    /// The maximum bytes of request messages that may wait to be sent. A call that exceeds it fails at once.
     public var maxQueuedRequestBytes = 256 << 20
-    /// Bytes of one response's headers or trailers, counted as RFC 9113 section 10.5.1 does.
+    /// The maximum size of one response's headers or trailers, counted as in RFC 9113 section 10.5.1.
     public var maxHeaderListBytes = 64 << 10
 
-    /// Flow-control window of each stream and of the whole connection, in bytes.
+    /// The flow-control windows of each stream and of the whole connection, in bytes.
     public var streamWindow: Int32 = 1 << 20
     public var connectionWindow: Int32 = 16 << 20
-    /// Bytes put into one write to the socket.
+    /// The number of bytes that are collected for one write to the socket.
     public var maxWriteBytes = 256 << 10
 
     public var connectTimeout = TimeAmount.seconds(5)
     /// Whether `HTTPS_PROXY` applies.
     package var takesProxy: Bool = true
-    /// The client pings after this time without received data; nil: never. etcd's servers allow one ping in 5 s, and
-    /// only while a call is open; this client pings only then, too.
+    /// The time without received data after which the client pings, or nil for no pings. etcd's servers allow one ping
+    /// in 5 s, and only while a call is open, so this client pings only while a call is open.
     public var keepaliveInterval: TimeAmount?
     /// Timeout for the response to a ping.
     public var keepaliveTimeout = TimeAmount.seconds(20)
     public var userAgent = "grpc-martlet"
-    /// Adds the TLS handlers to a channel that is about to connect, before all others; nil for plain HTTP/2. The ALPN
-    /// protocol is `h2`.
+    /// Adds the TLS handlers, as the first in the pipeline, to a channel that is about to connect. The ALPN protocol
+    /// must be `h2`. Leave it nil for HTTP/2 without TLS.
     public var secure: (@Sendable (any Channel) throws -> Void)?
 
     public init() {}

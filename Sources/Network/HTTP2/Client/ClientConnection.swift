@@ -1,6 +1,7 @@
 internal import NIOCore
 
-/// The client's side of a connection, as the last handler of its channel.
+/// Runs the client's side of an HTTP/2 connection, as the last handler of its channel. ``GRPCClientConnection`` is its
+/// thread-safe interface.
 ///
 /// Invariants:
 /// 1. `calls[slot]` is set exactly from `start` until nghttp2 has closed or refused its stream.
@@ -19,7 +20,7 @@ final class ClientConnection: ChannelInboundHandler {
     private var freeSlots: [Int] = []
     private var slots: [StreamID: Int] = [:]
     private var queuedBytes = 0
-    /// Of the messages that are arriving.
+    /// The total bytes of the response messages that are still arriving.
     private var incompleteBytes: Int = 0
     private var headSlot = -1
     private var done: [Delivery] = []
@@ -32,7 +33,7 @@ final class ClientConnection: ChannelInboundHandler {
     private var closeReason: String?
     private var lastRead = NIODeadline.uptimeNanoseconds(0)
     private var keepaliveTask: Scheduled<Void>?
-    /// When the ping was sent whose acknowledgement is missing.
+    /// When the unacknowledged keepalive ping was sent, or nil if there is none.
     private var pingSent: NIODeadline?
 
     /// A result for a caller, kept until nghttp2's callbacks have returned.
@@ -40,7 +41,7 @@ final class ClientConnection: ChannelInboundHandler {
         case result(EventLoopPromise<[UInt8]>, Result<[UInt8], GRPCStatus>)
         case event(@Sendable (GRPCClientStream.Event) -> Void, GRPCClientStream.Event)
 
-        /// The end of a call before the server has ended it.
+        /// Creates the result for a call that ends before the server has ended it.
         init(_ caller: ClientCall.Caller, _ status: GRPCStatus) {
             switch caller {
             case .unary(let promise): self = .result(promise, .failure(status))
@@ -57,7 +58,7 @@ final class ClientConnection: ChannelInboundHandler {
     // MARK: Calls
 
     /// Starts a call. An immediate error reaches the caller before this returns.
-    /// - Returns: the stream; nil when there was an error.
+    /// - Returns: the call's stream, or nil if the call has failed.
     @discardableResult
     func start(_ request: ClientRequestParts, _ caller: ClientCall.Caller) -> StreamID? {
         do throws(GRPCStatus) { return try open(request, caller) } catch {
@@ -106,7 +107,8 @@ final class ClientConnection: ChannelInboundHandler {
 
     // MARK: Streaming calls
 
-    /// Queues a message of a streaming call; nil ends the client's side of it. Ignored when the call has ended.
+    /// Queues a message of a streaming call, or half-closes the call if `message` is nil. Does nothing if the call has
+    /// ended.
     func send(_ message: [UInt8]?, on stream: StreamID) {
         guard let slot = slots[stream], calls[slot]?.isFinished == false, calls[slot]?.request.status == nil else {
             return
@@ -130,7 +132,8 @@ final class ClientConnection: ChannelInboundHandler {
         scheduleWrite()
     }
 
-    /// While a call is paused, the server can send no more than the rest of its window.
+    /// Pauses or resumes a call. While it is paused its window is not reopened, so the server can send no more than the
+    /// rest of that window.
     func setPaused(_ isPaused: Bool, _ stream: StreamID) {
         guard let slot = slots[stream], isPaused != (calls[slot]?.withheldBytes != nil) else { return }
         if let bytes = calls[slot]?.withheldBytes, bytes > 0 {
@@ -140,7 +143,7 @@ final class ClientConnection: ChannelInboundHandler {
         calls[slot]?.withheldBytes = isPaused ? 0 : nil
     }
 
-    /// False once the connection is closed, or the server has announced its end.
+    /// Whether new calls can start: false once the connection is closed or the server has sent a GOAWAY.
     var takesCalls: Bool { context != nil && !isGoingAway }
 
     var load: ConnectionLoad {
@@ -224,7 +227,7 @@ final class ClientConnection: ChannelInboundHandler {
         let before: Int = calls[slot]?.response.bytes.count ?? 0
         defer {
             incompleteBytes += (calls[slot]?.response.bytes.count ?? 0) - before
-            // One response alone may have any size that is allowed.
+            // Leave this call's own bytes out, so that a single response may reach the maximum message size.
             if incompleteBytes - (calls[slot]?.response.bytes.count ?? 0) > configuration.maxIncompleteBytes {
                 end(slot, .tooManyQueuedBytes, reset: ErrorCode.cancel)
             }
@@ -269,7 +272,8 @@ final class ClientConnection: ChannelInboundHandler {
         calls[slot]?.request.nextFrame(limit: limit) ?? .last(0, .success)
     }
 
-    /// - Returns: the result for nghttp2.
+    /// Writes one DATA frame of a request.
+    /// - Returns: the value that the callback must return to nghttp2.
     func writeBody(slot: Int, count: Int, frameHeader: some Collection<UInt8>) -> Int32 {
         guard let session = sessionIfOpen else { preconditionFailure("a body without a session") }
         session.output.writeBytes(frameHeader)
@@ -330,7 +334,7 @@ final class ClientConnection: ChannelInboundHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // An I/O error adds nothing: the other side has closed the socket.
+        // An I/O error is not worth reporting: it only means that the server has closed the socket.
         if closeReason == nil, !(error is IOError) { closeReason = "\(error)" }
         context.close(promise: nil)
     }
@@ -340,7 +344,7 @@ final class ClientConnection: ChannelInboundHandler {
             ?? .transportClosing
     }
 
-    /// Calls that are started in one iteration of the event loop are written together.
+    /// Schedules a write, so that the calls started in one iteration of the event loop are written together.
     private func scheduleWrite() {
         guard !writeIsScheduled, let context else { return }
         writeIsScheduled = true

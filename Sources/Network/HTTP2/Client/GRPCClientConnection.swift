@@ -19,8 +19,9 @@ public final class GRPCClientConnection: Sendable {
         self.connection = NIOLoopBound(connection, eventLoop: channel.eventLoop)
     }
 
-    /// Connects over TCP, with prior knowledge of HTTP/2, or with TLS if the configuration says how.
-    /// - Returns: fails with the system's error or NIO's connect time-out. The server's SETTINGS are not waited for.
+    /// Connects over TCP: with TLS if the configuration sets `secure`, and otherwise with prior knowledge of HTTP/2.
+    /// - Returns: the connection, without waiting for the server's SETTINGS. The future fails with the system's error
+    ///   or with NIO's connect timeout.
     public static func connect(
         host: String, port: Int, group: any EventLoopGroup, configuration: ClientConfiguration = ClientConfiguration()
     ) -> EventLoopFuture<GRPCClientConnection> {
@@ -40,7 +41,7 @@ public final class GRPCClientConnection: Sendable {
         open(bootstrap(group, configuration).connect(unixDomainSocketPath: unixPath), "localhost", configuration)
     }
 
-    /// One unary call.
+    /// Makes one unary call.
     /// - Parameters:
     ///   - path: `/package.Service/Method`.
     ///   - message: the encoded request.
@@ -84,10 +85,10 @@ public final class GRPCClientConnection: Sendable {
     /// Completes when either side has closed the connection.
     public var closeFuture: EventLoopFuture<Void> { channel.closeFuture }
 
-    /// Whether a new call would be sent. To be read on the event loop.
+    /// Whether a new call would be sent. Read it only on the connection's event loop.
     package var takesCalls: Bool { connection.value.takesCalls }
 
-    /// To be read on the event loop.
+    /// The current load of the connection. Read it only on the connection's event loop.
     package var load: ConnectionLoad { connection.value.load }
 
     public var eventLoop: any EventLoop { channel.eventLoop }
@@ -118,20 +119,20 @@ public final class GRPCClientConnection: Sendable {
     }
 }
 
-/// How much a client's connection is used.
+/// A snapshot of how heavily a client's connection is used.
 package struct ConnectionLoad {
     package let openCalls: Int
-    /// As the server has announced it.
+    /// The maximum number of concurrent calls that the server has announced.
     package let callLimit: Int
-    /// Calls that the client has ended early so far.
+    /// The number of calls that the client has ended early by resetting their streams.
     package let resets: Int
     package let lastRead: NIODeadline
 }
 
-/// What a call sends.
+/// The path, message, headers and deadline with which a client starts a call.
 struct ClientRequestParts: Sendable {
     var path: String
-    /// Nil for a streaming call, which sends its messages later.
+    /// The request of a unary call. It is nil for a streaming call, which sends its messages later.
     var message: [UInt8]?
     var metadata: [(name: String, value: String)]
     var deadline: NIODeadline?

@@ -10,7 +10,7 @@ public final class GRPCClientStream: Sendable {
     }
 
     private let connection: NIOLoopBound<ClientConnection>
-    /// Nil before the call has been started, and if it could not be started.
+    /// The call's stream ID. It is nil before the call has started, and stays nil if the call could not start.
     private let stream: NIOLoopBoundBox<StreamID?>
 
     init(
@@ -32,7 +32,8 @@ public final class GRPCClientStream: Sendable {
         onLoop { connection, stream in if let stream = stream.value { connection.send(nil, on: stream) } }
     }
 
-    /// Keeps the server from sending more than the rest of its window, or lets it go on.
+    /// Pauses or resumes the call. While it is paused, the server can send no more than the rest of the stream's
+    /// window.
     package func setPaused(_ isPaused: Bool) {
         onLoop { connection, stream in if let stream = stream.value { connection.setPaused(isPaused, stream) } }
     }
